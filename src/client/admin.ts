@@ -23,6 +23,12 @@ export interface AdminOptions extends WarningOptions {
   timeoutMs?: number | undefined
 }
 
+/** Options of the methods that change a topic or queue. Their results list the `effects` of the change. */
+export interface ChangeOptions {
+  /** Validates the change and lists its effects, but changes nothing. */
+  dryRun?: boolean | undefined
+}
+
 const ADMIN_RULES: OptionRules<AdminOptions> = { ...CONNECTION_RULES, timeoutMs: rule.duration() }
 
 /** The position of a record in its topic. A job or a listed queue record can be passed as it is. */
@@ -63,23 +69,31 @@ export class Admin {
   // --- topics ---
 
   /** Creates a topic. Succeeds if the topic already exists with the same settings. */
-  createTopic(topic: string, settings: api.TopicCreate = {}): Promise<api.Topic> {
-    return this.#idempotent((request) => api.createTopic({ ...request, path: { topic }, body: settings }))
+  createTopic(topic: string, settings: api.TopicCreate = {}, options?: ChangeOptions): Promise<api.Topic> {
+    return this.#idempotent((request) =>
+      api.createTopic({ ...request, query: queryOf(options), path: { topic }, body: settings }),
+    )
   }
 
   /** Changes the given settings of a topic. Null resets a setting to its default. */
-  alterTopic(topic: string, changes: api.TopicAlter): Promise<api.Topic> {
-    return this.#idempotent((request) => api.alterTopic({ ...request, path: { topic }, body: changes }))
+  alterTopic(topic: string, changes: api.TopicAlter, options?: ChangeOptions): Promise<api.Topic> {
+    return this.#idempotent((request) =>
+      api.alterTopic({ ...request, query: queryOf(options), path: { topic }, body: changes }),
+    )
   }
 
   /** Replaces the partitions of a topic with `count` new ones. Readers still receive each key in order. */
-  resizeTopic(topic: string, { count }: api.TopicResize): Promise<api.Topic> {
-    return this.#idempotent((request) => api.resizeTopic({ ...request, path: { topic }, body: { count } }))
+  resizeTopic(topic: string, { count }: api.TopicResize, options?: ChangeOptions): Promise<api.Topic> {
+    return this.#idempotent((request) =>
+      api.resizeTopic({ ...request, query: queryOf(options), path: { topic }, body: { count } }),
+    )
   }
 
   /** Adds partitions until the topic has `count` of them. */
-  addPartitions(topic: string, { count }: api.PartitionsAdd): Promise<api.Topic> {
-    return this.#idempotent((request) => api.addPartitions({ ...request, path: { topic }, body: { count } }))
+  addPartitions(topic: string, { count }: api.PartitionsAdd, options?: ChangeOptions): Promise<api.Topic> {
+    return this.#idempotent((request) =>
+      api.addPartitions({ ...request, query: queryOf(options), path: { topic }, body: { count } }),
+    )
   }
 
   /** Returns the settings and partitions of a topic. */
@@ -102,11 +116,28 @@ export class Admin {
     await this.#once((request) => api.deleteTopic({ ...request, path: { topic } }))
   }
 
+  /** Returns what deleting a topic, or one of its queues, would do. It changes nothing. */
+  async planDeletion(topic: string, queue?: string): Promise<api.Effect[]> {
+    const query = { dryRun: true }
+    const send: Send<{ effects?: api.Effect[] }> = (request) =>
+      queue === undefined
+        ? api.deleteTopic({ ...request, path: { topic }, query })
+        : api.deleteQueue({ ...request, path: { topic, queue }, query })
+    return (await this.#idempotent(send)).effects ?? []
+  }
+
+  /** Lists the queues, groups, schedules and other features that depend on a topic. */
+  listTopicUses(topic: string): Promise<api.TopicUses> {
+    return this.#idempotent((request) => api.listTopicUses({ ...request, path: { topic } }))
+  }
+
   // --- queues ---
 
   /** Creates a queue or changes the given settings. Also creates the topic, if the broker allows it. */
-  putQueue(topic: string, queue: string, settings: api.QueuePut = {}): Promise<api.Queue> {
-    return this.#idempotent((request) => api.putQueue({ ...request, path: { topic, queue }, body: settings }))
+  putQueue(topic: string, queue: string, settings: api.QueuePut = {}, options?: ChangeOptions): Promise<api.Queue> {
+    return this.#idempotent((request) =>
+      api.putQueue({ ...request, query: queryOf(options), path: { topic, queue }, body: settings }),
+    )
   }
 
   /** Returns the settings of a queue, its receivers and the number of jobs in each state. */
@@ -168,8 +199,15 @@ export class Admin {
   }
 
   /** Changes the delivery order of a queue. Its jobs keep their state. */
-  setQueueOrder(topic: string, queue: string, order: api.QueueOrderChange['order']): Promise<api.Queue> {
-    return this.#idempotent((request) => api.setQueueOrder({ ...request, path: { topic, queue }, body: { order } }))
+  setQueueOrder(
+    topic: string,
+    queue: string,
+    order: api.QueueOrderChange['order'],
+    options?: ChangeOptions,
+  ): Promise<api.Queue> {
+    return this.#idempotent((request) =>
+      api.setQueueOrder({ ...request, query: queryOf(options), path: { topic, queue }, body: { order } }),
+    )
   }
 
   /** Returns the most frequent reasons of the dead jobs, with their counts. */
@@ -247,8 +285,8 @@ export class Admin {
   }
 
   /** Drops all jobs of a queue except the delayed ones. Other readers still get the records. */
-  purgeQueue(topic: string, queue: string): Promise<api.Queue> {
-    return this.#once((request) => api.purgeQueue({ ...request, path: { topic, queue } }))
+  purgeQueue(topic: string, queue: string, options?: ChangeOptions): Promise<api.Queue> {
+    return this.#once((request) => api.purgeQueue({ ...request, query: queryOf(options), path: { topic, queue } }))
   }
 
   /**
@@ -434,4 +472,9 @@ async function collectPages<Item>(
 /** Removes all other fields from the records, because the broker rejects unknown fields. */
 function toPositions(records: readonly RecordPosition[]): RecordPosition[] {
   return records.map(({ partition, offset }) => ({ partition, offset }))
+}
+
+/** Omits the parameter unless it is set, because brokers before version 0.6.0 reject it. */
+function queryOf(options?: ChangeOptions): { dryRun?: true } {
+  return options?.dryRun === true ? { dryRun: true } : {}
 }

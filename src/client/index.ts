@@ -1,6 +1,7 @@
 export {
   Admin,
   type AdminOptions,
+  type ChangeOptions,
   type QueueJob,
   type QueueRecord,
   type QueueSummary,

@@ -493,6 +493,25 @@ test(
 )
 
 test(
+  'the stoppage alerts fire after a harmful Kafka change, refused writes and overdue work',
+  async () => {
+    await replaceCluster(['--kafka-port', '0'])
+    await call('PUT', '/v1/topics/held', { config: { keep: 'both', retentionMs: 1_000, overdueBytesMax: 65_536 } })
+    for (const topic of ['held', 'changed']) {
+      await call('PUT', `/v1/topics/${topic}/queues/q`)
+      await cluster.broker(1).produce(topic, [{ value: 'x'.repeat(100_000) }])
+    }
+    using client = WireClient.connect(kafkaPortOf(cluster.broker(1)))
+    const configs = [{ name: 'cleanup.policy', value: 'compact' }]
+    await client.send('IncrementalAlterConfigs', { resources: [{ resourceType: 2, resourceName: 'changed', configs }] })
+    await expectAlertsTriggered(['harmful-change', 'writes-refused', 'work-overdue'], () =>
+      cluster.broker(1).tryProduce('changed', 'no key'),
+    )
+  },
+  TEST_TIMEOUT_MS,
+)
+
+test(
   'the restore-unfinished alert fires after a restore is interrupted',
   async () => {
     await replaceCluster([])

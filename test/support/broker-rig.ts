@@ -14,6 +14,7 @@ import {
   type Meter,
   NO_PEER_NETWORK,
   type PushSender,
+  type CronEvaluator,
 } from '../../src/core/foundation/ports/index.ts'
 import { batchBytesOf, RecordAttribute, RecordReader, RecordFieldSpans } from '../../src/core/storage/record/index.ts'
 import { JournaledDisk } from '../../src/core/storage/volume/index.ts'
@@ -45,6 +46,7 @@ export interface BrokerRigOptions extends SimDiskOptions {
   scheduleSnapshotBytes?: number
   seed?: number
   pushSender?: PushSender
+  cronTimes?: CronEvaluator
   /** If true, the broker runs as the first and only member of a cluster instead of standalone. */
   isFirst?: boolean
 }
@@ -127,6 +129,7 @@ export class BrokerRig {
         this.onHalt?.()
       },
       ...(this.#options.pushSender && { pushSender: this.#options.pushSender }),
+      ...(this.#options.cronTimes && { cronTimes: this.#options.cronTimes }),
       ...(isFirst && { cluster: FIRST_BROKER_CLUSTER_OPTIONS }),
       ...(metadataSnapshotBytes === undefined ? {} : { metadataSnapshotBytes }),
       ...(scheduleSnapshotBytes === undefined ? {} : { scheduleSnapshotBytes }),

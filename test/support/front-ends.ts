@@ -12,6 +12,9 @@ export interface Use {
   readonly topic: string
 }
 
+/** For a broker with open access. */
+export const NO_KEY = 'naru_no_key'
+
 export interface FrontEnd {
   readonly transport: string
   write?(use: Use, value: string): Promise<boolean>
@@ -38,7 +41,7 @@ export function sqsOf({ broker, key }: Omit<Use, 'topic'>): SQS {
 
 export async function kafkaOf({ broker, key }: Omit<Use, 'topic'>): Promise<WireClient> {
   const client = WireClient.connect(kafkaPortOf(broker))
-  await client.authenticate(key)
+  if (key !== NO_KEY) await client.authenticate(key)
   return client
 }
 

@@ -361,8 +361,32 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Within the last hour, retention, a trim or an accepted data loss removed records from a topic before a queue had processed them. The queue will never deliver these records.'
-          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the backlog and whether the queue is paused or limited. If retention deleted the records, start more workers or increase the retention of the topic. Produce the lost records again if they are still needed.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the backlog and whether the queue is paused or limited. If retention deleted the records, start more workers, and increase the retention of the topic or set its `keep` to `both`. Produce the lost records again if they are still needed.'
           runbook: /docs/runbooks/queue-records-lost
+      - alert: NaruWorkOverdue
+        expr: 'naru_work_notices{code="work-overdue"} > 0'
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A topic with `keep` refuses new records, because it holds more than `overdueBytesMax` of unfinished records beyond their retention.'
+          action: 'Run `naru topic describe TOPIC` to see the queue or group that holds them. Let it finish them, or delete it. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/work-overdue
+      - alert: NaruWritesRefused
+        expr: 'naru_work_notices{code="writes-refused"} > 0'
+        for: 1m
+        labels: { severity: notice }
+        annotations:
+          summary: 'The settings of a topic keep refusing its writers. The notice ends when the settings change, or ten minutes after the last refusal.'
+          action: 'Run `naru topic describe TOPIC`, and change the setting or the writer. A compacted topic needs keys and no TTLs, `keyIndex` excludes transactions, and `recordBytesMax` limits sizes. Kafka clients cannot write to a resized topic. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/writes-refused
+      - alert: NaruHarmfulChange
+        expr: 'naru_work_notices{code="harmful-change"} > 0'
+        for: 1m
+        labels: { severity: notice }
+        annotations:
+          summary: 'In the last hour, a Kafka or SQS client made a change that may delete or stop the work of others. Those protocols cannot return a warning.'
+          action: 'Run `naru topic describe TOPIC` to see who uses the topic. Undo the change if it was not intended. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          runbook: /docs/runbooks/harmful-change
       - alert: NaruWorkAtRisk
         expr: 'naru_work_notices{code="work-at-risk"} > 0'
         for: 1m

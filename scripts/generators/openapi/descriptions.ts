@@ -88,6 +88,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     getTopic:
       'Returns the partitions of a topic with their offsets, leaders and replicas, and the effective value of ' +
       'each setting. Offsets are null for a partition whose leader is unavailable.',
+    listTopicUses:
+      'Lists the queues, groups, schedules, webhooks and other features that depend on a topic. A change to the ' +
+      'topic can affect them, which its `dryRun` parameter shows.',
     alterTopic:
       'Changes the given settings and leaves the others unchanged. Set a value to null to restore its default. A ' +
       'new replication factor is applied in the background.',

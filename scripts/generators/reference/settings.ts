@@ -60,5 +60,31 @@ export function renderTopicAndQueueSettingsPage(): string {
     '## Queue settings',
     'Pass these settings in the body of `PUT /v1/topics/{topic}/queues/{queue}`.',
     markdownTable(['Setting', 'Meaning'], queueRows),
+    '## Effects of a change',
+    'The response to a change of a topic or queue lists its `effects` on those who use the topic, and repeats their ' +
+      'messages in `warnings`. An effect `deletes`, `stops`, `reorders`, `repeats`, `exposes` or `weakens`, or is a harmless ' +
+      '`note`. The uses can change at any time, so an effect never makes the broker refuse a request.',
+    markdownTable(
+      ['Where', 'What happens'],
+      [
+        [
+          '`?dryRun=true`, `--dry-run`, or `{ dryRun: true }` in `Admin`',
+          'Changes nothing, and also lists the effects that the request implies. It needs the permissions of the change',
+        ],
+        ['`--strict` or `NARU_STRICT=true`', 'Every harmful effect needs a confirmation or `--yes`'],
+        [
+          'A terminal without `--strict`',
+          'Prints the effects first, and waits five seconds before a deletion that the command does not imply',
+        ],
+        ['The console', 'Shows the harmful effects and asks'],
+        [
+          'Kafka and SQS',
+          'The broker logs `harmful-change`. If a known use is affected, the health report has that notice for an hour',
+        ],
+        ['`naru topic describe`, `GET /v1/topics/{topic}/uses`', 'Lists who uses the topic'],
+      ],
+    ),
+    'Names that the caller may not list are omitted. If a broker does not answer in time, or the cluster is below feature ' +
+      'level 10, the plan has the effect `uses-unknown`. A dry run does not check capacity limits.',
   )
 }

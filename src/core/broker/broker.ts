@@ -20,7 +20,7 @@ import { countLocalRecords, type FetchSession } from '../data/fetch/index.ts'
 import type { GroupService } from '../services/groups/index.ts'
 import type { GroupRetryService } from '../services/redelivery/index.ts'
 import type { AttemptHistory } from '../services/attempts/index.ts'
-import { type DeadLetterUsage, type QueueService, type WorkSurvey } from '../services/queues/index.ts'
+import type { QueueService } from '../services/queues/index.ts'
 import type { ScheduleService } from '../services/schedules/index.ts'
 import type { BatchBuilderPool, ProduceOutcome, ProduceRequest, ProduceSession } from '../data/produce/index.ts'
 import {
@@ -38,6 +38,7 @@ import {
   type BlockedMove,
 } from '../data/replication/index.ts'
 import type { ReplicaRepairManager } from '../data/repair/index.ts'
+import type { ChangeService } from '../services/changes/index.ts'
 import type { BrokerOptions } from './options.ts'
 import { type BrokerComponents, startBrokerComponents } from './start.ts'
 import { type BrokerStatus, collectBrokerStatus } from './broker-lifecycle.ts'
@@ -63,8 +64,7 @@ export class Broker {
   /** Reads and conditionally writes the keys of indexed topics. */
   readonly keys: KeyService
   readonly groups: GroupService
-  readonly deadLetterUsage: DeadLetterUsage
-  readonly workSurvey: WorkSurvey
+  readonly changes: ChangeService
   /** Retries the records that group members failed to process. */
   readonly retries: GroupRetryService
   readonly queues: QueueService
@@ -93,8 +93,7 @@ export class Broker {
     this.throughput = parts.traffic
     this.keys = parts.keys
     this.groups = parts.groups
-    this.deadLetterUsage = parts.deadLetterUsage
-    this.workSurvey = parts.workSurvey
+    this.changes = parts.changes
     this.retries = parts.retries
     this.queues = parts.queues
     this.attempts = parts.attempts

@@ -474,9 +474,40 @@ export const HEALTH_FINDING_CATALOGUE = {
       'had processed them. The queue will never deliver these records.',
     doNext:
       'Run `naru queue describe TOPIC QUEUE` to see the backlog and whether the queue is paused or limited. If ' +
-      'retention deleted the records, start more workers or increase the retention of the topic. Produce the lost ' +
+      'retention deleted the records, start more workers, and increase the retention of the topic or set its `keep` ' +
+      'to `both`. Produce the lost ' +
       'records again if they are still needed.',
     prevent: 'Set `keep` on the topic, so that records are deleted only after they are processed.',
+  },
+  'work-overdue': {
+    severity: 'warning',
+    scope: 'topic',
+    means:
+      'A topic with `keep` refuses new records, because it holds more than `overdueBytesMax` of unfinished records ' +
+      'beyond their retention.',
+    doNext:
+      'Run `naru topic describe TOPIC` to see the queue or group that holds them. Let it finish them, or delete it.',
+    prevent: 'Delete the groups that you create for debugging, and redrive or discard dead jobs.',
+  },
+  'writes-refused': {
+    severity: 'notice',
+    scope: 'topic',
+    means:
+      'The settings of a topic keep refusing its writers. The notice ends when the settings change, or ten minutes ' +
+      'after the last refusal.',
+    doNext:
+      'Run `naru topic describe TOPIC`, and change the setting or the writer. A compacted topic needs keys and no TTLs, ' +
+      '`keyIndex` excludes transactions, and `recordBytesMax` limits sizes. Kafka clients cannot write to a resized topic.',
+    prevent: 'Try a change with `--dry-run` first.',
+  },
+  'harmful-change': {
+    severity: 'notice',
+    scope: 'topic',
+    means:
+      'In the last hour, a Kafka or SQS client made a change that may delete or stop the work of others. Those ' +
+      'protocols cannot return a warning.',
+    doNext: 'Run `naru topic describe TOPIC` to see who uses the topic. Undo the change if it was not intended.',
+    prevent: 'Try a change with `--dry-run` on the command line first.',
   },
   'work-at-risk': {
     severity: 'notice',

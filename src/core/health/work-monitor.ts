@@ -6,6 +6,7 @@ import { retentionPeriodMs, retentionSizeBytes, type TopicConfig } from '../clus
 import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
 import { QUEUE_LOSS_REPORT_MS, sqsAdviceFor } from './coordinator-findings.ts'
 import { DeadLetterMonitor } from './dead-letter-findings.ts'
+import { collectStoppageFindings } from './stoppage-findings.ts'
 
 /** An unfinished record of a queue or group. */
 interface Work {
@@ -21,7 +22,15 @@ interface Work {
 
 type Statuses = Awaited<ReturnType<Broker['statuses']>>
 
-const CODES = ['work-at-risk', 'work-lost', 'group-idle', 'delete-done-blocked'] as const
+const CODES = [
+  'work-at-risk',
+  'work-lost',
+  'group-idle',
+  'delete-done-blocked',
+  'work-overdue',
+  'writes-refused',
+  'harmful-change',
+] as const
 const MEASUREMENT_CACHE_MS = 2_000
 const HOUR_MS = 3_600_000
 const LOSS_REPORT_MS = 7 * 24 * HOUR_MS
@@ -96,6 +105,7 @@ export class WorkMonitor {
     }
     this.#measured = [
       ...(await this.#undeliverableSchedules()),
+      ...(await collectStoppageFindings(broker)),
       ...risks.values(),
       ...(await this.#deadLetters.measure(LOSS_REPORT_MS)),
       ...this.#idleGroups(),

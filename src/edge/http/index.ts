@@ -34,6 +34,8 @@ export { CONNECTION_IDLE_TIMEOUT_S, disableIdleTimeout, restoreIdleTimeout } fro
 export type { ProcessMonitor } from './monitor.ts'
 export { negotiateFormat } from './negotiation.ts'
 export {
+  type ChangeRequestContext,
+  defineChangeHandler,
   submitTopicCommand,
   authorizeRecordCopyToTopics,
   topicCommandReplyToResponse,

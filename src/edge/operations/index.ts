@@ -1,9 +1,22 @@
 export { findRecordFault } from '../../core/data/produce/index.ts'
 export { VALUES_FIELD, parseAckBody, splitAckValues, toAckSettlement } from './ack-values.ts'
 export type { Broker } from './broker.ts'
-export { ensureTopic, submitTopicChange, type TopicChangeReply, trimPartition } from './changes/topic-changes.ts'
-export { deleteDoneWarning, findKeyIndexWarnings } from './changes/key-index-warnings.ts'
-export { findCleanupWarnings, findQueueWarnings, findTrimWarnings, lateRetryWarning } from './changes/work-warnings.ts'
+export {
+  checkAutoCreation,
+  changeTopic,
+  ensureTopic,
+  submitTopicChange,
+  type TopicChangeReply,
+  trimPartition,
+} from './changes/topic-changes.ts'
+export {
+  planQueueUpdate,
+  type ChangeRequest,
+  lateRetryWarning,
+  listUses,
+  observedEffect,
+  planFor,
+} from './changes/plans.ts'
 export { CoordinatorRouter, FAILOVER_TIMEOUT_MS } from './coordinator/coordinator-router.ts'
 export { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
 export { HttpGroupClient } from './coordinator/http-group-client.ts'

@@ -58,6 +58,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /v1/topics': 'somebody',
   'PUT /v1/topics/{topic}': 'create topic',
   'GET /v1/topics/{topic}': 'describe topic',
+  'GET /v1/topics/{topic}/uses': 'describe topic',
   'PATCH /v1/topics/{topic}': 'alter topic',
   'DELETE /v1/topics/{topic}': 'delete topic',
   'POST /v1/topics/{topic}/resize': 'alter topic',

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { createHmac } from 'node:crypto'
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { Admin } from '../../../src/client/index.ts'
 import { BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { PushEndpoint } from '../../support/push-endpoint.ts'
@@ -111,20 +112,20 @@ test('resizes a topic once when its partition count changes', async () => {
 })
 
 test('grows a topic that Kafka clients write to, and ignores the settings that the broker stored', async () => {
-  await apply('topics: {shared: {partitions: 2}}')
-  await broker.call('PATCH', '/v1/topics/shared', { config: { kafkaProducers: 'on', archive: 'off' } })
-  expect(await apply('topics: {shared: {partitions: 2}}', ['--dry-run'])).toMatchObject({ code: 0, out: '' })
-  expect((await broker.cli('export', 'shared')).out).not.toContain('kafkaProducers')
-  expect(await apply('topics: {shared: {partitions: 4}}')).toMatchObject({
+  await apply('topics: {grown: {partitions: 2}}')
+  await broker.call('PATCH', '/v1/topics/grown', { config: { kafkaProducers: 'on', archive: 'off' } })
+  expect(await apply('topics: {grown: {partitions: 2}}', ['--dry-run'])).toMatchObject({ code: 0, out: '' })
+  expect((await broker.cli('export', 'grown')).out).not.toContain('kafkaProducers')
+  expect(await apply('topics: {grown: {partitions: 4}}')).toMatchObject({
     code: 0,
-    err: expect.stringContaining('order'),
+    err: expect.stringContaining('Some keys move'),
   })
-  expect(await broker.call('GET', '/v1/topics/shared')).toMatchObject({
+  expect(await broker.call('GET', '/v1/topics/grown')).toMatchObject({
     config: { kafkaProducers: { value: 'on' } },
     partitions: [0, 1, 2, 3].map((partition) => ({ partition, state: 'active' })),
   })
-  expect((await apply('topics: {shared: {partitions: 3}}')).err).toContain('cannot lose partitions')
-  expect((await apply('topics: {shared: {partitions: 3, config: {kafkaProducers: off}}}')).code).toBe(0)
+  expect((await apply('topics: {grown: {partitions: 3}}')).err).toContain('cannot lose partitions')
+  expect((await apply('topics: {grown: {partitions: 3, config: {kafkaProducers: off}}}')).code).toBe(0)
 })
 
 test('warns when a file that omits order turns off key order', async () => {
@@ -133,6 +134,29 @@ test('warns when a file that omits order turns off key order', async () => {
     code: 0,
     err: expect.stringContaining('no longer run in order'),
   })
+})
+
+test('a harmful change needs --yes only with --strict, and a dry run lists its effects', async () => {
+  const manifest = (tags: string) =>
+    `topics: {tenants: {queues: {a: {paused: true, ${tags} push: {url: "${endpoint.url}/"}}}}}`
+  expect((await apply(manifest('tags: [a],'), ['--strict'])).code).toBe(0)
+  await broker.produce('tenants', [{ key: 'k', value: 1 }])
+  const warned = expect.stringContaining('will receive every record')
+  expect(await apply(manifest(''), [], { NARU_STRICT: 'true' })).toMatchObject({ code: 1, err: warned })
+  expect(await apply(manifest(''))).toMatchObject({ code: 0, err: warned })
+
+  const compact = (...options: string[]) =>
+    broker.cli('topic', 'alter', 'tenants', ...options, '--config', 'cleanup=compact')
+  expect(await compact('--dry-run')).toMatchObject({ code: 0, out: expect.stringContaining('deletes: The queue "a"') })
+  expect(await compact('--strict')).toMatchObject({ code: 1, err: expect.stringContaining('Pass --yes') })
+  expect((await broker.cli('topic', 'describe', 'tenants')).out).toMatch(/cleanup +delete.*Used by:.*queue +a /s)
+  const admin = new Admin({ brokers: broker.url })
+  expect(await admin.alterTopic('tenants', { config: { cleanup: 'compact' } }, { dryRun: true })).toMatchObject({
+    dryRun: true,
+  })
+  expect(await admin.planDeletion('tenants', 'a')).toContainEqual(expect.objectContaining({ code: 'unfinished-work' }))
+  expect((await admin.listTopicUses('tenants')).uses).toMatchObject([{ kind: 'records' }, { name: 'a', count: 1 }])
+  expect(await compact('--strict', '--yes')).toMatchObject({ code: 0, err: expect.stringContaining('The queue "a"') })
 })
 
 test('applies a changed secret and keeps the URL of the webhook', async () => {

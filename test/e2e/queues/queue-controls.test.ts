@@ -173,7 +173,7 @@ test('the topic list does not count transaction markers as records', async () =>
 test('records that are deleted before they are processed cause a log event, a metric and a health finding', async () => {
   await createQueue('trimmed', {}, numbered(5))
   expect((await broker.cli('topic', 'trim', 'trimmed', '--partition', '0', '--before', '3', '--yes')).err).toBe(
-    'naru: The queue "q" had not finished all records before offset 3.\n',
+    'naru: The queue "q" has not finished all records before offset 3.\n',
   )
   expect((await receive('trimmed')).records).toHaveLength(2)
   const read = async (path: string): Promise<string> => (await fetch(broker.url + path)).text()

@@ -119,7 +119,7 @@ test('a retry after the retention gets a warning, unless the topic keeps the job
   await admin.alterTopic('late', { config: { keep: 'both' } })
   expect(await post<object>('late', 'nack', { receipts: [receipt] })).toEqual({ count: 1 })
   expect((await broker.cli('topic', 'trim', 'late', '--partition', '0', '--before', '1', '--yes')).err).toContain(
-    'queue "q" had not finished',
+    'queue "q" has not finished',
   )
 })
 

@@ -44,6 +44,7 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   produceBatches: { parameters: { topic: 'orders', partition: 0 }, body: BINARY_BODY_PLACEHOLDER },
   createProducer: { body: {} },
   getTopic: { parameters: { topic: 'orders' } },
+  listTopicUses: { parameters: { topic: 'orders' } },
   listTopics: { parameters: { stats: true } },
   getPartition: { parameters: { topic: 'orders', partition: 0 } },
   headPartition: { parameters: { topic: 'orders', partition: 0 } },

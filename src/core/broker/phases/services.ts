@@ -21,9 +21,9 @@ import {
   QueueService,
   QUEUE_PROTOCOL,
   DEAD_LETTER_USAGE_PROTOCOL,
-  DeadLetterUsage,
   ResultEvictor,
   RESULTS_PROTOCOL,
+  countDeadLetterQueues,
 } from '../../services/queues/index.ts'
 import { ScheduleService, SCHEDULE_PROTOCOL } from '../../services/schedules/index.ts'
 import {
@@ -43,6 +43,7 @@ import {
   POWER_LOSS_PROTOCOL,
   PowerLossRecovery,
 } from '../../services/topics/index.ts'
+import { ChangeService } from '../../services/changes/index.ts'
 import type { BrokerOptions } from '../options.ts'
 import type { DataComponents } from './data.ts'
 
@@ -51,7 +52,7 @@ export interface ServiceComponents extends DataComponents {
   readonly groups: GroupService
   readonly queues: QueueService
   readonly attempts: AttemptHistory
-  readonly deadLetterUsage: DeadLetterUsage
+  readonly changes: ChangeService
   readonly workSurvey: WorkSurvey
   readonly retries: GroupRetryService
   readonly schedules: ScheduleService
@@ -98,7 +99,19 @@ export function createServices(options: BrokerOptions, data: DataComponents): Se
   // The archive service comes first, so that a topic's archived records are readable before any other service reads the
   // topic.
   const services = [archives, groups, queues, attempts, schedules, transactions, ...partitionTasks, ...queueTasks]
-  return { ...data, ...messaging, ...queueing, keys, archives, backups, services, commands: wiring.commands, resumer }
+  const changes = createChangeService(wiring, { ...messaging, queues })
+  return {
+    ...data,
+    ...messaging,
+    ...queueing,
+    changes,
+    keys,
+    archives,
+    backups,
+    services,
+    commands: wiring.commands,
+    resumer,
+  }
 }
 
 function createWiring(options: BrokerOptions, data: DataComponents): Wiring {
@@ -114,6 +127,26 @@ function createWiring(options: BrokerOptions, data: DataComponents): Wiring {
     image: () => metadata.image,
     createTopicOfCopies: (name) => topicCommands.submit({ kind: 'create-topic', name, config: { cleanup: 'delete' } }),
   }
+}
+
+function createChangeService(
+  { options, data, commands, internal, image }: Wiring,
+  services: Pick<ServiceComponents, 'queues' | 'groups' | 'schedules'>,
+): ChangeService {
+  const { identity, clock, timers, fetchPath, topicCommands } = data
+  return new ChangeService({
+    ...services,
+    nodeId: identity.nodeId,
+    clock,
+    timers,
+    commands,
+    image,
+    events: options.events,
+    topicDefaults: options.settings.topicDefaults,
+    isUpToDate: internal.isUpToDate,
+    statuses: (topic) => fetchPath.statuses(topic),
+    validateLocally: (command) => topicCommands.validate(command),
+  })
 }
 
 function createKeyService({ options, data }: Wiring): KeyService {
@@ -283,7 +316,7 @@ function createQueueServices(
     schedules,
     backups,
   }: Pick<ServiceComponents, 'keys' | 'groups' | 'transactions' | 'schedules' | 'backups'>,
-): Pick<ServiceComponents, 'queues' | 'attempts' | 'deadLetterUsage' | 'workSurvey'> & {
+): Pick<ServiceComponents, 'queues' | 'attempts' | 'workSurvey'> & {
   readonly tasks: readonly CoordinatorServiceLifecycle[]
 } {
   const { codec, events, random, meter, settings, halt } = options
@@ -349,16 +382,9 @@ function createQueueServices(
     hasLease: () => member.hasLease,
   })
 
-  const deadLetterUsage: DeadLetterUsage = new DeadLetterUsage({
-    nodeId,
-    clock,
-    timers,
-    image,
-    queues,
-    callRemoteBroker: commands.register(DEAD_LETTER_USAGE_PROTOCOL, (command) =>
-      deadLetterUsage.countLocalQueues(command),
-    ),
-  })
+  commands.register(DEAD_LETTER_USAGE_PROTOCOL, (command) =>
+    countDeadLetterQueues(clock, queues.localQueues(), command),
+  )
   const resultEvictor: ResultEvictor = new ResultEvictor({
     nodeId,
     clock,
@@ -394,7 +420,7 @@ function createQueueServices(
     hasRunningBackup: () => backups.runningCount > 0,
     callRemoteBroker: commands.register(CLEANUP_PROTOCOL, (command) => cleanupPlanner.handlePeerCommand(command)),
   })
-  return { queues, attempts, deadLetterUsage, workSurvey, tasks: [resultEvictor, cleanupPlanner] }
+  return { queues, attempts, workSurvey, tasks: [resultEvictor, cleanupPlanner] }
 }
 
 /** Creates the tasks that seal partitions and recover them after a loss. */

@@ -181,6 +181,8 @@ export const FEATURE_LEVELS = {
   fullCancellation: 10,
   /** A fair queue stores that its jobs have had keys. */
   storedFairness: 10,
+  /** Brokers tell each other which of their queues, groups and schedules use a topic. */
+  topicUses: 10,
 } as const
 
 export type Feature = keyof typeof FEATURE_LEVELS

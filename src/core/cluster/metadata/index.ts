@@ -110,12 +110,7 @@ export {
   type TopicConfigKey,
   type TopicConfigPatch,
 } from './topic-config.ts'
-export {
-  type PreviewableTopicCommand,
-  previewTopicCommand,
-  resetSettings,
-  type TopicDefaults,
-} from './topics/topics.ts'
+export { activeCount, resetSettings, type TopicDefaults } from './topics/topics.ts'
 export { exportPortableMetadata, parsePortableRecord } from './portable-metadata.ts'
 export { type BrokerLocation, hostOfBroker } from './placement/placement.ts'
 export {
@@ -139,3 +134,4 @@ export {
   kafkaFieldsOf,
 } from './kafka-topic-fields.ts'
 export { isReservedName, validateKafkaFieldsLevel } from './topics/kafka-topics.ts'
+export { type PreviewableTopicCommand, previewTopicCommand } from './topics/preview.ts'

@@ -122,6 +122,10 @@ export const LOG_EVENT_CATALOGUE = {
     'A Kafka client gave a topic settings that Naru ignores, or values that it replaced with the nearest supported ones.',
     'topic why',
   ),
+  'harmful-change': warn(
+    'A change to a topic may delete, stop or reorder work, and the Kafka or SQS client that made it could not be warned.',
+    'topic why',
+  ),
   'write-refused': info(
     'The broker has refused a write. This event is logged once a minute for each transport and error code.',
     'transport topic code',

@@ -204,7 +204,7 @@ export class GroupCoordinator implements TimerListener {
   async progress(topic: TopicImage): Promise<ReaderProgress | CoordinatorRefusal> {
     const loading = await this.#coordinator.confirmLeadership()
     if (loading !== null) return loading
-    const readers = this.#readersOf(topic)
+    const readers = this.readersOf(topic)
     const partitions = combineProgress(this.#progressOf(readers, topic))
     const claims = combineClaims([...readers.keys()].flatMap((group) => claimsOf(this.groups.get(group))))
     // Confirm leadership again and wait for the commit, because the offsets that were just read may not be replicated
@@ -221,8 +221,13 @@ export class GroupCoordinator implements TimerListener {
     )
   }
 
+  /** Resolves to true once the state is loaded, or to false if it is unavailable. */
+  async whenLoaded(): Promise<boolean> {
+    return this.#coordinator.isActive || (await this.#coordinator.confirmLeadership()) === null
+  }
+
   /** Returns the groups that hold records of a topic, with their offsets by partition. */
-  #readersOf({ id, name }: TopicImage): Map<string, Map<number, CommittedOffset>> {
+  readersOf({ id, name }: TopicImage): Map<string, Map<number, CommittedOffset>> {
     const readers = new Map<string, Map<number, CommittedOffset>>()
     const abandoned = new Map([...this.idleGroups()].filter(([group, usedAt]) => this.graceLeftMs(group, usedAt) === 0))
     for (const { name: group, members } of this.groups.values()) {

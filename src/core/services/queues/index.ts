@@ -18,7 +18,7 @@ export type {
   DeliveryReceipt,
   QueueSettlement,
 } from './machine/commands.ts'
-export { DEAD_LETTER_USAGE_PROTOCOL, DeadLetterUsage } from './dead-letters/dead-letter-usage.ts'
+export { DEAD_LETTER_USAGE_PROTOCOL, countDeadLetterQueues } from './dead-letters/dead-letter-usage.ts'
 export { ResultEvictor, RESULTS_PROTOCOL } from './results/result-evictor.ts'
 export { CONNECTION_LOST_REASON } from './machine/failure-reasons.ts'
 export { buildLeaseId } from './machine/lease-name.ts'
@@ -37,11 +37,11 @@ export {
   type SettingTable,
   type SettingValues,
 } from './machine/setting-table.ts'
-export { QUEUE_SETTINGS, type QueueSettings, redeliveryBackoffMs } from './machine/settings.ts'
+export { DEFAULT_QUEUE_SETTINGS, QUEUE_SETTINGS, type QueueSettings, redeliveryBackoffMs } from './machine/settings.ts'
 export { createQueueTopicLookup } from './queue-topics.ts'
 export { RECEIVER_TRANSPORTS, type ReceiverId } from './receiver-tracker.ts'
-export { needsSettlementDetails } from './requests.ts'
-export { JOB_STATES } from './machine/commands.ts'
+export { type QueuePreview, needsSettlementDetails } from './requests.ts'
+export { type QueueView, JOB_STATES } from './machine/commands.ts'
 export { LOSS_CAUSES } from './machine/removals.ts'
 export { QueueService } from './queues.ts'
 export { deriveSqsMessageId, SQS_DEDUPLICATION_HEADER, SQS_ID_HEADER, sqsMessageIdOf } from './sqs-message-id.ts'
@@ -50,3 +50,4 @@ export { KEY_LIMITS } from './inspection/busiest-keys.ts'
 export { CLEANUP_PROTOCOL, CleanupPlanner } from './cleanup/cleanup-planner.ts'
 export { WORK_SURVEY_PROTOCOL, WorkSurvey } from './cleanup/work-survey.ts'
 export { FINISHED_RECORDS_PROTOCOL, FinishedRecordDeleter } from './cleanup/finished-record-deleter.ts'
+export { selectsMore } from './machine/lifecycle.ts'

@@ -5,6 +5,7 @@
 import { QUEUES_TOPIC, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { TimerListener, TimerHandle } from '../../foundation/timers/index.ts'
 import type { EventLogger } from '../../foundation/ports/index.ts'
+import type { TopicId } from '../../foundation/base/index.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView, SettleReceiptsCommand } from './machine/commands.ts'
 import { queueKey, QueueMachine, type QueueMachineOptions } from './machine/queue-machine.ts'
@@ -192,6 +193,16 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
   /** Returns the applied state of all queues. It may be uncommitted, which is acceptable for metrics. */
   views(): readonly QueueView[] {
     return this.#machine?.views(null) ?? []
+  }
+
+  /** Resolves to true once the state is loaded, or to false if it is unavailable. */
+  async whenLoaded(): Promise<boolean> {
+    return this.#coordinator.isActive || (await this.#coordinator.confirmLeadership()) === null
+  }
+
+  /** Whether records of the topic are held for the successor of a deleted or changed queue. */
+  hasReservation(topicId: TopicId): boolean {
+    return [...(this.#machine?.reservations.of(topicId) ?? [])].length > 0
   }
 
   /**

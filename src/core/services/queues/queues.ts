@@ -5,13 +5,19 @@
 // A call for a queue that another broker coordinates fails with `not-coordinator`, which identifies that broker. The
 // edge is responsible for forwarding the request.
 
-import { WeightedSemaphore, isInternalName, isValidResourceName, limits } from '../../foundation/base/index.ts'
+import {
+  WeightedSemaphore,
+  isInternalName,
+  isValidResourceName,
+  limits,
+  type TopicId,
+} from '../../foundation/base/index.ts'
 import { FEATURE_LEVELS, hasFeature, isArchived, QUEUES_TOPIC, type Feature } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../../foundation/ports/index.ts'
 import type { QueueCommand, QueueCommandKind, QueueId, QueueReply, QueueView } from './machine/commands.ts'
 import { skipReasonOf } from './machine/job-state.ts'
-import type { QueueState } from './machine/queue.ts'
+import { QueueState } from './machine/queue.ts'
 import { PUSH_SETTINGS, pushOrigin } from './machine/push-settings.ts'
 import { queueKey } from './machine/queue-machine.ts'
 import { requiredFeatureLevel } from './machine/setting-table.ts'
@@ -58,6 +64,7 @@ import {
   type SettledReceipts,
   needsSettlementDetails,
   queueUpgradeRefusal,
+  type QueuePreview,
 } from './requests.ts'
 import { type MinRequiredOffsetProviders, AcknowledgedRecordTrimmer } from './cleanup/acknowledged-record-trimmer.ts'
 import { BULK_WAIT_MS, DEAD_LETTER_POLL_INTERVAL_MS } from './dead-letters/bulk-operation-runner.ts'
@@ -78,6 +85,8 @@ import type { QueueCommandSender } from './peer-commands.ts'
 import type { FinishedRecordDeleter } from './cleanup/finished-record-deleter.ts'
 import { LateRetryDetector } from './cleanup/late-retry-detector.ts'
 import { type ExposedJob, ExposedJobFinder } from './inspection/exposed-job-finder.ts'
+import { decidePutQueue } from './machine/lifecycle.ts'
+import { decideSetOrder } from './machine/reordering.ts'
 
 /** The broker services that the queue service depends on. */
 export interface QueueServiceOptions
@@ -267,11 +276,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if ('kind' in name) return name
     if (!isValidResourceName(name.queue)) return { kind: 'invalid-name', field: 'queue', name: name.queue }
     const { featureLevel } = this.#routes.image
-    const required = Math.max(
-      requiredFeatureLevel(QUEUE_SETTINGS, { ...request.settings, paused: request.isPausedIfNew }),
-      request.push ? Math.max(FEATURE_LEVELS.push, requiredFeatureLevel(PUSH_SETTINGS, { ...request.push })) : 0,
-    )
-    if (featureLevel < required) return queueUpgradeRefusal(featureLevel, required)
+    const tooNew = this.#checkFeatureLevel(request)
+    if (tooNew !== null) return tooNew
     // Workers declare their queue on every start. Read the current settings first, so that no other broker is contacted
     // if they are unchanged.
     const known = await this.#submit(name, { kind: 'describe', ...name })
@@ -309,7 +315,6 @@ export class QueueService implements CoordinatorServiceLifecycle {
           isPushNew,
           isPushChanged,
           readWithOldTags,
-          hasNewTags,
           missesRecords: isNew && !put.startsLate && starts.length > 0,
           queue: await this.#describer.describe(view),
         }
@@ -353,10 +358,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
     address: QualifiedQueueName,
     order: QueueView['settings']['order'],
   ): Promise<DescribedQueue | QueueServiceRefusal> {
-    const { image } = this.#routes
-    if (!hasFeature(image, 'reordering')) return queueUpgradeRefusal(image.featureLevel, FEATURE_LEVELS.reordering)
-    if (image.topicNamed(address.topic)?.sqs !== undefined)
-      return { kind: 'order-fixed', queue: address.queue, why: 'sqs' }
+    const fixed = this.#checkReordering(address)
+    if (fixed !== null) return fixed
     const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
     let reply = await this.#request(address, (name) => ({ kind: 'set-order', ...name, order }))
     if (reply.kind !== 'described') return reply
@@ -368,11 +371,6 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async describe(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
     const reply = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
     return reply.kind === 'described' ? this.#describer.describe(reply.view) : reply
-  }
-
-  /** Lists a topic's queues on all brokers. Returns none if a coordinator is unavailable. */
-  listEverywhere(topicId: QueueId['topicId']): Promise<MinRequiredOffsets['queues']> {
-    return this.#trimmer.listQueues(topicId)
   }
 
   /** Lists the queues of a topic that this broker coordinates, sorted by name. */
@@ -624,6 +622,54 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async countDeadReasons(address: QualifiedQueueName, limit: number): Promise<DeadReasonCounts | QueueServiceRefusal> {
     const queue = await this.#stateOf(address)
     return 'kind' in queue ? queue : countDeadReasons(queue, limit, () => this.#fetchPath.waiting.yieldToEventLoop())
+  }
+
+  #checkFeatureLevel({ settings, isPausedIfNew, push }: PutQueueRequest): QueueServiceRefusal | null {
+    const { featureLevel } = this.#routes.image
+    const required = Math.max(
+      requiredFeatureLevel(QUEUE_SETTINGS, { ...settings, paused: isPausedIfNew }),
+      push ? Math.max(FEATURE_LEVELS.push, requiredFeatureLevel(PUSH_SETTINGS, { ...push })) : 0,
+    )
+    return featureLevel < required ? queueUpgradeRefusal(featureLevel, required) : null
+  }
+
+  #checkReordering({ topic, queue }: QualifiedQueueName): QueueServiceRefusal | null {
+    const { image } = this.#routes
+    if (!hasFeature(image, 'reordering')) return queueUpgradeRefusal(image.featureLevel, FEATURE_LEVELS.reordering)
+    return image.topicNamed(topic)?.sqs === undefined ? null : { kind: 'order-fixed', queue, why: 'sqs' }
+  }
+
+  /** Decides a request to `put` without committing it. Its topic need not exist. */
+  async previewPut(request: PutQueueRequest, placeholderId: TopicId): Promise<QueuePreview | QueueServiceRefusal> {
+    const { image } = this.#routes
+    const topic = image.topicNamed(request.topic)
+    const found = this.#checkFeatureLevel(request) ?? (topic && (await this.#stateOf(request)))
+    if (found !== null && 'kind' in found && found.kind !== 'unknown-queue') return found
+    const name = { topicId: topic?.id ?? placeholderId, queue: request.queue }
+    const context = { now: this.#fetchPath.nowMs(), has: (feature: Feature) => hasFeature(image, feature) }
+    const state =
+      found instanceof QueueState
+        ? found
+        : new QueueState(name, { ...context, now: () => context.now, freeBytes: () => 0 })
+    const { reply } = decidePutQueue(state, { ...request, ...name, kind: 'put-queue', starts: [] }, context, () => 0)
+    if (reply.kind === 'put') return this.#previewOf(state, reply.view)
+    return reply.kind === 'deleting' || reply.kind === 'deleted' ? { kind: 'coordinator-loading' } : reply
+  }
+
+  /** Describes a queue without contacting other brokers, as it is or as it would be with another order. */
+  async preview(
+    address: QualifiedQueueName,
+    order?: QueueView['settings']['order'],
+  ): Promise<QueuePreview | QueueServiceRefusal> {
+    const state = (order === undefined ? null : this.#checkReordering(address)) ?? (await this.#stateOf(address))
+    if ('kind' in state) return state
+    if (state.record === null) return { kind: 'unknown-queue', ...state.name }
+    const { reply } = decideSetOrder(state, order ?? state.record.settings.order)
+    return reply.kind === 'described' ? this.#previewOf(state, reply.view) : reply
+  }
+
+  #previewOf({ record }: QueueState, view: QueueView): QueuePreview {
+    return { before: record?.settings ?? null, queue: this.#describer.describeUnmeasured(view) }
   }
 
   /** Returns the stored settings of a queue. Unlike `describe`, it contacts no other broker. */

@@ -91,6 +91,13 @@ export interface PutQueueRequest extends QualifiedQueueName {
   readonly from: QueueStartPosition
 }
 
+/** A queue as a request would leave it. */
+export interface QueuePreview {
+  /** The current settings, or null if the queue does not exist. */
+  readonly before: DescribedQueue['settings'] | null
+  readonly queue: DescribedQueue
+}
+
 export interface PutQueueResult {
   readonly isNew: boolean
   /** Whether this request enabled push. If so, the request's `secretIfNew` is now the signing secret. */
@@ -99,7 +106,6 @@ export interface PutQueueResult {
   readonly isPushChanged: boolean
   /** Number of ready and deferred records at the time that this request changed the tags, or 0 if it did not. */
   readonly readWithOldTags: number
-  readonly hasNewTags: boolean
   /** Whether a new queue that starts at the earliest record misses records that were deleted or finished. */
   readonly missesRecords: boolean
   readonly queue: DescribedQueue

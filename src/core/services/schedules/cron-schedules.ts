@@ -4,10 +4,10 @@
 import { forEachTimeSliced, type TopicId, yieldToEventLoop } from '../../foundation/base/index.ts'
 import { FEATURE_LEVELS, hasFeature } from '../../cluster/metadata/index.ts'
 import type { Clock, Codec, CronEvaluator, EventLogger } from '../../foundation/ports/index.ts'
-import type { RecordFieldSpans } from '../../storage/record/index.ts'
+import { RecordFieldSpans } from '../../storage/record/index.ts'
 import type { CronScheduleRecord, CronRule, MissedOccurrencePolicy } from './machine/records.ts'
 import type { CronReply, ScheduleCommand } from './machine/commands.ts'
-import { buildScheduledRecordBatch, ScheduledRecordWriter } from './machine/scheduled-record.ts'
+import { buildScheduledRecordBatch, ScheduledRecordWriter, decodeScheduledRecord } from './machine/scheduled-record.ts'
 import type { CoordinatorRegistry, NotCoordinatorRefusal } from '../coordinator/index.ts'
 import type { TopicRouter } from '../../data/replicas/index.ts'
 import type { ScheduleServiceRefusal } from './requests.ts'
@@ -114,6 +114,28 @@ export class CronSchedules {
         counts.set(name, (counts.get(name) ?? 0) + 1)
     })
     return counts
+  }
+
+  /** Describes the records of this broker's schedules for a topic. Resolves to null if a coordinator is unavailable. */
+  async describeRecords(topic: string): Promise<{ name: string; isKeyless: boolean; recordBytes: number }[] | null> {
+    const spans = new RecordFieldSpans()
+    const found: { name: string; isKeyless: boolean; recordBytes: number }[] = []
+    const settled = await Promise.all(
+      Array.from(this.#context.coordinators.all(), async (coordinator) => {
+        if ((await coordinator.submit({ kind: 'settle' })).kind !== 'done') return false
+        await forEachTimeSliced(this.#context.clock, [...coordinator.machine.crons.byName.values()], (cron) => {
+          if (cron.topic !== topic) return
+          decodeScheduledRecord(Uint8Array.fromBase64(cron.record), spans)
+          found.push({
+            name: cron.name,
+            isKeyless: spans.keyStart < 0 || spans.ttlMs > 0,
+            recordBytes: spans.payloadBytes,
+          })
+        })
+        return true
+      }),
+    )
+    return settled.includes(false) || 'kind' in this.otherCoordinators() ? null : found
   }
 
   #toView({ record, ...cron }: CronScheduleRecord): CronScheduleView {

@@ -76,17 +76,23 @@ export class TopicCommandService {
     return this.#context.quota.partitionsMax
   }
 
+  /** Returns an error if the command needs an archive or a feature level that is missing. */
+  validate(command: TopicCommand): Extract<MetadataReply, { kind: 'invalid-topic' }> | null {
+    if (!this.#context.hasArchive && enablesArchiving(command)) return NO_ARCHIVE_STORAGE_ERROR
+    if (command.kind !== 'create-topic' && command.kind !== 'alter-topic' && command.kind !== 'add-partitions')
+      return null
+    const errors = validateKafkaFieldsLevel(this.#context.metadata.image, command)
+    return errors.length > 0 ? { kind: 'invalid-topic', errors } : null
+  }
+
   /** Submits a command. Resolves once it is committed and applied to the local replicas. */
   async submit(command: TopicCommand): Promise<MetadataReply | PartitionLimitRefusal> {
     const { space, quota, metadata, forwarding, startup } = this.#context
     // The partition limit counts open partitions.
     if (startup.allOpened !== null) await startup.allOpened
     if (!this.#context.isReady()) return { kind: 'closing' }
-    if (!this.#context.hasArchive && enablesArchiving(command)) return NO_ARCHIVE_STORAGE_ERROR
-    if (command.kind === 'create-topic' || command.kind === 'alter-topic' || command.kind === 'add-partitions') {
-      const errors = validateKafkaFieldsLevel(metadata.image, command)
-      if (errors.length > 0) return { kind: 'invalid-topic', errors }
-    }
+    const invalid = this.validate(command)
+    if (invalid !== null) return invalid
     if (space.isLow && this.#createsPartitions(command)) return { kind: 'no-space' }
     const forward = (): Promise<MetadataReply> =>
       command.kind === 'resize-topic' ? this.#resize(command) : forwarding.submit(command)

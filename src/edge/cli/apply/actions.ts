@@ -5,8 +5,8 @@ import { escapeControlChars, escapeControlCharsPerLine } from '../../../core/fou
 import type { Config } from '../../config.ts'
 import type { StartupTask } from '../../node/index.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
-import { confirmByTypingName } from '../confirm.ts'
 import { CommandError, EXIT_CODES, print, printJson, printSummary, tryPrint, warn } from '../output.ts'
+import { confirmEffects, isStrict } from '../changes.ts'
 import { listTopicNames, readClusterResources, requireVisibleSettings } from './cluster-resources.ts'
 import { executePlan } from './execute.ts'
 import { buildManifest } from './export.ts'
@@ -16,9 +16,11 @@ import { findUncompared, formatStep, hasSecrets, planChanges, type PlanOptions, 
 import { labelOf, type Resource } from './resources.ts'
 import { findWarnings } from './warnings.ts'
 import { formatYaml } from './yaml-text.ts'
+import { addEffects } from './effects.ts'
 
 export interface ApplyOptions extends ApiClientOptions, PlanOptions {
   yes?: true
+  strict?: true
   json?: true
   secretsDir?: string
 }
@@ -29,7 +31,7 @@ export interface ExportOptions extends ApiClientOptions {
 }
 
 export async function applyManifest(file: string, options: ApplyOptions): Promise<void> {
-  const onWarning = (message: string): void => warn(escapeControlChars(message))
+  const onWarning = withoutRepeats((message) => warn(escapeControlChars(message)))
   const declared = readManifest(file, options.dryRun && onWarning)
   const api = new ApiClient(options)
   const steps = await plan(api, declared, onWarning, options)
@@ -45,19 +47,20 @@ export async function applyManifest(file: string, options: ApplyOptions): Promis
     const losses = describeLosses(steps)
     if (losses !== null && !options.yes && !isatty(0))
       throw new CommandError(`${losses}\nNothing was changed. Pass --yes to confirm.`)
-    if (losses !== null)
-      await confirmByTypingName(options, 'apply', () => `${losses}\nDiscarded data cannot be restored.`)
+    const effects = steps.flatMap((step) => step.effects ?? [])
+    await confirmEffects(options, 'apply', effects, losses && `${losses}\nDiscarded data cannot be restored.`)
     await executePlan(api, steps, { secretsDir: options.secretsDir, onWarning })
   }
   if (options.json)
     await printJson(
-      changes.map(({ action, resource: { kind, topic, name }, differences, losses }) => ({
+      changes.map(({ action, resource: { kind, topic, name }, differences, losses, effects = [] }) => ({
         action,
         kind,
         topic,
         name,
         differences,
         losses,
+        ...(effects.length > 0 && { effects }),
       })),
     )
   const hasUncompared = steps.some(({ action, resource }) => action === 'keep' && hasSecrets(resource.settings))
@@ -72,7 +75,7 @@ export function createApplyTask(file: string, secretsDir: string | undefined, co
   const declared = readManifest(file)
   return async (fetchLocally, events) => {
     const api = new ApiClient({ server: 'http://localhost', keyFile: config.adminKeyFile, fetch: fetchLocally })
-    const onWarning = (why: string): void => events.warn('manifest-warning', { why })
+    const onWarning = withoutRepeats((why) => events.warn('manifest-warning', { why }))
     const steps = await plan(api, declared, onWarning)
     const losses = describeLosses(steps)
     if (losses !== null)
@@ -113,13 +116,25 @@ async function plan(
   api: ApiClient,
   declared: readonly Resource[],
   onWarning: (message: string) => void,
-  options: PlanOptions = {},
+  options: Partial<ApplyOptions> = {},
 ): Promise<Step[]> {
   const cluster = await readClusterResources(api, topicNames(declared))
   if (!options.dryRun) requireVisibleSettings(cluster)
-  const steps = planChanges(declared, cluster, options)
+  const steps = await addEffects(api, planChanges(declared, cluster, options), cluster)
+  for (const { resource, effects = [] } of steps)
+    for (const { kind, isImplied, message } of effects)
+      if (!isImplied || (kind !== 'note' && isStrict(options))) onWarning(`${labelOf(resource)}: ${message}`)
   for (const warning of await findWarnings(api, steps, cluster)) onWarning(warning)
   return checkNewQueues(api, steps, onWarning)
+}
+
+/** The response to a change repeats the warnings of its plan. */
+function withoutRepeats(onWarning: (message: string) => void): (message: string) => void {
+  const seen = new Set<string>()
+  return (message) => {
+    if (!seen.has(message)) onWarning(message)
+    seen.add(message)
+  }
 }
 
 function topicNames(resources: readonly Resource[]): string[] {

@@ -3,6 +3,7 @@
 import type { Command } from 'commander'
 import { QUIET_OPTION } from '../output.ts'
 import { CLUSTER_SERVER_OPTION_HELP, createRemoteSubcommandFactory } from '../remote-command.ts'
+import { STRICT_OPTION } from '../changes.ts'
 import type { ApplyOptions, ExportOptions } from './actions.ts'
 
 export function addApplyCommands(program: Command): void {
@@ -11,6 +12,7 @@ export function addApplyCommands(program: Command): void {
     .option('--dry-run', 'only print the changes, and exit with code 6 if there are any')
     .option('--prune', 'delete the undeclared queues, webhooks and schedules of declared topics')
     .option('--yes', 'confirm changes that may discard data or weaken its protection')
+    .option(...STRICT_OPTION)
     .option('--secrets-dir <folder>', 'save the URLs of new webhooks and the signing secrets of new push queues here')
     .option(...QUIET_OPTION)
     .addHelpText('after', '\nThe file name - means standard input.\n\nExample:\n  naru apply naru.yaml --dry-run')

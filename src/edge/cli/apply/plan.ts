@@ -1,6 +1,7 @@
 // Compares the declared resources with those of a cluster, and describes each change and its risks.
 
 import { pushOrigin } from '../../../core/services/queues/index.ts'
+import type { Effect } from '../../../core/services/changes/index.ts'
 import { parseDurationMs } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'
 import { findConflicts } from './conflicts.ts'
@@ -29,8 +30,13 @@ export interface Step {
   /** The settings in the cluster, or null if the resource does not exist. */
   readonly current: Settings | null
   readonly differences: readonly Difference[]
-  /** The ways in which the step may discard data or weaken its protection. */
+  /**
+   * The ways in which the step may discard data or weaken its protection, whoever uses the topic. They always need a
+   * confirmation, so a new one would fail existing deployments.
+   */
   readonly losses: readonly string[]
+  /** The harmful ones need a confirmation with `--strict`. */
+  readonly effects?: readonly Effect[]
 }
 
 export interface PlanOptions {

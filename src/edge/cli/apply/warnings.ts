@@ -3,7 +3,7 @@
 import type { BrokerList } from '../../../../openapi/client/types.gen.ts'
 import type { ApiClient } from '../api-client.ts'
 import { flatten, type Step } from './plan.ts'
-import { groupOf, labelOf, type Resource, hasKafkaProducers } from './resources.ts'
+import { groupOf, labelOf, type Resource } from './resources.ts'
 
 const SHELL_VARIABLE = /\$[A-Z_][A-Z\d_]+\b/
 
@@ -30,12 +30,6 @@ function* warningsOf(step: Step, brokers: number, isPaused: boolean): Generator<
   for (const [setting, value] of Object.entries(flatten(given))) {
     if (setting.startsWith('push.') && typeof value === 'string' && SHELL_VARIABLE.test(value))
       yield `${setting} is sent as written, because variables are not expanded. Write {env: NAME} instead`
-  }
-  for (const { setting, from } of step.current === null ? [] : step.differences) {
-    if (setting === 'order' && from === 'key')
-      yield 'jobs with the same key will no longer run in order. To keep their order, set order: key'
-    if (setting === 'partitions' && hasKafkaProducers(step.resource.settings))
-      yield 'Kafka clients write to it, so it grows instead of being resized. Keys that move may be read out of order'
   }
   const wanted = minInSyncReplicasOf(step)
   if (wanted > brokers)

@@ -5,7 +5,6 @@ import { type Command, Option } from 'commander'
 import type { HeldRecords, QueueList, QueuePage, Settled } from '../../../../openapi/client/types.gen.ts'
 import { QUEUE_SETTINGS } from '../../../core/services/queues/index.ts'
 import type { QueueView, TopicView } from '../../wire/index.ts'
-import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
 import { CommandError, print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
@@ -13,6 +12,7 @@ import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { formatCount } from '../estimated-count.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { parseDurationOption } from '../duration.ts'
+import { addChangeOptions, type ChangeOptions, runChange } from '../changes.ts'
 import { runBulkOperation, warnOfEvictedRecords } from './bulk-operation.ts'
 import { addResultCommand } from './job-result.ts'
 import { addJobCommands } from './jobs.ts'
@@ -62,8 +62,9 @@ export function addQueueCommand(program: Command): void {
     .command('queue')
     .description('create, list, describe, pause, receive from, redrive and delete queues')
   const sub = createRemoteSubcommandFactory(group)
+  const change: typeof sub = (usage, description) => addChangeOptions(sub(usage, description))
 
-  const createCommand = sub(
+  const createCommand = change(
     'create <topic> <queue>',
     'create a queue, or update the given settings of an existing queue',
   )
@@ -91,12 +92,16 @@ export function addQueueCommand(program: Command): void {
     (topic: string, queue: string, options: QueueCommandOptions) => setPaused(topic, queue, 'resume', options),
   )
 
-  sub(
+  change(
     'order <topic> <queue> <order>',
     'change the delivery order to key or none, and keep the state of all jobs',
-  ).action(async (topic: string, queue: string, order: string, options: QueueCommandOptions) => {
-    const view = await new ApiClient(options).call<QueueView>('POST', `${queuePath(topic, queue)}/order`, { order })
-    return options.json === true ? printJson(view) : print(`set the order of ${queue} to ${view.order}\n`)
+  ).action(async (topic: string, queue: string, order: string, options: ChangeOptions) => {
+    await runChange<QueueView>(options, {
+      name: queue,
+      request: ['POST', `${queuePath(topic, queue)}/order`, { order }],
+      print: (view) =>
+        options.json === true ? printJson(view) : print(`set the order of ${queue} to ${view.order}\n`),
+    })
   })
 
   sub('describe <topic> <queue>', 'show the settings of a queue, its job counts by state and its receivers').action(
@@ -212,38 +217,46 @@ export function addQueueCommand(program: Command): void {
   addPushCommands(sub, queuePath)
   addAttemptCommands(sub, queuePath)
 
-  sub(
+  change(
     'purge <topic> <queue>',
     'drop all records of a queue, including leased and dead ones; other readers still get them',
-  )
-    .option(...SKIP_CONFIRMATION_OPTION)
-    .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
-      await confirmByTypingName(options, queue, () => `Drop all records of queue ${queue} of topic ${topic}?`)
-      const view = await new ApiClient(options).call<QueueView>('POST', `${queuePath(topic, queue)}/purge`)
-      return options.json === true ? printJson(view) : print(`purged ${queue}\n`)
+  ).action(async (topic: string, queue: string, options: ChangeOptions) => {
+    await runChange(options, {
+      name: queue,
+      request: ['POST', `${queuePath(topic, queue)}/purge`],
+      question: () => `Drop all records of queue ${queue} of topic ${topic}?`,
+      print: (view) => (options.json === true ? printJson(view) : print(`purged ${queue}\n`)),
     })
+  })
 
-  sub('delete <topic> <queue>', 'delete a queue and its delivery state; other readers still get its records')
-    .option(...SKIP_CONFIRMATION_OPTION)
-    .action(async (topic: string, queue: string, options: QueueCommandOptions & { yes?: boolean }) => {
-      await confirmByTypingName(options, queue, () => `Delete queue ${queue} of topic ${topic}?`)
-      const api = new ApiClient(options)
-      const deleted = await api.call('DELETE', queuePath(topic, queue))
-      // The key may not be allowed to describe the topic.
-      const described = await api.call<TopicView>('GET', `/v1/topics/${encodeURIComponent(topic)}`).catch(() => null)
-      if (described?.partitions.some(({ kept }) => kept !== undefined) === true)
-        warn(
-          'any unfinished jobs stay for an hour, so that a new queue can take them. After that, cleanup may delete them',
-        )
-      return options.json === true ? printJson(deleted) : print(`deleted ${queue}\n`)
-    })
+  change('delete <topic> <queue>', 'delete a queue and its delivery state; other readers still get its records').action(
+    async (topic: string, queue: string, options: ChangeOptions) => {
+      await runChange(options, {
+        name: queue,
+        request: ['DELETE', queuePath(topic, queue)],
+        question: () => `Delete queue ${queue} of topic ${topic}?`,
+        print: (deleted) => printDeletion(topic, queue, options, deleted),
+      })
+    },
+  )
 }
 
-async function create(topic: string, queue: string, options: QueueCommandOptions & { from?: string }): Promise<void> {
+async function printDeletion(topic: string, queue: string, options: ChangeOptions, deleted: unknown): Promise<void> {
+  const api = new ApiClient(options)
+  // The key may not be allowed to describe the topic.
+  const described = await api.call<TopicView>('GET', `/v1/topics/${encodeURIComponent(topic)}`).catch(() => null)
+  if (described?.partitions.some(({ kept }) => kept !== undefined) === true)
+    warn('any unfinished jobs stay for an hour, so that a new queue can take them. After that, cleanup may delete them')
+  return options.json === true ? printJson(deleted) : print(`deleted ${queue}\n`)
+}
+
+async function create(topic: string, queue: string, options: ChangeOptions & { from?: string }): Promise<void> {
   const body = { from: options.from, ...settingsFromOptions(QUEUE_SETTINGS, options) }
-  const view = await new ApiClient(options).call<QueueView>('PUT', queuePath(topic, queue), body)
-  for (const warning of view.warnings ?? []) warn(warning)
-  await printQueue(options, view)
+  await runChange<QueueView>(options, {
+    name: queue,
+    request: ['PUT', queuePath(topic, queue), body],
+    print: (view) => printQueue(options, view),
+  })
 }
 
 async function list(topic: string | undefined, options: QueueCommandOptions): Promise<void> {

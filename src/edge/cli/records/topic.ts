@@ -3,27 +3,21 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/metadata/index.ts'
+import { partitionChangeWarning, type Usage } from '../../../core/services/changes/index.ts'
 import {
   TOPIC_LIST_SORT_KEYS,
   type TopicListView,
   type TopicView,
   type TrimResponseView,
-  partitionChangeWarning,
   parseAmount,
 } from '../../wire/index.ts'
-import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from '../confirm.ts'
-import { formatBytes, print, printJson, printTable, type TableData, warn } from '../output.ts'
+import { formatBytes, print, printJson, printTable, type TableData } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'
 import { ApiClient } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
+import { addChangeOptions, type ChangeOptions, runChange } from '../changes.ts'
 import { verifyTopic } from './topic-verify.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
-
-interface TopicOptions {
-  server: string
-  json?: boolean
-  yes?: boolean
-}
 
 interface CreateOptions {
   partitioner?: string
@@ -48,17 +42,18 @@ const path = (topic: string): string => `/v1/topics/${encodeURIComponent(topic)}
 export function addTopicCommand(program: Command): void {
   const topic = program.command('topic').description('create, list, describe, alter, resize, trim and delete topics')
   const sub = createRemoteSubcommandFactory(topic)
+  const change: typeof sub = (usage, description) => addChangeOptions(sub(usage, description))
 
-  sub('create <topic>', 'create a topic; succeeds if the topic already exists with the same settings')
+  change('create <topic>', 'create a topic; succeeds if the topic already exists with the same settings')
     .option('--partitions <count>', 'number of partitions', parseNonNegativeIntegerOption)
     .option('--replication-factor <n>', 'number of replicas of each partition', parseNonNegativeIntegerOption)
     .option('--config <key=value...>', 'topic settings, such as retentionMs=86400000', parseSetting, {})
     .option(...PARTITIONER_OPTION)
     .addHelpText('after', '\nExample:\n  naru topic create orders --partitions 4 --config retentionMs=604800000')
-    .action(async (name: string, options: TopicOptions & CreateOptions) => {
+    .action(async (name: string, options: ChangeOptions & CreateOptions) => {
       const { partitions, replicationFactor, config, partitioner } = options
       const body = { partitions, replicationFactor, config, partitioner }
-      await printTopic(options, await new ApiClient(options).call<TopicView>('PUT', path(name), body))
+      await changeTopic(options, name, ['PUT', path(name), body])
     })
 
   sub('list', 'list topics')
@@ -68,7 +63,7 @@ export function addTopicCommand(program: Command): void {
         .choices(TOPIC_LIST_SORT_KEYS)
         .default('name'),
     )
-    .action(async (options: TopicOptions & { prefix?: string; sort: string }) => {
+    .action(async (options: ChangeOptions & { prefix?: string; sort: string }) => {
       const topics = await listAll(new ApiClient(options), options.prefix ?? '', options.sort)
       if (options.json === true) await printJson(topics)
       else
@@ -87,12 +82,9 @@ export function addTopicCommand(program: Command): void {
         )
     })
 
-  sub('describe <topic>', 'show the partitions, offsets and effective settings of a topic').action(
-    async (name: string, options: TopicOptions) =>
-      printTopic(options, await new ApiClient(options).call<TopicView>('GET', path(name))),
-  )
+  sub('describe <topic>', 'show the partitions, offsets, effective settings and uses of a topic').action(describeTopic)
 
-  sub('alter <topic>', 'change topic settings; the value null, as in retentionMs=null, restores the default')
+  change('alter <topic>', 'change topic settings; the value null, as in retentionMs=null, restores the default')
     .option('--config <key=value...>', `settings: ${TOPIC_CONFIG_KEYS.join(', ')}`, parseSetting)
     .option(...PARTITIONER_OPTION)
     .option('--replication-factor <n>', 'number of replicas of each partition', parseNonNegativeIntegerOption)
@@ -104,61 +96,50 @@ Run naru topic describe to see the current values.
 Example (retain at most 1 GB per partition, for at most one day):
   naru topic alter orders --config retentionBytes=1000000000 retentionMs=86400000`,
     )
-    .action(async (name: string, options: TopicOptions & AlterOptions) => {
+    .action(async (name: string, options: ChangeOptions & AlterOptions) => {
       const { config, replicationFactor, partitioner } = options
       const body = { config, replicationFactor, partitioner }
-      await printTopic(options, await new ApiClient(options).call<TopicView>('PATCH', path(name), body))
+      await changeTopic(options, name, ['PATCH', path(name), body])
     })
 
-  sub('resize <topic>', 'change the number of partitions, and keep the records of each key in order')
+  change('resize <topic>', 'change the number of partitions, and keep the records of each key in order')
     .requiredOption('--partitions <count>', 'new number of partitions', parseNonNegativeIntegerOption)
     .addHelpText('after', '\nThe current partitions become read-only, and are removed once retention has emptied them.')
-    .action(async (name: string, options: TopicOptions & { partitions: number }) => {
+    .action(async (name: string, options: ChangeOptions & { partitions: number }) => {
       const body = { count: options.partitions }
-      await printTopic(options, await new ApiClient(options).call<TopicView>('POST', `${path(name)}/resize`, body))
+      await changeTopic(options, name, ['POST', `${path(name)}/resize`, body])
     })
 
-  sub(
+  change(
     'grow <topic>',
     'add partitions to a topic; existing records do not move, but some keys map to a new partition afterwards',
   )
     .requiredOption('--partitions <count>', 'new total number of partitions', parseNonNegativeIntegerOption)
-    .option(...SKIP_CONFIRMATION_OPTION)
-    .action(async (name: string, options: TopicOptions & { partitions: number }) => {
-      await confirmIfCompacted(options, name, 'grow')
-      const body = { count: options.partitions }
-      await printTopic(options, await new ApiClient(options).call<TopicView>('POST', `${path(name)}/partitions`, body))
+    .action(async (name: string, options: ChangeOptions & { partitions: number }) => {
+      await changeTopic(options, name, ['POST', `${path(name)}/partitions`, { count: options.partitions }], 'grow')
     })
 
-  sub('delete <topic>', 'delete a topic and all its records')
-    .option(...SKIP_CONFIRMATION_OPTION)
-    .action(async (name: string, options: TopicOptions) => {
-      const remote = new ApiClient(options)
-      await confirmByTypingName(
-        options,
+  change('delete <topic>', 'delete a topic and all its records').action(
+    async (name: string, options: ChangeOptions) => {
+      await runChange(options, {
         name,
-        async () => `Delete topic ${name} and ${await describeTopicContents(remote, name)}?`,
-      )
-      await remote.call('DELETE', path(name))
-      if (options.json === true) await printJson({ deleted: name })
-      else await print(`deleted ${name}\n`)
-    })
+        request: ['DELETE', path(name)],
+        question: async () => `Delete topic ${name} and ${await describeTopicContents(new ApiClient(options), name)}?`,
+        print: () => (options.json === true ? printJson({ deleted: name }) : print(`deleted ${name}\n`)),
+      })
+    },
+  )
 
-  sub('retire <topic>', 'make a partition read-only and delete it after a delay')
+  change('retire <topic>', 'make a partition read-only and delete it after a delay')
     .requiredOption('--partition <number>', 'partition number', parseNonNegativeIntegerOption)
     .requiredOption(
       '--after-ms <ms>',
       'how long the partition remains readable before it is deleted',
       parseNonNegativeIntegerOption,
     )
-    .option(...SKIP_CONFIRMATION_OPTION)
-    .action(async (name: string, options: TopicOptions & { partition: number; afterMs: number }) => {
-      await confirmIfCompacted(options, name, 'retire')
+    .action(async (name: string, options: ChangeOptions & { partition: number; afterMs: number }) => {
       const retire = `${path(name)}/partitions/${options.partition}/retire`
-      await printTopic(
-        options,
-        await new ApiClient(options).call<TopicView>('POST', retire, { afterMs: options.afterMs }),
-      )
+      await changeTopic(options, name, ['POST', retire, { afterMs: options.afterMs }], 'retire')
     })
 
   sub('verify <topic>', 'verify the checksums of every replica and repair corrupt batches')
@@ -169,30 +150,54 @@ Example (retain at most 1 GB per partition, for at most one day):
     )
     .action(verifyTopic)
 
-  sub('trim <topic>', 'delete the records of a partition that are before an offset')
+  change('trim <topic>', 'delete the records of a partition that are before an offset')
     .requiredOption('--partition <number>', 'partition number', parseNonNegativeIntegerOption)
     .requiredOption('--before <offset>', 'first offset to retain', parseNonNegativeIntegerOption)
-    .option(...SKIP_CONFIRMATION_OPTION)
-    .action(async (name: string, options: TopicOptions & { partition: number; before: number }) => {
+    .action(async (name: string, options: ChangeOptions & { partition: number; before: number }) => {
       const { partition, before } = options
-      await confirmByTypingName(
-        options,
+      await runChange<TrimResponseView>(options, {
         name,
-        () => `Delete all records of partition ${partition} before offset ${before}?`,
-      )
-      const body = { partition, beforeOffset: before }
-      const response = await new ApiClient(options).call<TrimResponseView>('POST', `${path(name)}/trim`, body)
-      for (const warning of response.warnings ?? []) warn(warning)
-      if (options.json === true) await printJson(response)
-      else await print(`${name} partition ${options.partition} now starts at offset ${response.logStartOffset}\n`)
+        request: ['POST', `${path(name)}/trim`, { partition, beforeOffset: before }],
+        question: () => `Delete all records of partition ${partition} before offset ${before}?`,
+        print: (response) =>
+          options.json === true
+            ? printJson(response)
+            : print(`${name} partition ${partition} now starts at offset ${response.logStartOffset}\n`),
+      })
     })
 }
 
-function confirmIfCompacted(options: TopicOptions, name: string, change: 'grow' | 'retire'): Promise<void> {
-  return confirmByTypingName(options, name, async () => {
+/** With `movesKeys`, a terminal asks before it changes a compacted topic. */
+function changeTopic(
+  options: ChangeOptions,
+  name: string,
+  request: [string, string, object],
+  movesKeys?: 'grow' | 'retire',
+): Promise<void> {
+  const question = async (): Promise<string | null> => {
+    if (movesKeys === undefined) return null
     const { config } = await new ApiClient(options).call<TopicView>('GET', path(name))
-    return config.cleanup.value === 'delete' ? null : partitionChangeWarning(change, true)
-  })
+    return config.cleanup.value === 'delete' ? null : partitionChangeWarning(movesKeys, true)
+  }
+  return runChange<TopicView>(options, { name, request, question, print: (topic) => printTopic(options, topic) })
+}
+
+async function describeTopic(name: string, options: ChangeOptions): Promise<void> {
+  const api = new ApiClient(options)
+  // Brokers before version 0.6.0 do not list the uses.
+  const [topic, usage] = await Promise.all([
+    api.call<TopicView>('GET', path(name)),
+    api.call<Usage>('GET', `${path(name)}/uses`).catch(() => null),
+  ])
+  if (options.json === true) return printJson({ ...topic, ...(usage && { usage }) })
+  await printTopic(options, topic)
+  const uses = usage?.uses.filter(({ kind }) => kind !== 'records') ?? []
+  if (uses.length === 0) return
+  await print(`\nUsed by${usage!.isComplete ? '' : ' (a broker has not reported its uses)'}:\n`)
+  await printTable(
+    ['USE', 'NAME', 'OF TOPIC', 'RECORDS'],
+    uses.map((use) => [use.kind, use.name, use.topic, use.count]),
+  )
 }
 
 /** Describes a topic's record count and size for the delete prompt. Throws if the topic does not exist. */
@@ -227,8 +232,7 @@ async function listAll(remote: ApiClient, prefix: string, sort: string): Promise
  * Prints a topic's partitions and offsets, then its effective settings and their sources (topic, broker default or
  * built-in default).
  */
-async function printTopic(options: TopicOptions, topic: TopicView): Promise<void> {
-  for (const warning of topic.warnings ?? []) warn(warning)
+async function printTopic(options: ChangeOptions, topic: TopicView): Promise<void> {
   if (options.json === true) return printJson(topic)
   await print(`${topic.topic}  (${topic.topicId})\n\n`)
   await printTable(...buildPartitionsTable(topic))

@@ -1,106 +1,41 @@
 // Submits a topic command to the controller and converts the reply to a topic description or a problem.
 
-import { type TopicCommand, type TopicImage, findPartition } from '../../../core/cluster/metadata/index.ts'
+import type { TopicImage, PreviewableTopicCommand } from '../../../core/cluster/metadata/index.ts'
+import { TopicRoutingTable } from '../../../core/data/replicas/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
-import { type Problem, refusalToProblem, topicView, partitionChangeWarning } from '../../wire/index.ts'
-import { jsonResponse, problemResponse } from '../responses.ts'
 import {
-  findKeyIndexWarnings,
-  findCleanupWarnings,
-  type Broker,
-  submitTopicChange,
-  type TopicChangeReply,
-} from '../../operations/index.ts'
-import type { ControlPathDeps } from './table.ts'
+  type Problem,
+  refusalToProblem,
+  topicView,
+  DRY_RUN_ABOUT,
+  planFields,
+  type PlanView,
+} from '../../wire/index.ts'
+import { jsonResponse, problemResponse } from '../responses.ts'
+import { type TopicChangeReply, type ChangeRequest, changeTopic } from '../../operations/index.ts'
+import type { ControlPathDeps, ControlRequestContext } from './table.ts'
+import { defineQueryParamHandler, flagParameter } from './query-definition.ts'
 
-const RESIZE_WARNING =
-  'TypeScript producers of version 0.3.0 and earlier fail the sends that meet a sealed partition. ' +
-  'Send those records again.'
+const DRY_RUN_QUERY = { dryRun: flagParameter(DRY_RUN_ABOUT) }
 
-export async function submitTopicCommand(path: ControlPathDeps, command: TopicCommand): Promise<Response> {
-  const warnings = warningsAbout(path.broker, command) ?? (await deadLetterWarningsAbout(path.broker, command))
-  const known = command.kind === 'alter-topic' ? path.broker.image.topicNamed(command.name) : null
-  const before = known && path.broker.metadataRouteOf(known).config
-  const reply = await submitTopicChange(path.broker, command)
-  if ((reply.kind === 'created' || reply.kind === 'altered') && 'config' in command) {
-    const topic = path.broker.image.topicById(reply.topic.id)
-    const changed = Object.keys(command.config ?? {})
-    const found =
-      topic === null ? [] : await findKeyIndexWarnings(path.broker, topic, changed, reply.kind === 'created')
-    if (topic !== null)
-      found.push(
-        ...(await findCleanupWarnings(path.broker, topic, before)),
-        ...findLagWarnings(path.broker, topic, changed),
-      )
-    if (found.length > 0) return topicCommandReplyToResponse(path, reply, [...(warnings ?? []), ...found])
-  }
-  return topicCommandReplyToResponse(path, reply, warnings)
+export type ChangeRequestContext = ControlRequestContext & ChangeRequest
+
+/** Defines the handler of an operation that supports a dry run. */
+export function defineChangeHandler(
+  handler: (path: ControlPathDeps, call: ChangeRequestContext) => Promise<Response>,
+): ReturnType<typeof defineQueryParamHandler> {
+  return defineQueryParamHandler(DRY_RUN_QUERY, (path, call) =>
+    handler(path, { ...call, topic: call.address.topic, isDryRun: call.query.dryRun }),
+  )
 }
 
-function findLagWarnings(broker: Broker, topic: TopicImage, changed: readonly string[]): string[] {
-  const { config, active } = broker.metadataRouteOf(topic)
-  const { cleanup, compactionLagMs: min, compactionLagMsMax: max } = config
-  if (max < 0 || !changed.some((name) => name === 'cleanup' || name.startsWith('compactionLagMs'))) return []
-  if (cleanup === 'delete')
-    return [
-      `compactionLagMsMax has no effect, and a tombstone erases nothing, because topic "${topic.name}" is not ` +
-        'compacted. With cleanup=compact, it keeps only the latest record of each key.',
-    ]
-  const warnings: string[] = []
-  if (max < min)
-    warnings.push(
-      `compactionLagMs (${min}) overrides the shorter compactionLagMsMax (${max}), so replaced and deleted values of ` +
-        `topic "${topic.name}" stay readable for that long. Lower compactionLagMs.`,
-    )
-  if (config.kafkaProducers === 'on' && active.length > 1)
-    warnings.push(
-      `Kafka and HTTP clients choose different partitions of topic "${topic.name}" for the same key. ` +
-        'To erase a key over HTTP, write its tombstone to each partition that holds it.',
-    )
-  return warnings
-}
-
-/** Returns the warnings about settings with which a dead-letter topic rejects copies. */
-async function deadLetterWarningsAbout(broker: Broker, command: TopicCommand): Promise<string[] | undefined> {
-  if (command.kind !== 'alter-topic' && command.kind !== 'create-topic') return undefined
-  const { keyIndex, cleanup } = (command.config ?? {}) as { keyIndex?: unknown; cleanup?: unknown }
-  const isUnfit = keyIndex === 'on' || (cleanup ?? 'delete') !== 'delete'
-  if (!isUnfit || !(await broker.deadLetterUsage.isUsed(command.name))) return undefined
-  const effect =
-    keyIndex === 'on'
-      ? 'With a key index, it rejects all dead jobs'
-      : 'With compaction, it rejects dead jobs without a key'
-  return [
-    `Topic "${command.name}" is the dead-letter topic of a queue. ${effect}, which then stay only in their queue. ` +
-      'Undo this setting, or change the "deadLetter" of the queue.',
-  ]
-}
-
-/** Returns the warnings about a command that moves keys to other partitions, or deletes idempotency keys early. */
-function warningsAbout(broker: Broker, command: TopicCommand): string[] | undefined {
-  if (command.kind !== 'add-partitions' && command.kind !== 'retire-partition' && command.kind !== 'resize-topic')
-    return undefined
-  const topic = broker.image.topicNamed(command.name)
-  if (topic === null) return undefined
-  const activeCount = topic.partitions.filter(({ state }) => state === 'active').length
-  if (command.kind === 'resize-topic') return command.count === activeCount ? undefined : [RESIZE_WARNING]
-  const { cleanup, idempotencyMs } = broker.metadataRouteOf(topic).config
-  const isCompacted = cleanup !== 'delete'
-  const isGrowing = command.kind === 'add-partitions'
-  const movesKeys = isGrowing
-    ? command.count > activeCount
-    : isCompacted || findPartition(topic, command.partition)?.state === 'active'
-  const warnings = movesKeys ? [partitionChangeWarning(isGrowing ? 'grow' : 'retire', isCompacted)] : []
-  if (!isGrowing) {
-    const nowMs = broker.nowMs()
-    const retiredAt = findPartition(topic, command.partition)?.retirement?.retiredAt ?? nowMs
-    if (nowMs + command.afterMs < retiredAt + idempotencyMs)
-      warnings.push(
-        `The partition and its idempotency keys will be deleted before idempotencyMs (${idempotencyMs}) has passed. ` +
-          'After that, a retry of an earlier write to this topic may be stored again or fail with key-conflict.',
-      )
-  }
-  return warnings.length > 0 ? warnings : undefined
+export async function submitTopicCommand(
+  path: ControlPathDeps,
+  request: ChangeRequest,
+  command: PreviewableTopicCommand,
+): Promise<Response> {
+  const { reply, effects } = await changeTopic(path.broker, request, command)
+  return topicCommandReplyToResponse(path, reply, planFields(effects, request.isDryRun))
 }
 
 /**
@@ -129,11 +64,11 @@ export async function topicResponse(
   { broker }: ControlPathDeps,
   topic: TopicImage,
   status = 200,
-  warnings?: string[],
+  plan?: PlanView,
 ): Promise<Response> {
   const statuses = await broker.statuses(topic)
   return jsonResponse(
-    { ...topicView(broker.image, topic, broker.metadataRouteOf(topic), statuses, broker.queueKeep), warnings },
+    { ...topicView(broker.image, topic, broker.metadataRouteOf(topic), statuses, broker.queueKeep), ...plan },
     status,
   )
 }
@@ -141,7 +76,7 @@ export async function topicResponse(
 export async function topicCommandReplyToResponse(
   path: ControlPathDeps,
   reply: TopicChangeReply,
-  warnings?: string[],
+  plan?: PlanView,
 ): Promise<Response> {
   switch (reply.kind) {
     case 'created':
@@ -149,12 +84,16 @@ export async function topicCommandReplyToResponse(
     case 'altered':
     case 'grown':
     case 'retiring': {
+      if (plan?.dryRun === true) {
+        const route = new TopicRoutingTable(reply.topic, path.broker.metadataRouteOf(reply.topic).defaults, [])
+        return jsonResponse({ ...topicView(path.broker.image, reply.topic, route, new Map()), ...plan })
+      }
       const topic = path.broker.image.topicById(reply.topic.id)
       if (topic === null) return problemResponse(refusalToProblem({ kind: 'unknown-topic', name: reply.topic.name }))
-      return topicResponse(path, topic, reply.kind === 'created' ? 201 : 200, warnings)
+      return topicResponse(path, topic, reply.kind === 'created' ? 201 : 200, plan)
     }
     case 'deleted':
-      return jsonResponse({ topic: reply.topic.name, topicId: reply.topic.id })
+      return jsonResponse({ topic: reply.topic.name, topicId: reply.topic.id, ...plan })
     case 'producer-ids':
       return jsonResponse({ producerId: reply.firstId, producerEpoch: 0 }, 201)
     default:

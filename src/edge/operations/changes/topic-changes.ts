@@ -2,14 +2,40 @@
 
 import type { Partitioner } from '../../../core/foundation/base/index.ts'
 import type { Broker as CoreBroker } from '../../../core/broker/index.ts'
-import { type TopicCommand, type TopicConfigPatch, isReservedName } from '../../../core/cluster/metadata/index.ts'
+import {
+  type TopicConfigPatch,
+  type PreviewableTopicCommand,
+  type TopicImage,
+  isReservedName,
+} from '../../../core/cluster/metadata/index.ts'
+import type { Effect } from '../../../core/services/changes/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { type Broker, coreOf } from '../broker.ts'
+import { type ChangeRequest, observedEffect, planOptionsOf } from './plans.ts'
 
 export type TopicChangeReply = Awaited<ReturnType<CoreBroker['submit']>>
 
-export function submitTopicChange(broker: Broker, command: TopicCommand): Promise<TopicChangeReply> {
-  return coreOf(broker).submit(command)
+/** Plans a change and, unless the request is a dry run, makes it. */
+export async function changeTopic(
+  broker: Broker,
+  request: ChangeRequest,
+  command: PreviewableTopicCommand,
+): Promise<{ reply: TopicChangeReply; effects: Effect[] }> {
+  const plan = await broker.changes.planCommand(command, planOptionsOf(request))
+  if (request.isDryRun) return plan
+  const reply = await coreOf(broker).submit(command)
+  const isIndexed = reply.kind === 'altered' && command.kind === 'alter-topic' && command.config['keyIndex'] === 'on'
+  const misplaced = isIndexed ? await countMisplacedRecords(broker, reply.topic) : 0
+  return { reply, effects: misplaced === 0 ? plan.effects : [...plan.effects, misplacedKeysEffect(misplaced)] }
+}
+
+/** Makes a change for a client whose protocol has no warnings. The log and the health report show its harmful effects. */
+export async function submitTopicChange(broker: Broker, command: PreviewableTopicCommand): Promise<TopicChangeReply> {
+  // The readers of the health report have different grants.
+  const plan = await broker.changes.planCommand(command, { isDryRun: false, maySee: () => false })
+  const reply = await coreOf(broker).submit(command)
+  if (reply.kind === plan.reply.kind) broker.changes.report(command.name, plan.effects)
+  return reply
 }
 
 export function trimPartition(
@@ -21,16 +47,53 @@ export function trimPartition(
   return coreOf(broker).trim(topic, partition, beforeOffset)
 }
 
-/** Creates a topic on its first use, if automatic creation is enabled and the caller has the `create` permission. */
+type AutoCreationRefusal =
+  | { readonly kind: 'unknown-topic'; readonly name: string }
+  | { readonly kind: 'may-not-create'; readonly topic: string }
+
+/** A missing topic is created on its first use if that is enabled and the caller has the `create` permission. */
+export function checkAutoCreation(
+  broker: Broker,
+  caller: AuthenticatedCaller,
+  name: string,
+): AutoCreationRefusal | null {
+  if (!broker.autoCreates || isReservedName(broker.image, name)) return { kind: 'unknown-topic', name }
+  return caller.mayOnTopic('create', name) ? null : { kind: 'may-not-create', topic: name }
+}
+
 export async function ensureTopic(
   broker: Broker,
   caller: AuthenticatedCaller,
   name: string,
   fields?: { readonly config: TopicConfigPatch; readonly partitioner?: Partitioner },
-): Promise<TopicChangeReply | { readonly kind: 'may-not-create'; readonly topic: string }> {
+): Promise<TopicChangeReply | AutoCreationRefusal> {
   const topic = broker.image.topicNamed(name)
   if (topic !== null) return { kind: 'exists', topic }
-  if (!broker.autoCreates || isReservedName(broker.image, name)) return { kind: 'unknown-topic', name }
-  if (!caller.mayOnTopic('create', name)) return { kind: 'may-not-create', topic: name }
-  return submitTopicChange(broker, { kind: 'create-topic', name, isAuto: true, ...fields })
+  return (
+    checkAutoCreation(broker, caller, name) ??
+    submitTopicChange(broker, { kind: 'create-topic', name, isAuto: true, ...fields })
+  )
+}
+
+function misplacedKeysEffect(count: number | null): Effect {
+  return observedEffect(
+    'keys-misplaced',
+    (count === null ? 'The index is still loading, and will omit any records' : `The index omits ${count} records`) +
+      ' whose key belongs to another partition, as after a change of the partition count. Those keys read as ' +
+      'missing or stale until you write them again.',
+  )
+}
+
+/** Returns null if the index of a partition is not available within a few seconds. */
+async function countMisplacedRecords(broker: Broker, { name, partitions }: TopicImage): Promise<number | null> {
+  if (partitions.length === 1) return 0
+  const range = { topic: name, from: 0, since: null, keys: null, recordsMax: 1, bytesMax: 1, withValues: false }
+  let count = 0
+  for (const page of await Promise.all(
+    partitions.map(({ partition }) => broker.keys.readState({ ...range, partition })),
+  )) {
+    if (page.kind !== 'state') return null
+    count += page.misplacedRecords
+  }
+  return count
 }

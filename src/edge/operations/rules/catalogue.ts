@@ -28,6 +28,7 @@ const RULES = {
   listTopics: { needs: [['describe', 'listed-topics']] },
   createTopic: { needs: [['create', 'topic']], audit: 'topic' },
   getTopic: { needs: [['describe', 'topic']] },
+  listTopicUses: { needs: [['describe', 'topic']] },
   alterTopic: { needs: [['alter', 'topic']], audit: 'topic' },
   deleteTopic: { needs: [['delete', 'topic']], audit: 'topic' },
   resizeTopic: { needs: [['alter', 'topic']], audit: 'topic' },

@@ -30,6 +30,16 @@ interface RouteSeries {
 }
 
 const DENIAL_STATUSES: ReadonlySet<number> = new Set([401, 403, 429])
+/** The codes of all transports with which the settings of a topic refuse a write. */
+const SETTING_REFUSALS: ReadonlySet<string> = new Set([
+  'key-required',
+  'key-index-off',
+  'record-too-large',
+  'unsupported',
+  'INVALID_RECORD',
+  'MESSAGE_TOO_LARGE',
+  'POLICY_VIOLATION',
+])
 /** A refused write is logged once in this time for each error code. */
 const LOG_INTERVAL_MS = 60_000
 
@@ -89,6 +99,8 @@ export class OperationRecorder {
     if (quota !== 'produceBytes') return
     const topic = broker.image.topicNamed(name)
     const nowMs = broker.monotonicMs()
+    if (topic !== null && SETTING_REFUSALS.has(code))
+      broker.changes.troubles.note('writes-refused', topic, `${code} over ${transport}`, nowMs)
     if (nowMs - known.loggedAtMs < LOG_INTERVAL_MS) return
     known.loggedAtMs = nowMs
     events.info('write-refused', { transport, topic: topic?.name ?? null, code })

@@ -17,6 +17,7 @@ import {
   type RequestHeaderMap,
   FORWARDED_HEADER,
   FORWARDED_HEADER_VALUE_TOPIC_CREATED,
+  QueryParams,
 } from '../../http/index.ts'
 import { confirmTopicError, isTopicError, ensureTopic as ensureTopicOnUse } from '../../operations/index.ts'
 import { removeTicketParam } from '../admission/authorize.ts'
@@ -192,12 +193,13 @@ export class RequestForwarder {
     { topics, ensureTopic, findRemote, toProblem }: CoordinatorLookup<Refusal>,
     call: HttpRequestContext,
   ): Promise<Response | HttpRequestContext> {
+    const mayCreate = method === 'PUT' && QueryParams.valueIn(call.queryText, 'dryRun') !== 'true'
     if (!this.#hasTopics(topics)) {
       const refusal = await this.#broker.member.catchUp()
       if (refusal !== null) return problemResponse(refusalToProblem(refusal))
-      const createError = method === 'PUT' && ensureTopic !== undefined ? await ensureTopic() : null
+      const createError = mayCreate && ensureTopic !== undefined ? await ensureTopic() : null
       if (createError !== null) return problemResponse(toProblem(createError))
-    } else if (method === 'PUT' && target === 'queue') {
+    } else if (mayCreate && target === 'queue') {
       // The name may still resolve to a deleted topic, and a queue that is created on it would vanish. Without a
       // controller, the request continues with the local metadata.
       await this.#broker.member.catchUp()

@@ -10,6 +10,7 @@ import {
   RECEIVER_TRANSPORTS,
   type UnacknowledgedState,
 } from '../../../core/services/queues/index.ts'
+import { PLAN_FIELDS } from '../schemas/effects.ts'
 import { PushRequestSchema, QueuePushSchema } from './push-schemas.ts'
 import { RECEIPT_PATTERN } from './receipt.ts'
 import { ReceiverNameSchema } from './receiver-name.ts'
@@ -403,13 +404,7 @@ export const QueueSchema = z
       .describe(
         'Present while delivery pauses after a change to key order, until the queue has read the keys of its jobs.',
       ),
-    warnings: z
-      .array(z.string())
-      .optional()
-      .describe(
-        'Warnings about settings that the broker could not fully apply, or with which jobs can be lost. ' +
-          'Present only in the response to the request that creates or updates the queue.',
-      ),
+    ...PLAN_FIELDS,
     partitions: z
       .array(
         z.object({
@@ -536,7 +531,9 @@ export const QueueSettlementResponseSchema = z
       ),
   })
   .openapi('Settled')
-export const QueueDeletedSchema = z.object({ topic: TopicNameSchema, queue: QueueName }).openapi('QueueDeleted')
+export const QueueDeletedSchema = z
+  .object({ topic: TopicNameSchema, queue: QueueName, ...PLAN_FIELDS })
+  .openapi('QueueDeleted')
 
 /**
  * Builds the API view of a queue. The dead-letter topic is omitted unless `isTopicVisible` allows the caller to see it.

@@ -17,6 +17,7 @@ import {
   resolveTopicConfig,
 } from '../../../core/cluster/metadata/index.ts'
 import { ResourceNameSchema } from './text-patterns.ts'
+import { PLAN_FIELDS } from './effects.ts'
 
 export const TopicNameSchema = ResourceNameSchema.openapi({ example: 'orders' }).describe('Name of the topic.')
 
@@ -289,10 +290,7 @@ export const TopicSchema = z
       .optional()
       .describe('How keys are mapped to partitions, such as `murmur2`. Omitted if it is `naru`.'),
     sqs: z.boolean().optional().describe('True if the topic was created as an SQS queue. Otherwise omitted.'),
-    warnings: z
-      .array(z.string())
-      .optional()
-      .describe('Side effects of the change, such as keys that move. Present only in the response to a change.'),
+    ...PLAN_FIELDS,
   })
   .openapi('Topic')
 
@@ -300,6 +298,7 @@ export const TopicDeletedSchema = z
   .object({
     topic: TopicNameSchema,
     topicId: z.string().describe('Unique id of the topic. A topic that is recreated with the same name gets a new id.'),
+    ...PLAN_FIELDS,
   })
   .openapi('TopicDeleted')
 export const TrimResponseSchema = z
@@ -307,10 +306,7 @@ export const TrimResponseSchema = z
     topic: TopicNameSchema,
     partition: z.int().describe('Partition number, starting at 0.'),
     logStartOffset: OffsetSchema.describe('Offset of the oldest record that remains.'),
-    warnings: z
-      .array(z.string())
-      .optional()
-      .describe('Present if a queue or consumer group had not finished the deleted records.'),
+    ...PLAN_FIELDS,
   })
   .openapi('Trimmed')
 

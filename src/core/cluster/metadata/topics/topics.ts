@@ -268,20 +268,6 @@ export function decideDeleteTopic(
   }
 }
 
-export type PreviewableTopicCommand = ClusterCommandOf<'create-topic' | 'alter-topic' | 'add-partitions'>
-
-/** Returns the reply that the controller would give for this image. A new topic has a placeholder id. */
-export function previewTopicCommand(
-  image: ClusterImage,
-  command: PreviewableTopicCommand,
-  now: number,
-  defaults: TopicDefaults,
-): TopicReply {
-  if (command.kind === 'alter-topic') return decideAlterTopic(image, command, now, defaults).reply
-  if (command.kind === 'add-partitions') return decideAddPartitions(image, command).reply
-  return decideCreateTopic(image, command, now, defaults, () => 'a'.repeat(20) as TopicId).reply
-}
-
 export function activeCount({ partitions }: TopicImage): number {
   return partitions.filter(({ state }) => state === 'active').length
 }

@@ -81,6 +81,19 @@ export class QueueDescriber {
     return this.#withActivity(await this.#withOldestTime(measured, this.#times))
   }
 
+  /** Describes a queue without its backlog, which other brokers may have to count. */
+  describeUnmeasured(view: QueueView): DescribedQueue {
+    const places = view.places.map((place) => ({ ...place, backlog: null, isEstimate: false }))
+    return {
+      ...view,
+      places,
+      oldestAt: null,
+      delayedCount: null,
+      receivers: this.#context.receiversOf(view),
+      isUnattended: false,
+    }
+  }
+
   /** Describes one queue without using cached append times. */
   async describe(view: QueueView): Promise<DescribedQueue> {
     return (await this.describeAll([view]))[0]

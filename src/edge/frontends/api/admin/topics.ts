@@ -3,6 +3,7 @@
 
 import type { TopicRoutingTable } from '../../../../core/data/replicas/index.ts'
 import { hasFeature, REPLICATION_UPGRADE_REQUIRED_MESSAGE } from '../../../../core/cluster/metadata/index.ts'
+import { isInternalName } from '../../../../core/foundation/base/index.ts'
 import {
   RetirePartitionRequestSchema,
   AddPartitionsRequestSchema,
@@ -22,6 +23,9 @@ import {
   TrimResponseSchema,
   ResizeTopicOpenApiSchema,
   omitUndefined,
+  planFields,
+  type PlanView,
+  TopicUsesSchema,
 } from '../../../wire/index.ts'
 import {
   jsonResponse,
@@ -32,8 +36,10 @@ import {
   type ControlPathDeps,
   type ControlOperation,
   withAuditDetails,
+  type ChangeRequestContext,
+  defineChangeHandler,
 } from '../../../http/index.ts'
-import { findTrimWarnings, trimPartition } from '../../../operations/index.ts'
+import { trimPartition, listUses, planFor } from '../../../operations/index.ts'
 
 export const topicOperations: readonly ControlOperation[] = [
   {
@@ -49,7 +55,7 @@ export const topicOperations: readonly ControlOperation[] = [
       200: { about: 'The topic already exists, and its settings match the request.', shape: TopicSchema },
     },
     problems: ['malformed', 'invalid', 'internal-topic', 'topic-exists', 'limit-reached'],
-    run: createTopic,
+    ...defineChangeHandler(createTopic),
   },
   {
     id: 'getTopic',
@@ -63,6 +69,17 @@ export const topicOperations: readonly ControlOperation[] = [
     run: getTopic,
   },
   {
+    id: 'listTopicUses',
+    method: 'GET',
+    path: '/v1/topics/{topic}/uses',
+    leader: 'any',
+    tag: 'topics',
+    summary: 'List who uses a topic',
+    responses: { 200: { about: 'The uses of the topic.', shape: TopicUsesSchema } },
+    problems: ['invalid', 'unknown-topic'],
+    run: listTopicUses,
+  },
+  {
     id: 'alterTopic',
     method: 'PATCH',
     path: '/v1/topics/{topic}',
@@ -72,7 +89,7 @@ export const topicOperations: readonly ControlOperation[] = [
     body: { shape: AlterTopicOpenApiSchema, isOptional: false },
     responses: { 200: { about: 'The updated topic.', shape: TopicSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic'],
-    run: alterTopic,
+    ...defineChangeHandler(alterTopic),
   },
   {
     id: 'deleteTopic',
@@ -83,7 +100,7 @@ export const topicOperations: readonly ControlOperation[] = [
     summary: 'Delete a topic and its records',
     responses: { 200: { about: 'The topic was deleted.', shape: TopicDeletedSchema } },
     problems: ['invalid', 'internal-topic', 'unknown-topic'],
-    run: deleteTopic,
+    ...defineChangeHandler(deleteTopic),
   },
   {
     id: 'resizeTopic',
@@ -95,7 +112,7 @@ export const topicOperations: readonly ControlOperation[] = [
     body: { shape: ResizeTopicOpenApiSchema, isOptional: false },
     responses: { 200: { about: 'The resized topic.', shape: TopicSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'limit-reached', 'resize-unavailable'],
-    run: resizeTopic,
+    ...defineChangeHandler(resizeTopic),
   },
   {
     id: 'addPartitions',
@@ -107,7 +124,7 @@ export const topicOperations: readonly ControlOperation[] = [
     body: { shape: AddPartitionsOpenApiSchema, isOptional: false },
     responses: { 200: { about: 'The updated topic.', shape: TopicSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'limit-reached', 'resize-unavailable'],
-    run: addPartitions,
+    ...defineChangeHandler(addPartitions),
   },
   {
     id: 'retirePartition',
@@ -134,7 +151,7 @@ export const topicOperations: readonly ControlOperation[] = [
       'last-partition',
       'resize-unavailable',
     ],
-    run: retirePartition,
+    ...defineChangeHandler(retirePartition),
   },
   {
     id: 'trimTopic',
@@ -146,7 +163,7 @@ export const topicOperations: readonly ControlOperation[] = [
     body: { shape: TrimTopicRequestSchema, isOptional: false },
     responses: { 200: { about: 'The new log start offset.', shape: TrimResponseSchema } },
     problems: ['malformed', 'invalid', 'internal-topic', 'unknown-topic', 'unknown-partition', 'beyond-end'],
-    run: trimTopic,
+    ...defineChangeHandler(trimTopic),
   },
   {
     id: 'getPartition',
@@ -188,14 +205,14 @@ async function getTopic(path: ControlPathDeps, { address }: ControlRequestContex
   return topicResponse(path, topic)
 }
 
-async function createTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
-  const given = body.length === 0 ? {} : parseJsonWithSchema(CreateTopicRequestSchema, body)
+async function createTopic(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
+  const given = call.body.length === 0 ? {} : parseJsonWithSchema(CreateTopicRequestSchema, call.body)
   if (given instanceof Problem) return problemResponse(given)
-  return submitTopicCommand(path, { kind: 'create-topic', name: address.topic, ...omitUndefined(given) })
+  return submitTopicCommand(path, call, { kind: 'create-topic', name: call.topic, ...omitUndefined(given) })
 }
 
-async function alterTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
-  const given = parseJsonWithSchema(AlterTopicRequestSchema, body)
+async function alterTopic(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(AlterTopicRequestSchema, call.body)
   if (given instanceof Problem) return problemResponse(given)
   const { config = {}, replicationFactor, partitioner } = given
   const factor = replicationFactor === undefined ? null : { replicationFactor }
@@ -203,49 +220,85 @@ async function alterTopic(path: ControlPathDeps, { address, body }: ControlReque
   if (factor !== null && !hasFeature(path.broker.image, 'replication')) {
     return problemResponse(Problem.at('/replicationFactor', REPLICATION_UPGRADE_REQUIRED_MESSAGE))
   }
-  return submitTopicCommand(path, {
+  return submitTopicCommand(path, call, {
     kind: 'alter-topic',
-    name: address.topic,
+    name: call.topic,
     config,
     ...factor,
     ...(partitioner && { partitioner }),
   })
 }
 
-async function resizeTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
-  const given = parseJsonWithSchema(AddPartitionsRequestSchema, body)
+async function resizeTopic(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(AddPartitionsRequestSchema, call.body)
   if (given instanceof Problem) return problemResponse(given)
-  return submitTopicCommand(path, { kind: 'resize-topic', name: address.topic, count: given.count })
+  return submitTopicCommand(path, call, { kind: 'resize-topic', name: call.topic, count: given.count })
 }
 
-async function addPartitions(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
-  const given = parseJsonWithSchema(AddPartitionsRequestSchema, body)
+async function addPartitions(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(AddPartitionsRequestSchema, call.body)
   if (given instanceof Problem) return problemResponse(given)
-  return submitTopicCommand(path, { kind: 'add-partitions', name: address.topic, count: given.count })
+  return submitTopicCommand(path, call, { kind: 'add-partitions', name: call.topic, count: given.count })
 }
 
-async function retirePartition(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
-  const partition = address.partition!
-  const given = parseJsonWithSchema(RetirePartitionRequestSchema, body)
+async function retirePartition(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
+  const partition = call.address.partition!
+  const given = parseJsonWithSchema(RetirePartitionRequestSchema, call.body)
   if (given instanceof Problem) return problemResponse(given)
-  return submitTopicCommand(path, { kind: 'retire-partition', name: address.topic, partition, afterMs: given.afterMs })
+  return submitTopicCommand(path, call, {
+    kind: 'retire-partition',
+    name: call.topic,
+    partition,
+    afterMs: given.afterMs,
+  })
 }
 
-function deleteTopic(path: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
-  return submitTopicCommand(path, { kind: 'delete-topic', name: address.topic })
+function deleteTopic(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
+  return submitTopicCommand(path, call, { kind: 'delete-topic', name: call.topic })
 }
 
-async function trimTopic(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> {
-  const given = parseJsonWithSchema(TrimTopicRequestSchema, body)
+async function trimTopic(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
+  const given = parseJsonWithSchema(TrimTopicRequestSchema, call.body)
   if (given instanceof Problem) return problemResponse(given)
   const { partition, beforeOffset } = given
-  const warnings = await findTrimWarnings(path.broker, address.topic, partition, beforeOffset)
-  const route = path.broker.routeOf(address.topic)
+  const plan = planFields(await planFor(path.broker, call, { kind: 'trim', partition, beforeOffset }), call.isDryRun)
+  if (call.isDryRun) return previewTrim(path, call.topic, given, plan)
+  const route = path.broker.routeOf(call.topic)
   const startOffset = 'kind' in route ? undefined : route.replica(partition)?.startOffset
-  const trimmed = await trimPartition(path.broker, address.topic, partition, beforeOffset)
+  const trimmed = await trimPartition(path.broker, call.topic, partition, beforeOffset)
   if ('kind' in trimmed) return problemResponse(refusalToProblem(trimmed))
-  const response = jsonResponse({ topic: address.topic, partition, logStartOffset: trimmed.logStartOffset, warnings })
+  const response = jsonResponse({ topic: call.topic, partition, logStartOffset: trimmed.logStartOffset, ...plan })
   return trimmed.logStartOffset === startOffset ? withAuditDetails(response, null) : response
+}
+
+/** The offset is checked only if this broker leads the partition. */
+function previewTrim(
+  path: ControlPathDeps,
+  topic: string,
+  { partition, beforeOffset }: { partition: number; beforeOffset: number },
+  plan: PlanView,
+): Response | Promise<Response> {
+  if (isInternalName(topic)) return problemResponse(refusalToProblem({ kind: 'internal-topic', topic }))
+  return withTopicRoute(path, topic, (route) => {
+    if (!route.topic.partitions.some((one) => one.partition === partition))
+      return problemResponse(refusalToProblem(route.missingPartitionRefusal(partition)))
+    const { startOffset = 0, highWatermark = Infinity } = route.replica(partition) ?? {}
+    if (beforeOffset > highWatermark)
+      return problemResponse(
+        refusalToProblem({ kind: 'beyond-end', topic, partition, offset: beforeOffset, highWatermark }),
+      )
+    const logStartOffset = Math.max(beforeOffset, startOffset)
+    return jsonResponse({ topic, partition, logStartOffset, ...plan })
+  })
+}
+
+async function listTopicUses(
+  { broker }: ControlPathDeps,
+  { address: { topic }, caller }: ControlRequestContext,
+): Promise<Response> {
+  if (broker.image.topicNamed(topic) === null)
+    return problemResponse(refusalToProblem({ kind: 'unknown-topic', name: topic }))
+  return jsonResponse(await listUses(broker, caller, topic))
 }
 
 function getPartition(path: ControlPathDeps, { address }: ControlRequestContext): Response | Promise<Response> {

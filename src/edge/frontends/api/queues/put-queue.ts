@@ -11,8 +11,9 @@ import {
   jsonResponse,
   problemResponse,
   withAuditedSettings,
+  type ChangeRequestContext,
 } from '../../../http/index.ts'
-import { deleteDoneWarning, findQueueWarnings } from '../../../operations/index.ts'
+import { observedEffect, PLACEHOLDER_TOPIC_ID, planQueueUpdate } from '../../../operations/index.ts'
 import {
   omitUndefined,
   parseJsonWithSchema,
@@ -21,6 +22,7 @@ import {
   refusalToProblem,
   queueRefusalToProblem,
   QueuePutRequestSchema,
+  planFields,
 } from '../../../wire/index.ts'
 import { parsePushUpdate } from './push.ts'
 import { buildQueueView } from './queue-view.ts'
@@ -29,7 +31,7 @@ import { createTopicOfQueue } from './topic-creation.ts'
 
 type PutQueueBody = ReturnType<typeof QueuePutRequestSchema.parse>
 
-export async function putQueue(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
+export async function putQueue(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
   const { broker } = path
   const { address, caller, body } = call
   const { topic, queue } = address
@@ -46,7 +48,7 @@ export async function putQueue(path: ControlPathDeps, call: ControlRequestContex
   if (deadLetterIfNew instanceof Problem) return problemResponse(deadLetterIfNew)
   const handled = await prepareTopics(path, call, given)
   if (handled !== null) return handled
-  const put = await broker.queues.put({
+  const request = {
     topic,
     queue,
     settings: omitUndefined(settings),
@@ -55,23 +57,23 @@ export async function putQueue(path: ControlPathDeps, call: ControlRequestContex
     deadLetterIfNew,
     isPausedIfNew,
     from,
-  })
+  }
+  const preview = await broker.queues.previewPut(request, PLACEHOLDER_TOPIC_ID)
+  const effects = 'kind' in preview ? [] : await planQueueUpdate(broker, call, preview, from.kind !== 'earliest')
+  const put = call.isDryRun ? preview : await broker.queues.put(request)
   if ('kind' in put) {
     const needsLogin = put.kind === 'push-queue-protected' && caller.isAnonymous
     return problemResponse(needsLogin ? caller.refusal('push', { topic }) : queueRefusalToProblem(put, topic))
   }
+  const isNew = 'before' in put ? put.before === null : put.isNew
+  if (isNew && given.deadLetter === undefined && put.queue.settings.deadLetter === null)
+    effects.unshift(observedEffect('no-dead-letter', missingDeadLetterWarning(caller, defaultDeadLetterOf(address))))
+  if ('before' in put)
+    return jsonResponse({ ...buildQueueView(broker, caller, topic, put.queue), ...planFields(effects, true) })
   const view = buildQueueView(broker, caller, topic, put.queue, put.isPushNew ? push?.secretIfNew : undefined)
-  const warnings = listWarnings(path, call, given, put)
-  const image = broker.image.topicNamed(topic)
-  if (image !== null) warnings.push(...(await findQueueWarnings(broker, image, put.queue.settings, given)))
-  if ((image?.config.keep ?? 'recent') !== 'recent' && (put.hasNewTags || (put.isNew && from.kind !== 'earliest')))
-    warnings.push(
-      `The queue does not return to records that it has skipped. Topic "${topic}" deletes them after its retentionMs, ` +
-        'unless another queue has them as jobs by then.',
-    )
-  if (warnings.length > 0) view.warnings = warnings
+  const plan = planFields([...effects, ...observeEffects(topic, put)], false)
   const current = put.queue.settings.push
-  return withAuditedSettings(jsonResponse(view, put.isNew ? 201 : 200), {
+  return withAuditedSettings(jsonResponse({ ...view, ...plan }, put.isNew ? 201 : 200), {
     ...((push !== undefined || put.isPushChanged) && { push: current === null ? 'off' : pushOrigin(current.url) }),
     ...(put.isPushChanged && Object.keys(settings).length > 0 && { changed: Object.keys(settings).join() }),
     ...(settings.deleteDone === true && { deleteDone: 'true' }),
@@ -122,36 +124,30 @@ async function chooseDefaultDeadLetter(
 /** Creates the topic of the queue and its results topic. Returns a response if that ends the request. */
 async function prepareTopics(
   path: ControlPathDeps,
-  call: ControlRequestContext,
+  call: ChangeRequestContext,
   { results = null, deadLetter = defaultDeadLetterOf(call.address) }: PutQueueBody,
 ): Promise<Response | null> {
   if (results !== null && results === deadLetter)
     return problemResponse(Problem.at('/results', 'must differ from the dead-letter topic'))
-  return (await createTopicOfQueue(path, call)) ?? (results === null ? null : prepareResultsTopic(path, results))
+  return (
+    (await createTopicOfQueue(path, call)) ??
+    (results === null ? null : prepareResultsTopic(path, results, call.isDryRun))
+  )
 }
 
-function listWarnings(
-  { broker }: ControlPathDeps,
-  { address, caller }: ControlRequestContext,
-  given: PutQueueBody,
-  put: PutQueueResult,
-): string[] {
-  const warnings: string[] = []
-  if (put.isNew && given.deadLetter === undefined && put.queue.settings.deadLetter === null)
-    warnings.push(missingDeadLetterWarning(caller, defaultDeadLetterOf(address)))
+function* observeEffects(topic: string, put: PutQueueResult): Iterable<ReturnType<typeof observedEffect>> {
   if (put.missesRecords)
-    warnings.push(
-      `The queue does not get the earliest records of topic "${address.topic}", because they were deleted or finished ` +
+    yield observedEffect(
+      'records-missed',
+      `The queue does not get the earliest records of topic "${topic}", because they were deleted or finished ` +
         'before it was created. To run every job, create the queue before producing.',
     )
   if (put.readWithOldTags > 0)
-    warnings.push(
+    yield observedEffect(
+      'read-ahead',
       `The queue has already read ahead with its previous tags (jobs waiting: ${put.readWithOldTags}). It may still deliver ` +
         'those jobs, and may not return to the records that it skipped. To apply the new tags to the whole backlog, create a new queue.',
     )
-  if (given.deleteDone === true && broker.image.topicNamed(address.topic)?.config.keyIndex === 'on')
-    warnings.push(deleteDoneWarning(address.topic, address.queue))
-  return warnings
 }
 
 /**

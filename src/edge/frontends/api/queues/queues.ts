@@ -33,8 +33,9 @@ import {
   toListedQueueView,
   parseReceipts,
   omitUndefined,
+  planFields,
 } from '../../../wire/index.ts'
-import { parseAckBody, lateRetryWarning } from '../../../operations/index.ts'
+import { parseAckBody, lateRetryWarning, planFor, planQueueUpdate } from '../../../operations/index.ts'
 import { rotatePushSecret } from './push.ts'
 import { buildQueueView } from './queue-view.ts'
 import { queueJobOperations } from './queue-jobs.ts'
@@ -50,6 +51,8 @@ import {
   defineQueryParamHandler,
   type QueryValues,
   timeParameter,
+  type ChangeRequestContext,
+  defineChangeHandler,
 } from '../../../http/index.ts'
 import { putQueue } from './put-queue.ts'
 import { cancelJob, CancelJobRequestSchema, JobCancellationSchema } from './cancel-job.ts'
@@ -121,7 +124,7 @@ export const queueOperations: readonly ControlOperation[] = [
       'unsupported',
       'no-leader',
     ],
-    run: putQueue,
+    ...defineChangeHandler(putQueue),
   },
   {
     id: 'rotatePushSecret',
@@ -144,7 +147,7 @@ export const queueOperations: readonly ControlOperation[] = [
     summary: 'Delete a queue',
     responses: { 200: { about: 'The queue was deleted.', shape: QueueDeletedSchema } },
     problems: DEAD_RECORD_PROBLEMS,
-    run: deleteQueue,
+    ...defineChangeHandler(deleteQueue),
   },
   {
     id: 'pauseQueue',
@@ -177,7 +180,7 @@ export const queueOperations: readonly ControlOperation[] = [
     summary: 'Purge a queue',
     responses: { 200: { about: 'The purged queue.', shape: QueueSchema } },
     problems: [...DEAD_RECORD_PROBLEMS, 'unsupported', 'no-leader'],
-    run: purgeQueue,
+    ...defineChangeHandler(purgeQueue),
   },
   {
     id: 'setQueueOrder',
@@ -189,7 +192,7 @@ export const queueOperations: readonly ControlOperation[] = [
     body: { shape: QueueOrderRequestSchema, isOptional: false },
     responses: { 200: { about: 'The queue with its new order.', shape: QueueSchema } },
     problems: ['malformed', 'invalid', 'queue-differs', 'unsupported', ...QUEUE_WRITE_PROBLEMS],
-    run: setOrder,
+    ...defineChangeHandler(setOrder),
   },
   {
     id: 'cancelJob',
@@ -402,27 +405,33 @@ async function setPaused(
   return jsonResponse(buildQueueView(broker, caller, address.topic, described))
 }
 
-async function setOrder(
-  { broker }: ControlPathDeps,
-  { address, caller, body }: ControlRequestContext,
-): Promise<Response> {
-  const given = parseJsonWithSchema(QueueOrderRequestSchema, body)
+async function setOrder({ broker }: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
+  const { address, caller, topic, isDryRun } = call
+  const given = parseJsonWithSchema(QueueOrderRequestSchema, call.body)
   if (given instanceof Problem) return problemResponse(given)
-  const described = await broker.queues.setOrder(address, given.order)
-  if ('kind' in described) return queueErrorResponse(described, address.topic)
-  return jsonResponse(buildQueueView(broker, caller, address.topic, described))
+  const preview = await broker.queues.preview(address, given.order)
+  if ('kind' in preview) return queueErrorResponse(preview, topic)
+  const effects = await planQueueUpdate(broker, call, preview)
+  const described = isDryRun ? preview.queue : await broker.queues.setOrder(address, given.order)
+  if ('kind' in described) return queueErrorResponse(described, topic)
+  return jsonResponse({ ...buildQueueView(broker, caller, topic, described), ...planFields(effects, isDryRun) })
 }
 
-async function purgeQueue({ broker }: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
-  const described = await broker.queues.purge(address)
-  if ('kind' in described) return queueErrorResponse(described, address.topic)
-  return jsonResponse(buildQueueView(broker, caller, address.topic, described))
+async function purgeQueue({ broker }: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
+  const { address, caller, topic, isDryRun } = call
+  const effects = await planFor(broker, call, { kind: 'purge', queue: address.queue })
+  const reply = await (isDryRun ? broker.queues.preview(address) : broker.queues.purge(address))
+  if ('kind' in reply) return queueErrorResponse(reply, topic)
+  const view = buildQueueView(broker, caller, topic, 'before' in reply ? reply.queue : reply)
+  return jsonResponse({ ...view, ...planFields(effects, isDryRun) })
 }
 
-async function deleteQueue({ broker }: ControlPathDeps, { address }: ControlRequestContext): Promise<Response> {
-  const { topic, queue } = address
-  const reply = await broker.queues.delete(address)
-  return reply.kind === 'deleted' ? jsonResponse({ topic, queue }) : queueErrorResponse(reply, topic)
+async function deleteQueue({ broker }: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
+  const { address, topic, isDryRun } = call
+  const effects = await planFor(broker, call, { kind: 'delete-queue', queue: address.queue })
+  const reply = await (isDryRun ? broker.queues.preview(address) : broker.queues.delete(address))
+  if ('kind' in reply && reply.kind !== 'deleted') return queueErrorResponse(reply, topic)
+  return jsonResponse({ topic, queue: address.queue, ...planFields(effects, isDryRun) })
 }
 
 type SettleRequestSchema =

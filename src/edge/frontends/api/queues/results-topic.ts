@@ -9,7 +9,11 @@ import { submitTopicChange } from '../../../operations/index.ts'
  * Resolves to an error response, or to null if the request can proceed. The caller must have been authorized to write to
  * the topic and, if it is missing, to create it.
  */
-export async function prepareResultsTopic(path: ControlPathDeps, name: string): Promise<Response | null> {
+export async function prepareResultsTopic(
+  path: ControlPathDeps,
+  name: string,
+  isDryRun: boolean,
+): Promise<Response | null> {
   const { broker } = path
   // The queue service rejects the setting.
   if (!hasFeature(broker.image, 'jobResults')) return null
@@ -17,6 +21,7 @@ export async function prepareResultsTopic(path: ControlPathDeps, name: string): 
   if (behind !== null) return problemResponse(refusalToProblem(behind))
   const topic = broker.image.topicNamed(name)
   if (topic === null) {
+    if (isDryRun) return null
     let reply = await submitTopicChange(broker, { kind: 'create-topic', name, config: { keyIndex: 'on' } })
     // The controller's defaults may archive topics, which an indexed topic does not allow.
     if (reply.kind === 'invalid-topic')

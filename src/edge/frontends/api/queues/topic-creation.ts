@@ -4,23 +4,27 @@
 import { isValidResourceName } from '../../../../core/foundation/base/index.ts'
 import {
   type ControlPathDeps,
-  type ControlRequestContext,
   isForwardedRequest,
   problemResponse,
   topicCommandReplyToResponse,
+  type ChangeRequestContext,
 } from '../../../http/index.ts'
 import { refusalToProblem, queueRefusalToProblem } from '../../../wire/index.ts'
-import { ensureTopic } from '../../../operations/index.ts'
+import { ensureTopic, checkAutoCreation } from '../../../operations/index.ts'
 
 /**
  * Creates the topic of a validated PUT request if it is missing. Resolves to null if the caller should go on to create
  * the queue. Otherwise resolves to an error, or to the response from the queue's coordinator if the request was
  * forwarded.
  */
-export async function createTopicOfQueue(path: ControlPathDeps, call: ControlRequestContext): Promise<Response | null> {
+export async function createTopicOfQueue(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response | null> {
   const { broker } = path
   const { address, caller, request, body } = call
   const { topic, queue } = address
+  if (call.isDryRun) {
+    const refusal = broker.image.topicNamed(topic) === null ? checkAutoCreation(broker, caller, topic) : null
+    return refusal && problemResponse(refusalToProblem(refusal))
+  }
   if (broker.image.topicNamed(topic) === null) {
     if (!isValidResourceName(queue)) return null
     const reply = await ensureTopic(broker, caller, topic)

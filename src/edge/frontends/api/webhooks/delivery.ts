@@ -15,7 +15,7 @@ import {
   parseContentLength,
   problemResponse,
 } from '../../../http/index.ts'
-import { Intake, type Broker, confirmMetadata } from '../../../operations/index.ts'
+import { Intake, type Broker, confirmMetadata, OPERATIONS } from '../../../operations/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, refusalToProblem } from '../../../wire/index.ts'
 import { answerCloudEventsHandshake } from './cloud-events-handshake.ts'
 import { type WebhookDelivery, WebhookDeliveryReader, type WebhookWarning } from './delivery-record.ts'
@@ -61,6 +61,11 @@ export async function receiveWebhookDelivery(
   if (addressed instanceof Problem) return bodies.refuse(request, declared, reject(null, addressed))
   call.caller = AuthenticatedCaller.fixed(principalOf(addressed), [], false)
   if (request.method === 'OPTIONS') return answerCloudEventsHandshake(addressed.settings, headers)
+  call.performed = {
+    rule: OPERATIONS.deliverWebhook,
+    topic: broker.image.topicById(addressed.topicId)?.name ?? '',
+    problem: null,
+  }
   const intake = new Intake(path.bodyMemory, null)
   try {
     const body = await bodies.readContent(

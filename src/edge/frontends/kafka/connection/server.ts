@@ -50,6 +50,7 @@ export class KafkaServer {
       meter.gauge('naru_budget_used_bytes', () => memory.used, { pool })
       meter.gauge('naru_budget_limit_bytes', () => memory.limit, { pool })
     }
+    broker.changes.survey.hasLocalKafkaListener = true
     broker.member.onWithdrawal((isWithdrawn) => {
       if (isWithdrawn) this.#abortAll()
     })

@@ -1,0 +1,109 @@
+// Implements `broker.changes`: turns commands into changes, and plans them with the current uses of their topic.
+
+import {
+  activeCount,
+  effectiveMinInSyncReplicas,
+  findPartition,
+  previewTopicCommand,
+  type PreviewableTopicCommand,
+  resolveTopicConfig,
+  type TopicDefaults,
+  type TopicImage,
+  type TopicReply,
+} from '../../cluster/metadata/index.ts'
+import type { EventLogger } from '../../foundation/ports/index.ts'
+import type { Effect } from './effect.ts'
+import { type Change, needsSurvey, planChange, type PlanOptions } from './plan.ts'
+import type { TopicState } from './topic-harms.ts'
+import { TopicTroubles } from './troubles.ts'
+import { UseSurvey, type UseSurveyContext } from './use-survey.ts'
+
+/** How long a plan waits for the latest metadata. */
+const CATCH_UP_TIMEOUT_MS = 300
+
+interface ChangeServiceContext extends UseSurveyContext {
+  readonly events: EventLogger
+  readonly topicDefaults: TopicDefaults
+  readonly isUpToDate: () => Promise<boolean>
+  /** Returns the error with which this broker itself would refuse the command. */
+  readonly validateLocally: (command: PreviewableTopicCommand) => TopicReply | null
+}
+
+export class ChangeService {
+  readonly survey: UseSurvey
+  readonly troubles = new TopicTroubles()
+  readonly #context: ChangeServiceContext
+
+  constructor(context: ChangeServiceContext) {
+    this.#context = context
+    this.survey = new UseSurvey(context)
+  }
+
+  async plan(change: Change, options: PlanOptions): Promise<Effect[]> {
+    const { name } = change.topic
+    const usage = needsSurvey(change, options)
+      ? await this.survey.collect(name, 'partition' in change ? change : undefined)
+      : this.survey.readMetadata(name)
+    return planChange(change, usage, options)
+  }
+
+  /** Returns the reply that the controller would give now, and the effects of the command if it is accepted. */
+  async planCommand(
+    command: PreviewableTopicCommand,
+    options: PlanOptions,
+  ): Promise<{ reply: TopicReply; effects: Effect[] }> {
+    const { image, clock, timers, topicDefaults, isUpToDate, validateLocally } = this.#context
+    if (options.isDryRun || command.kind !== 'create-topic') await timers.within(CATCH_UP_TIMEOUT_MS, isUpToDate())
+    const reply = validateLocally(command) ?? previewTopicCommand(image(), command, clock.now(), topicDefaults)
+    const change = this.#changeOf(command, reply)
+    return { reply, effects: change === null ? [] : await this.plan(change, options) }
+  }
+
+  /** Logs the harmful effects of a change whose client cannot be told, and adds them to the health report. */
+  report(name: string, effects: readonly Effect[]): void {
+    const { image, events, timers } = this.#context
+    const harmful = effects.filter(({ kind }) => kind !== 'note')
+    for (const { message } of harmful) events.warn('harmful-change', { topic: name, why: message })
+    const known = harmful.find(({ subject }) => subject.kind !== 'topic')
+    const topic = image().topicNamed(name)
+    if (known !== undefined && topic !== null)
+      this.troubles.note('harmful-change', topic, known.message, timers.nowMs())
+  }
+
+  /** A topic that does not exist has the default settings. */
+  stateOf(name: string, topic: TopicImage | null = this.#context.image().topicNamed(name)): TopicState {
+    const { topicDefaults } = this.#context
+    const resolved = resolveTopicConfig(topic?.config ?? {}, topicDefaults.config)
+    // A replicated partition never needs more replicas than it has.
+    const limited = topic?.partitions.filter(({ isr, replicas }) => isr.length < Math.max(2, replicas.length)) ?? []
+    return {
+      ...resolved.config,
+      name,
+      minInSyncReplicas: effectiveMinInSyncReplicas(resolved, topic?.partitions[0].replicas.length ?? 1),
+      replicationFactor: (topic ?? topicDefaults).replicationFactor,
+      partitions: topic === null ? topicDefaults.partitions : activeCount(topic),
+      isSqs: topic?.sqs !== undefined,
+      inSyncReplicas: Math.min(...limited.map(({ isr }) => isr.length)),
+    }
+  }
+
+  #changeOf(command: PreviewableTopicCommand, reply: TopicReply): Change | null {
+    const { name } = command
+    const topic = this.stateOf(name)
+    if (reply.kind === 'deleted') return { kind: 'delete-topic', topic }
+    // The followers of a new topic may have yet to join.
+    if (reply.kind === 'created')
+      return { kind: 'create-topic', topic, after: { ...this.stateOf(name, reply.topic), inSyncReplicas: Infinity } }
+    if (reply.kind !== 'altered' && reply.kind !== 'grown' && reply.kind !== 'retiring') return null
+    if (command.kind === 'add-partitions' || command.kind === 'resize-topic')
+      return command.count === topic.partitions
+        ? null
+        : { kind: command.kind === 'resize-topic' ? 'resize' : 'grow', topic }
+    if (command.kind !== 'retire-partition') return { kind: 'settings', topic, after: this.stateOf(name, reply.topic) }
+    const { image, clock } = this.#context
+    const { partition, afterMs } = command
+    const { state, retirement } = findPartition(image().topicNamed(name)!, partition)!
+    const lifetimeMs = afterMs + (retirement ? clock.now() - retirement.retiredAt : 0)
+    return { kind: 'retire', topic, partition, isActive: state === 'active', lifetimeMs }
+  }
+}

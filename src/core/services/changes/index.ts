@@ -1,0 +1,6 @@
+export { ChangeService } from './changes.ts'
+export { type Effect, EFFECT_KINDS, type Usage, type Use, USE_KINDS } from './effect.ts'
+export { type PlanOptions, type Change, planChange, UNKNOWN_USAGE } from './plan.ts'
+export { type PartitionChange, partitionChangeWarning } from './partition-harms.ts'
+export { keepAdvice, type TopicState } from './topic-harms.ts'
+export { type QueueChange } from './queue-harms.ts'

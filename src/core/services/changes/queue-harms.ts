@@ -1,0 +1,209 @@
+// What creating, changing, purging or deleting a queue can do to its jobs and to the other uses of its topic.
+
+import { isArchived, retentionPeriodMs } from '../../cluster/metadata/index.ts'
+import {
+  DEFAULT_QUEUE_SETTINGS,
+  pushOrigin,
+  type QueueSettings,
+  redeliveryBackoffMs,
+  selectsMore,
+} from '../queues/index.ts'
+import { type Harm, hasRecords, implied, note, type RuleTable, selectRules } from './effect.ts'
+import {
+  compactsJobs,
+  finishedKeysMessage,
+  finishedRecordsHarm,
+  isKeyed,
+  keepAdvice,
+  type TopicState,
+} from './topic-harms.ts'
+
+interface QueueUpdate {
+  readonly kind: 'queue'
+  readonly queue: string
+  /** Null for a new queue. */
+  readonly before: QueueSettings | null
+  readonly after: QueueSettings
+  /** Whether a new queue starts after the earliest record. */
+  readonly startsLate: boolean
+}
+
+export type QueueChange = QueueUpdate | { readonly kind: 'purge' | 'delete-queue'; readonly queue: string }
+
+type Rule = (before: QueueSettings, after: QueueSettings, topic: TopicState, queue: string) => Iterable<Harm>
+
+const RULES: RuleTable<QueueSettings, Rule> = {
+  tags: [filtering],
+  leaseMs: [],
+  attemptsMax: [],
+  backoffMs: [],
+  order: [ordering],
+  deleteDone: [deletingDone],
+  deadLetter: [outcomes],
+  deadLetterExpired: [outcomes],
+  // Only the requests to pause and resume change these two, and that is all that they do.
+  paused: [],
+  pausedUntil: [],
+  ratePerS: [],
+  inFlightMax: [],
+  redeliverAlone: [],
+  keepDead: [outcomes],
+  results: [outcomes],
+  fair: [],
+  inFlightPerKeyMax: [],
+  ratePerKeyPerS: [],
+  push: [pushing],
+}
+
+export function* findQueueHarms(topic: TopicState, change: QueueChange): Iterable<Harm> {
+  if (change.kind !== 'queue') return yield* removal(topic, change.queue, change.kind === 'delete-queue')
+  const { before, after, queue } = change
+  yield* exposure(topic, change)
+  if (before === null) return yield* creation(topic, change)
+  for (const rule of selectRules(RULES, before, after)) yield* rule(before, after, topic, queue)
+}
+
+/** The ways in which the topic can delete the jobs of the queue. Every declaration reports them. */
+function* exposure(topic: TopicState, { before, after }: QueueUpdate): Iterable<Harm> {
+  const { name } = topic
+  let retryMs = 0
+  for (let attempt = 1; attempt < (after.attemptsMax || after.backoffMs.length + 1); attempt++)
+    retryMs += redeliveryBackoffMs(after, attempt)
+  if (retryMs >= retentionPeriodMs(topic))
+    yield note(
+      'retries-outlast-retention',
+      `The retries of a job take longer than topic "${name}" retains it. ${keepAdvice(name)}`,
+    )
+  if (compactsJobs(topic))
+    yield {
+      kind: before === null ? 'deletes' : 'note',
+      code: 'jobs-compacted',
+      on: ['topic'],
+      message: `Topic "${name}" is compacted, so a waiting job can be deleted when its key is written again. ${keepAdvice(name)}`,
+    }
+}
+
+function* creation(topic: TopicState, { queue, after, startsLate }: QueueUpdate): Iterable<Harm> {
+  yield* deletingDone(DEFAULT_QUEUE_SETTINGS, after, topic, queue)
+  if (startsLate) return yield* skipping(topic)
+  yield {
+    kind: 'note',
+    code: 'backlog',
+    on: ['records'],
+    isImplied: true,
+    message: (_, { count }) => `The queue also delivers the records that the topic has (up to ${count}).`,
+  }
+  if (topic.keep !== 'recent')
+    yield {
+      kind: 'repeats',
+      code: 'finished-jobs',
+      on: ['former-queue'],
+      when: (_, { uses }) => uses.some(({ kind }) => kind === 'records'),
+      message:
+        `Topic "${topic.name}" has records of a queue that was just deleted or changed. The new queue also runs ` +
+        'those that were finished or cancelled. Set "from" to choose where it starts.',
+    }
+}
+
+function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterable<Harm> {
+  yield {
+    kind: 'deletes',
+    code: 'unfinished-work',
+    on: ['queue'],
+    when: (use) => use.name === queue && hasRecords(use),
+    isImplied: true,
+    message: (who) => `${who} loses its waiting, running and dead jobs.`,
+  }
+  if (!isDeleted) return
+  yield implied('stops', 'queue-deleted', `The workers of queue "${queue}" receive no more jobs.`)
+  yield {
+    kind: 'repeats',
+    code: 'finished-jobs',
+    on: ['queue'],
+    isImplied: topic.keep === 'recent',
+    when: ({ name, count = 0 }, { uses }) =>
+      name === queue && uses.some((use) => use.kind === 'records' && use.count! > count),
+    message:
+      `A queue that replaces "${queue}" runs the finished and cancelled jobs again that the topic still has. ` +
+      'Change the queue in place, or give the new one a "from".',
+  }
+}
+
+function* skipping({ name, keep }: TopicState): Iterable<Harm> {
+  if (keep === 'recent') return
+  yield note(
+    'skipped-records',
+    `The queue does not return to records that it has skipped. Topic "${name}" deletes them after its retentionMs, ` +
+      'unless another queue has them as jobs by then.',
+  )
+}
+
+function* filtering(before: QueueSettings, after: QueueSettings, topic: TopicState, queue: string): Iterable<Harm> {
+  const [isWider, isNarrower] = [selectsMore(after.tags, before.tags), selectsMore(before.tags, after.tags)]
+  if (isWider)
+    yield {
+      kind: 'exposes',
+      code: 'filter-widened',
+      on: ['topic'],
+      isImplied: after.push === null,
+      message:
+        `The ${after.push === null ? 'workers' : 'endpoint'} of queue "${queue}" will receive ` +
+        `${after.tags.length === 0 ? 'every record of the topic' : 'records with further tags'}. To prevent that, keep its tags.`,
+    }
+  if (isNarrower)
+    yield {
+      kind: 'deletes',
+      code: 'filter-narrowed',
+      on: ['queue'],
+      when: (use) => use.name === queue && hasRecords(use),
+      isImplied: true,
+      message: (who) => `${who} skips its waiting jobs that lack the new tags.`,
+    }
+  if (isWider || isNarrower) yield* skipping(topic)
+}
+
+function* ordering(before: QueueSettings): Iterable<Harm> {
+  if (before.order === 'key')
+    yield {
+      kind: 'reorders',
+      code: 'order-off',
+      on: ['topic'],
+      message: 'Jobs with the same key no longer run in order. To keep their order, set order to key.',
+    }
+}
+
+function* deletingDone(_before: QueueSettings, after: QueueSettings, topic: TopicState, queue: string): Iterable<Harm> {
+  if (!after.deleteDone) return
+  if (isKeyed(topic))
+    yield {
+      kind: 'deletes',
+      code: 'finished-keys',
+      on: ['topic'],
+      message: finishedKeysMessage(`Queue "${queue}"`, topic.name),
+    }
+  else if (!isArchived(topic)) yield finishedRecordsHarm(topic, 'To keep them, do not set deleteDone.')
+  yield {
+    kind: 'note',
+    code: 'delete-done-blocked',
+    on: ['queue'],
+    when: ({ name, deletesDone }) => name !== queue && deletesDone !== true,
+    message: (who) => `${who} lacks deleteDone, which takes effect once all queues of the topic have it.`,
+  }
+}
+
+function* outcomes(before: QueueSettings, after: QueueSettings): Iterable<Harm> {
+  if (before.deadLetter !== null && after.deadLetter === null)
+    yield implied('weakens', 'copies-off', 'Dead jobs are no longer copied to a topic.')
+  if (before.keepDead && !after.keepDead)
+    yield implied('weakens', 'redrive-off', 'Dead jobs leave the queue, and cannot be redriven.')
+  if (before.deadLetterExpired && !after.deadLetterExpired)
+    yield implied('weakens', 'expired-skipped', 'Expired jobs are discarded.')
+  if (before.results !== null && after.results !== before.results)
+    yield implied('weakens', 'results-moved', 'The results of further jobs are no longer stored in the same topic.')
+}
+
+function* pushing({ push: before }: QueueSettings, { push: after }: QueueSettings): Iterable<Harm> {
+  if (after === null) return yield implied('stops', 'push-off', 'Pushing stops, and the signing secret is deleted.')
+  if (before === null || pushOrigin(before.url) !== pushOrigin(after.url))
+    yield implied('exposes', 'push-moved', `The jobs of the queue are sent to ${pushOrigin(after.url)}.`)
+}

@@ -1,0 +1,330 @@
+// What a change to the settings of a topic can do to its uses.
+
+import { isArchived, retentionPeriodMs, retentionSizeBytes, type TopicConfig } from '../../cluster/metadata/index.ts'
+import { type Harm, hasRecords, implied, note, type RuleTable, selectRules } from './effect.ts'
+
+/** The effective values of everything that a request to alter a topic can change. */
+interface TopicSettings extends TopicConfig {
+  readonly replicationFactor: number
+}
+
+export interface TopicState extends TopicSettings {
+  readonly name: string
+  readonly partitions: number
+  readonly isSqs: boolean
+  /** The highest `minInSyncReplicas` with which all partitions would accept writes now. */
+  readonly inSyncReplicas: number
+}
+
+type Rule = (before: TopicState, after: TopicState) => Iterable<Harm>
+
+const RULES: RuleTable<TopicSettings, Rule> = {
+  retentionMs: [deletion, expiringKeys, overdueWork],
+  retentionBytes: [deletion, expiringKeys],
+  segmentBytes: [],
+  segmentMs: [],
+  cleanup: [deletion, compaction, archiving, expiringKeys, finishedKeys, delayedErasure, compactionLags],
+  deleteRetentionMs: [missedChanges],
+  minInSyncReplicas: [durability],
+  replicationFactor: [durability],
+  recordBytesMax: [recordSize],
+  replicaLagMessagesMax: [],
+  replicaLagMsMax: [],
+  flush: [durability],
+  compression: [],
+  idempotencyMs: [deduplication],
+  archive: [deletion, archiving],
+  archiveRetentionMs: [deletion],
+  archiveRetentionBytes: [deletion],
+  archiveCaching: [protection],
+  writerHeader: [protection],
+  keyIndex: [expiringKeys, finishedKeys, indexing],
+  compactionLagMs: [compactionLags, missedChanges],
+  compactionLagMsMax: [compactionLags],
+  kafkaProducers: [protection],
+  keep: [deletion, delayedErasure, overdueWork],
+  overdueBytesMax: [overdueWork],
+}
+
+export function* findSettingHarms(before: TopicState, after: TopicState): Iterable<Harm> {
+  for (const rule of selectRules<TopicSettings, Rule>(RULES, before, after)) yield* rule(before, after)
+}
+
+export function keepAdvice(topic: string): string {
+  return `To keep unfinished work, run \`naru topic alter ${topic} --config keep=both\`.`
+}
+
+export function isCompacted({ cleanup }: TopicConfig): boolean {
+  return cleanup !== 'delete'
+}
+
+export function isKeyed(config: TopicConfig): boolean {
+  return isCompacted(config) || config.keyIndex === 'on'
+}
+
+export function compactsJobs(config: TopicConfig): boolean {
+  return isCompacted(config) && config.keep === 'recent'
+}
+
+/** Returns how long retention keeps a record that no reader holds. */
+function historyMs(config: TopicConfig): number {
+  return retentionPeriodMs({ ...config, keep: 'recent' })
+}
+
+/** Compares two limits, of which -1 is the highest. */
+function isLower(after: number, before: number): boolean {
+  return after >= 0 && (before < 0 || after < before)
+}
+
+/** The harm of `keep: unfinished` or `deleteDone`. It is surprising if the topic is meant to keep its records forever. */
+export function finishedRecordsHarm(topic: TopicState, remedy: string): Harm {
+  return {
+    kind: 'deletes',
+    code: 'finished-records',
+    on: ['records'],
+    isImplied: historyMs(topic) < Infinity,
+    message: `The records of topic "${topic.name}" that every queue and group has finished are deleted, whatever their retention. ${remedy}`,
+  }
+}
+
+export function finishedKeysMessage(who: string, topic: string): string {
+  return `${who} has deleteDone, so a key of topic "${topic}" disappears when its job is done, even with keep=both. Keep the state in another topic.`
+}
+
+function* deletion(before: TopicState, after: TopicState): Iterable<Harm> {
+  const isSmaller = retentionSizeBytes(after) < retentionSizeBytes(before)
+  const startsCompacting = compactsJobs(after) && !compactsJobs(before)
+  if (isSmaller || startsCompacting || retentionPeriodMs(after) < retentionPeriodMs(before)) {
+    const remedy = isSmaller || after.isSqs ? 'Let it finish them first.' : keepAdvice(after.name)
+    yield {
+      kind: 'deletes',
+      code: 'unfinished-work',
+      on: ['queue', 'group'],
+      when: hasRecords,
+      message: (who) =>
+        `${who} has unfinished records, which ${startsCompacting ? 'compaction deletes if a later record has their key' : 'cleanup can now delete sooner'}. ${remedy}`,
+    }
+  }
+  if (isSmaller || historyMs(after) < historyMs(before) || (before.keep !== 'recent' && after.keep === 'recent'))
+    yield {
+      kind: 'deletes',
+      code: 'older-records',
+      on: ['records'],
+      isImplied: before.cleanup === after.cleanup,
+      message: `Retention can now delete records of topic "${after.name}" that it kept before. Check retentionMs and retentionBytes.`,
+    }
+  const dropsFinished = (state: TopicState): boolean => state.keep === 'unfinished' && !isArchived(state)
+  if (dropsFinished(after) && !dropsFinished(before)) yield finishedRecordsHarm(after, 'To keep them, use keep=both.')
+}
+
+function* archiving(before: TopicState, after: TopicState): Iterable<Harm> {
+  if (
+    !isArchived(before) ||
+    isArchived(after) ||
+    (after.retentionMs < 0 && after.retentionBytes < 0 && after.keep !== 'unfinished')
+  )
+    return
+  yield {
+    kind: 'deletes',
+    code: 'archived-records',
+    on: ['archive'],
+    when: hasRecords,
+    message: `The records of topic "${after.name}" that only the archive has become unreadable once a later record is deleted. To prevent that, also set retentionMs and retentionBytes to -1.`,
+  }
+}
+
+function* compaction(before: TopicState, after: TopicState): Iterable<Harm> {
+  if (isCompacted(before) || !isCompacted(after)) return
+  yield {
+    ...implied('deletes', 'replaced-records', 'Compaction deletes all but the latest record of each key.'),
+    on: ['records'],
+  }
+  yield {
+    ...implied('stops', 'key-required', 'Writes without a key or with a TTL are refused.'),
+    on: ['records', 'kafka'],
+  }
+  yield {
+    kind: 'stops',
+    code: 'key-required',
+    on: ['sqs', 'webhook', 'schedule'],
+    when: ({ isKeyless }) => isKeyless === true,
+    isCertain: true,
+    message: (who) =>
+      `${who} writes records without a key or with a TTL, which a compacted topic refuses. Give them a key, or keep cleanup=delete.`,
+  }
+  yield copyHarm('deletes', after, 'Compaction deletes all but the latest copy of each key')
+  yield copyHarm('stops', after, 'With compaction, the topic rejects copies without a key')
+}
+
+function copyHarm(kind: 'deletes' | 'stops', { name }: TopicState, consequence: string): Harm {
+  return {
+    kind,
+    code: kind === 'stops' ? 'copies-refused' : 'copies-compacted',
+    on: ['dead-letters', 'retries'],
+    message: (who, use) =>
+      use.kind === 'retries'
+        ? `${who} copies its failed records to topic "${name}". ${consequence}. Do not use this setting here.`
+        : `${who} has "${name}" as its dead-letter topic. ${consequence}. Change the "deadLetter" of the queue, or do not use this setting.`,
+  }
+}
+
+function* indexing(_before: TopicState, after: TopicState): Iterable<Harm> {
+  if (after.keyIndex === 'off') {
+    yield {
+      ...implied('stops', 'keys-unreadable', 'Single keys can no longer be read or written.'),
+      on: ['keys'],
+      isCertain: true,
+    }
+    return yield resultsHarm(after)
+  }
+  yield { ...copyHarm('stops', after, 'With a key index, the topic rejects all copies'), isCertain: true }
+  yield {
+    ...implied(
+      'stops',
+      'transactions-refused',
+      'Writes in a transaction, or to a partition other than that of their key, are refused.',
+    ),
+    on: ['records', 'kafka'],
+  }
+  if (after.partitions > 1)
+    yield {
+      kind: 'stops',
+      code: 'kafka-writes',
+      on: ['kafka'],
+      isCertain: true,
+      message: `Kafka clients can no longer write to topic "${after.name}", and the index misses most of their keys, because they choose other partitions. Use a topic with one partition.`,
+    }
+}
+
+export function resultsHarm({ name }: TopicState): Harm {
+  return {
+    kind: 'stops',
+    code: 'results-refused',
+    on: ['results'],
+    isCertain: true,
+    message: (who) =>
+      `${who} stops delivering jobs, because it can no longer store their results in topic "${name}". Change its "results" first.`,
+  }
+}
+
+function* expiringKeys(_before: TopicState, after: TopicState): Iterable<Harm> {
+  const limits = (['retentionMs', 'retentionBytes'] as const).filter((name) => after[name] >= 0)
+  if (after.keyIndex === 'off' || after.cleanup === 'compact' || limits.length === 0) return
+  yield note(
+    'keys-expire',
+    `A key of topic "${after.name}" disappears when retention (${limits.map((name) => `${name}=${after[name]}`).join(', ')}) ` +
+      'deletes its newest record. To keep every key, set cleanup=compact. Do not set it for job results, which must expire.',
+  )
+}
+
+function* finishedKeys(before: TopicState, after: TopicState): Iterable<Harm> {
+  if (isKeyed(before) || !isKeyed(after)) return
+  yield {
+    kind: 'deletes',
+    code: 'finished-keys',
+    on: ['queue'],
+    when: ({ deletesDone }) => deletesDone === true,
+    message: (who) => finishedKeysMessage(who, after.name),
+  }
+}
+
+function* delayedErasure(before: TopicState, after: TopicState): Iterable<Harm> {
+  const delays = (state: TopicState): boolean => state.keep === 'both' && isCompacted(state)
+  if (delays(after) && !delays(before))
+    yield note(
+      'erasure-delayed',
+      'Compaction now waits at the oldest unfinished record, which also delays the erasure of deleted keys.',
+    )
+}
+
+function* compactionLags(_before: TopicState, after: TopicState): Iterable<Harm> {
+  const { name, compactionLagMs: min, compactionLagMsMax: max } = after
+  if (max < 0) return
+  if (!isCompacted(after))
+    return yield note(
+      'lag-ignored',
+      `compactionLagMsMax has no effect, and a tombstone erases nothing, because topic "${name}" is not ` +
+        'compacted. With cleanup=compact, it keeps only the latest record of each key.',
+    )
+  if (max < min)
+    yield note(
+      'lag-ignored',
+      `compactionLagMs (${min}) overrides the shorter compactionLagMsMax (${max}), so replaced and deleted values of ` +
+        `topic "${name}" stay readable for that long. Lower compactionLagMs.`,
+    )
+  if (after.kafkaProducers === 'on' && after.partitions > 1)
+    yield note(
+      'tombstones-misplaced',
+      `Kafka and HTTP clients choose different partitions of topic "${name}" for the same key. ` +
+        'To erase a key over HTTP, write its tombstone to each partition that holds it.',
+    )
+}
+
+function* missedChanges(before: TopicState, after: TopicState): Iterable<Harm> {
+  const isSooner = after.compactionLagMs < before.compactionLagMs || after.deleteRetentionMs < before.deleteRetentionMs
+  if (isSooner && isCompacted(before))
+    yield implied(
+      'deletes',
+      'replaced-records',
+      'Compaction removes replaced values or tombstones sooner, so a slow reader can miss them.',
+    )
+}
+
+function* overdueWork(before: TopicState, after: TopicState): Iterable<Harm> {
+  const isTighter =
+    isLower(after.overdueBytesMax, before.overdueBytesMax) || isLower(after.retentionMs, before.retentionMs)
+  if (isTighter && after.keep !== 'recent' && after.overdueBytesMax >= 0)
+    yield implied(
+      'stops',
+      'work-overdue',
+      'Writes are refused sooner while unfinished records are older than retentionMs.',
+    )
+}
+
+function* recordSize(before: TopicState, { recordBytesMax }: TopicState): Iterable<Harm> {
+  if (recordBytesMax > before.recordBytesMax) return
+  yield implied('stops', 'record-too-large', `Records of more than ${recordBytesMax} bytes are refused.`)
+  yield {
+    kind: 'stops',
+    code: 'record-too-large',
+    on: ['schedule'],
+    when: ({ recordBytes = 0 }) => recordBytes > recordBytesMax,
+    isCertain: true,
+    message: (who) =>
+      `${who} writes a record of more than ${recordBytesMax} bytes, which is refused. Shorten it first.`,
+  }
+}
+
+function* durability(before: TopicState, after: TopicState): Iterable<Harm> {
+  const { minInSyncReplicas, inSyncReplicas } = after
+  if (minInSyncReplicas > Math.max(inSyncReplicas, before.minInSyncReplicas))
+    yield {
+      kind: 'stops',
+      code: 'not-enough-replicas',
+      on: ['topic'],
+      message: `Writes with acks=all fail until ${minInSyncReplicas} replicas are in sync. A partition has ${inSyncReplicas}. Add or start brokers first.`,
+    }
+  if (minInSyncReplicas < before.minInSyncReplicas || after.replicationFactor < before.replicationFactor)
+    yield implied('weakens', 'fewer-replicas', 'Acknowledged records may be on fewer brokers.')
+  if (before.flush === 'group' && after.flush === 'os')
+    yield implied('weakens', 'unsynced-writes', 'A power failure may lose acknowledged records.')
+}
+
+function* deduplication(before: TopicState, after: TopicState): Iterable<Harm> {
+  if (after.idempotencyMs < before.idempotencyMs)
+    yield implied('repeats', 'late-retries', 'A late retry of a write may be stored twice.')
+}
+
+function* protection(before: TopicState, after: TopicState): Iterable<Harm> {
+  if (before.archiveCaching === 'none' && after.archiveCaching === 'public')
+    yield implied('exposes', 'public-caching', 'Shared caches may serve archived records to anyone.')
+  if (before.writerHeader === 'on' && after.writerHeader === 'off')
+    yield implied('weakens', 'writer-unverified', 'Writers can forge the naru-writer header.')
+  if (before.kafkaProducers === 'on' && after.kafkaProducers === 'off')
+    yield {
+      kind: 'weakens',
+      code: 'kafka-unprotected',
+      on: ['kafka'],
+      message: `Topic "${after.name}" can now be resized, after which Kafka clients can never write to it. To keep them, use naru topic grow.`,
+    }
+}

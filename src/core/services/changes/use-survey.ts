@@ -1,0 +1,242 @@
+// Finds out who uses a topic. It asks the partition leaders for their offsets, and then every broker about the queues,
+// groups and schedules that it coordinates. A missing answer makes the result incomplete, and never delays it for long.
+
+import { type ClusterImage, hasFeature, type TopicImage } from '../../cluster/metadata/index.ts'
+import type { PartitionStatus } from '../../storage/partition/index.ts'
+import { forEachTimeSliced, limits, schema } from '../../foundation/base/index.ts'
+import type { Clock } from '../../foundation/ports/index.ts'
+import type { Timers } from '../../foundation/timers/index.ts'
+import type {
+  CoordinatorRefusal,
+  PeerCommandRegistry,
+  PeerProtocol,
+  RemoteCoordinatorCall,
+} from '../coordinator/index.ts'
+import type { GroupService } from '../groups/index.ts'
+import type { QueueService, QueueView } from '../queues/index.ts'
+import { retryTopicsOf } from '../redelivery/index.ts'
+import type { ScheduleService } from '../schedules/index.ts'
+import { SURVEYED_KINDS, type Usage, type Use } from './effect.ts'
+
+const { isBoolean, isCount, isPartitionNumber, isString, listOf, objectWith, oneOf, optional } = schema
+
+/** How long each of the two rounds may take. */
+const ROUND_TIMEOUT_MS = 700
+/** A broker reports the uses with the most records first. */
+const USES_PER_BROKER_MAX = 2_000
+
+/** The offsets of a partition within which records are counted. */
+interface Range {
+  readonly partition: number
+  readonly from: number
+  readonly until: number
+}
+
+interface ListUses {
+  readonly kind: 'list-uses'
+  readonly topic: string
+  readonly ranges: readonly Range[]
+}
+
+interface ListedUses extends Omit<Usage, 'hasKafkaListener'> {
+  readonly kind: 'uses'
+}
+
+/** Supported from feature level 10. */
+const PROTOCOL: PeerProtocol<ListUses> = {
+  commands: {
+    'list-uses': {
+      topic: isString,
+      ranges: listOf(
+        objectWith({ partition: isPartitionNumber, from: isCount, until: isCount }),
+        limits.PARTITIONS_PER_TOPIC_MAX,
+      ),
+    },
+  },
+  replies: {
+    uses: {
+      isComplete: isBoolean,
+      uses: listOf(
+        objectWith({
+          kind: oneOf(...SURVEYED_KINDS),
+          name: optional(isString),
+          topic: optional(isString),
+          count: optional(isCount),
+          deletesDone: optional(isBoolean),
+          isKeyless: optional(isBoolean),
+          recordBytes: optional(isCount),
+        }),
+        USES_PER_BROKER_MAX,
+      ),
+    },
+  },
+}
+
+export interface UseSurveyContext {
+  readonly nodeId: number
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly commands: PeerCommandRegistry
+  readonly queues: QueueService
+  readonly groups: GroupService
+  readonly schedules: ScheduleService
+  readonly image: () => ClusterImage
+  readonly statuses: (topic: TopicImage) => Promise<ReadonlyMap<number, PartitionStatus>>
+}
+
+export class UseSurvey {
+  /** Set by the Kafka listener, because a standalone broker does not register its address. */
+  hasLocalKafkaListener = false
+  readonly #context: UseSurveyContext
+  readonly #callRemoteBroker: RemoteCoordinatorCall<ListUses, { 'list-uses': ListedUses | CoordinatorRefusal }>
+
+  constructor(context: UseSurveyContext) {
+    this.#context = context
+    this.#callRemoteBroker = context.commands.register(PROTOCOL, (command) => this.#listLocalUses(command))
+  }
+
+  /** Returns the uses that the metadata shows. */
+  readMetadata(name: string): Usage {
+    const image = this.#context.image()
+    const topic = image.topicNamed(name)
+    const uses: Use[] = []
+    if (topic?.config.kafkaProducers === 'on') uses.push({ kind: 'kafka' })
+    if (topic?.config.keyIndex === 'on') uses.push({ kind: 'keys' })
+    if (topic?.sqs !== undefined) uses.push({ kind: 'sqs', isKeyless: !name.endsWith('.fifo') })
+    for (const webhook of topic === null ? [] : image.webhooks.ofTopic(topic.id))
+      uses.push({
+        kind: 'webhook',
+        name: webhook.name,
+        isKeyless: webhook.settings.keyPointer === null && !webhook.settings.cloudEvents,
+      })
+    const hasKafkaListener =
+      this.hasLocalKafkaListener || [...image.brokers()].some(({ kafkaAddress }) => kafkaAddress !== undefined)
+    return { uses, isComplete: true, hasKafkaListener }
+  }
+
+  /** `only` restricts the counts to one partition, or to its records before an offset. */
+  async collect(name: string, only?: { readonly partition: number; readonly beforeOffset?: number }): Promise<Usage> {
+    const { image, timers, statuses, schedules } = this.#context
+    const topic = image().topicNamed(name)
+    const [known, delayed] =
+      topic === null
+        ? []
+        : await Promise.all([
+            timers.within(ROUND_TIMEOUT_MS, statuses(topic)),
+            timers.within(ROUND_TIMEOUT_MS, schedules.estimatePending([topic.id])),
+          ])
+    const partitions = (topic?.partitions ?? []).filter(({ partition }) => partition === (only?.partition ?? partition))
+    const ranges: Range[] = []
+    const counts = { records: 0, archive: 0, delayed: (topic && delayed?.get(topic.id)) ?? 0 }
+    for (const { partition } of partitions) {
+      const status = known?.get(partition)
+      if (status === undefined) continue
+      const { startOffset: from, localStartOffset = from, highWatermark } = status
+      const until = Math.max(from, Math.min(highWatermark, only?.beforeOffset ?? Infinity))
+      ranges.push({ partition, from, until })
+      counts.records += until - from
+      counts.archive += localStartOffset - from
+    }
+    const stored = (['records', 'archive', 'delayed'] as const)
+      .map((kind) => ({ kind, count: counts[kind] }))
+      .filter(({ count }) => count > 0)
+    const replies = await this.#askCoordinators({ kind: 'list-uses', topic: name, ranges })
+    const coordinated = replies
+      .flatMap((reply) => reply?.uses ?? [])
+      .sort((a, b) => (`${a.kind} ${a.name}` < `${b.kind} ${b.name}` ? -1 : 1))
+    const { uses, hasKafkaListener } = this.readMetadata(name)
+    const isComplete = ranges.length === partitions.length && replies.every((reply) => reply?.isComplete)
+    return { uses: [...stored, ...uses, ...coordinated], isComplete, hasKafkaListener }
+  }
+
+  /** Null stands for a broker that has not answered. */
+  #askCoordinators(command: ListUses): Promise<(ListedUses | null)[]> {
+    const { image, nodeId, timers } = this.#context
+    const others = [...image().liveBrokers()].filter((broker) => broker.nodeId !== nodeId)
+    const requests = others.map(async (leader) => {
+      const reply = hasFeature(image(), 'topicUses')
+        ? await this.#callRemoteBroker({ kind: 'not-coordinator', leader }, command)
+        : null
+      return reply?.kind === 'uses' ? reply : null
+    })
+    return Promise.all(
+      [this.#listLocalUses(command), ...requests].map(
+        async (request) => (await timers.within(ROUND_TIMEOUT_MS, request)) ?? null,
+      ),
+    )
+  }
+
+  async #listLocalUses({ topic: name, ranges }: ListUses): Promise<ListedUses> {
+    const { image, clock, queues, groups, schedules } = this.#context
+    const topic = image().topicNamed(name)
+    const uses: Use[] = []
+    const [crons, ...loaded] = await Promise.all([
+      schedules.crons.describeRecords(name),
+      areLoaded(queues.coordinators),
+      areLoaded(groups.coordinators),
+    ])
+    for (const cron of crons ?? []) uses.push({ kind: 'schedule', ...cron })
+    await forEachTimeSliced(clock, queues.localQueues(), (view) => {
+      const { topicId, queue, settings } = view
+      const source = image().topicById(topicId)?.name
+      if (source === undefined) return
+      if (source === name)
+        uses.push({
+          kind: 'queue',
+          name: queue,
+          count: countUnfinished(view, ranges),
+          deletesDone: settings.deleteDone,
+        })
+      if (settings.deadLetter === name) uses.push({ kind: 'dead-letters', name: queue, topic: source })
+      if (settings.results === name) uses.push({ kind: 'results', name: queue, topic: source })
+    })
+    if (topic !== null && [...queues.coordinators.all()].some((one) => one.hasReservation(topic.id)))
+      uses.push({ kind: 'former-queue' })
+    const owner = name.slice(0, name.lastIndexOf('.'))
+    await forEachTimeSliced(clock, groups.coordinators.all(), (coordinator) => {
+      if (Object.values(retryTopicsOf(owner)).includes(name) && coordinator.groups.has(owner))
+        uses.push({ kind: 'retries', name: owner })
+      for (const [group, offsets] of topic === null ? [] : coordinator.readersOf(topic)) {
+        const count = ranges.reduce((sum, range) => sum + countFrom(offsets.get(range.partition)?.nextOffset, range), 0)
+        uses.push({ kind: 'group', name: group, count })
+      }
+    })
+    const isComplete =
+      crons !== null &&
+      !loaded.includes(false) &&
+      uses.length <= USES_PER_BROKER_MAX &&
+      (topic !== null || ranges.length === 0)
+    return {
+      kind: 'uses',
+      uses: uses.sort((a, b) => (b.count ?? 1) - (a.count ?? 1)).slice(0, USES_PER_BROKER_MAX),
+      isComplete,
+    }
+  }
+}
+
+/** Resolves to whether every coordinator of a service has a leader, and those on this broker have loaded their state. */
+async function areLoaded(registry: QueueService['coordinators'] | GroupService['coordinators']): Promise<boolean> {
+  const checks = Array.from(registry.partitions(), async ({ partition, remoteCoordinator }) => {
+    if (remoteCoordinator !== null) return remoteCoordinator.leader !== null
+    const coordinator = await registry.at(partition)
+    return !('kind' in coordinator) && (await coordinator.whenLoaded())
+  })
+  return !(await Promise.all(checks)).includes(false)
+}
+
+function countFrom(offset: number | undefined, { from, until }: Range): number {
+  return Math.max(0, until - Math.max(from, offset ?? 0))
+}
+
+function countUnfinished({ places }: QueueView, ranges: readonly Range[]): number {
+  const byPartition = new Map(places.map((place) => [place.partition, place]))
+  let count = 0
+  for (const range of ranges) {
+    const place = byPartition.get(range.partition)
+    count += countFrom(place?.nextOffset, range)
+    if (place === undefined || (place.firstHeld ?? Infinity) >= range.until) continue
+    const { ready, leased, waiting, dead } = place.held
+    count += Math.max(1, ready + leased + waiting + dead + place.deferredCount)
+  }
+  return count
+}

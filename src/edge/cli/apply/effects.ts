@@ -1,0 +1,94 @@
+// Plans the steps of a manifest with the uses that the cluster reports. Unlike a dry run on the broker, this needs no
+// permission to make the changes, and each step sees the topic as the earlier steps leave it.
+
+import { resolveTopicConfig } from '../../../core/cluster/metadata/index.ts'
+import {
+  type Change,
+  planChange,
+  type TopicState,
+  UNKNOWN_USAGE,
+  type Usage,
+} from '../../../core/services/changes/index.ts'
+import { DEFAULT_QUEUE_SETTINGS, type QueueSettings } from '../../../core/services/queues/index.ts'
+import { type ApiClient, BrokerResponseError } from '../api-client.ts'
+import { callWithRetries } from './cluster-resources.ts'
+import type { Step } from './plan.ts'
+import { apiPathOf, groupOf, hasKafkaProducers, HIDDEN, labelOf, type Resource, type Settings } from './resources.ts'
+
+/** A new topic has nothing to lose, so its steps get only the warnings in the responses. */
+export async function addEffects(
+  api: ApiClient,
+  steps: readonly Step[],
+  cluster: readonly Resource[],
+): Promise<Step[]> {
+  const existing = new Map(cluster.map((resource) => [labelOf(resource), resource]))
+  const declared = new Map(steps.map(({ resource }) => [labelOf(resource), resource.settings]))
+  const usages = new Map<Resource, Promise<Usage>>()
+  const planned: Step[] = []
+  for (const step of steps) {
+    const label = `topic ${step.resource.topic}`
+    const topic = existing.get(label)
+    const changes = topic === undefined || step.action === 'keep' ? [] : changesOf(step, topic, declared.get(label)!)
+    const usage =
+      changes.length === 0 ? UNKNOWN_USAGE : await usages.getOrInsertComputed(topic!, (one) => readUsage(api, one))
+    planned.push({ ...step, effects: changes.flatMap((change) => planChange(change, usage, { isDryRun: true })) })
+  }
+  return planned
+}
+
+function readUsage(api: ApiClient, topic: Resource): Promise<Usage> {
+  return callWithRetries<Usage>(api, 'GET', `${apiPathOf(topic)}/uses`).catch((error: unknown) => {
+    // Brokers before version 0.6.0 lack the route.
+    if (error instanceof BrokerResponseError) return UNKNOWN_USAGE
+    throw error
+  })
+}
+
+function changesOf({ action, resource, current }: Step, existing: Resource, declared: Settings): Change[] {
+  const [before, topic] = [stateOf(existing, {}), stateOf(existing, declared)]
+  const { kind, name: queue, settings } = resource
+  if (kind === 'topic') {
+    const changes: Change[] = [{ kind: 'settings', topic: before, after: topic }]
+    if (topic.partitions !== before.partitions)
+      changes.push({ kind: hasKafkaProducers(settings) ? 'grow' : 'resize', topic })
+    return changes
+  }
+  if (kind !== 'queue') return []
+  if (action === 'delete') return [{ kind: 'delete-queue', topic, queue }]
+  const startsLate = (settings['from'] ?? 'earliest') !== 'earliest'
+  return [
+    {
+      kind,
+      topic,
+      queue,
+      before: current && queueSettingsOf(current, settings),
+      after: queueSettingsOf(settings, current),
+      startsLate,
+    },
+  ]
+}
+
+function stateOf({ name, settings, inheritedConfig, isSqsQueue = false }: Resource, declared: Settings): TopicState {
+  const merged = { ...settings, ...declared }
+  return {
+    ...resolveTopicConfig({ ...inheritedConfig, ...groupOf(merged, 'config') }).config,
+    name,
+    partitions: Number(merged['partitions']),
+    replicationFactor: Number(merged['replicationFactor']),
+    isSqs: isSqsQueue,
+    // `findWarnings` compares the minimum with the number of brokers.
+    inSyncReplicas: Infinity,
+  }
+}
+
+/** A value that a dry run cannot read counts as equal to that in `other`. */
+function queueSettingsOf(settings: Settings, other: Settings | null): QueueSettings {
+  const known = { ...settings }
+  if (known['results'] === HIDDEN) known['results'] = other?.['results']
+  const push = groupOf(groupOf(settings, 'push')?.['url'] === HIDDEN ? other : settings, 'push')
+  return {
+    ...DEFAULT_QUEUE_SETTINGS,
+    ...known,
+    push: push && { url: new URL(push['url'] as string).href },
+  } as QueueSettings
+}

@@ -1,0 +1,75 @@
+// Plans changes on behalf of a caller, who learns only the names that its grants let it list.
+
+import {
+  type Effect,
+  keepAdvice,
+  type Usage,
+  type Use,
+  type PartitionChange,
+  type PlanOptions,
+  type QueueChange,
+} from '../../../core/services/changes/index.ts'
+import type { QueuePreview } from '../../../core/services/queues/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
+import type { Broker } from '../broker.ts'
+
+export interface ChangeRequest {
+  readonly caller: AuthenticatedCaller
+  readonly topic: string
+  readonly isDryRun: boolean
+}
+
+function maySee(caller: AuthenticatedCaller, topic: string, use: Use): boolean {
+  if (use.kind === 'group' || use.kind === 'retries') return caller.mayOnGroup('describe', use.name!)
+  const isDescribed = use.kind === 'webhook' || (use.name === undefined && use.kind !== 'delayed')
+  return caller.mayOnTopic(isDescribed ? 'describe' : 'read', use.topic ?? topic)
+}
+
+export function planOptionsOf({ caller, topic, isDryRun }: ChangeRequest): PlanOptions {
+  return { isDryRun, maySee: (use) => maySee(caller, topic, use) }
+}
+
+export function planFor(
+  { changes }: Broker,
+  request: ChangeRequest,
+  change: PartitionChange | QueueChange,
+): Promise<Effect[]> {
+  return changes.plan({ ...change, topic: changes.stateOf(request.topic) }, planOptionsOf(request))
+}
+
+export function planQueueUpdate(
+  broker: Broker,
+  request: ChangeRequest,
+  { before, queue }: QueuePreview,
+  startsLate = false,
+): Promise<Effect[]> {
+  const state = broker.changes.stateOf(request.topic)
+  // A new queue gives its topic the default of `keep`.
+  const takesDefault =
+    before === null && !state.isSqs && broker.image.topicNamed(request.topic)?.config.keep === undefined
+  const topic = { ...state, keep: (takesDefault ? broker.queueKeep : null) ?? state.keep }
+  return broker.changes.plan(
+    { kind: 'queue', topic, queue: queue.queue, before, after: queue.settings, startsLate },
+    planOptionsOf(request),
+  )
+}
+
+export async function listUses({ changes }: Broker, caller: AuthenticatedCaller, topic: string): Promise<Usage> {
+  const usage = await changes.survey.collect(topic)
+  const hide = ({ kind, count, deletesDone, isKeyless }: Use): Use => ({
+    kind,
+    count: count && 1,
+    deletesDone,
+    isKeyless,
+  })
+  return { ...usage, uses: usage.uses.map((use) => (maySee(caller, topic, use) ? use : hide(use))) }
+}
+
+/** Returns an effect that is known only once the change has been made. */
+export function observedEffect(code: string, message: string): Effect {
+  return { kind: 'note', code, subject: { kind: 'topic' }, isCertain: true, isImplied: false, message }
+}
+
+export function lateRetryWarning(topic: string): string {
+  return `The retention of topic "${topic}" may delete a job before its next attempt is due. ${keepAdvice(topic)}`
+}

@@ -1,0 +1,112 @@
+// Tests what the responses to changes and the health report say, and to whom.
+
+import { beforeEach, expect, test } from 'bun:test'
+import type { Effect } from '../../../src/core/services/changes/index.ts'
+import { FrontEndRig } from './front-end-rig.ts'
+
+let rig: FrontEndRig
+
+beforeEach(() => {
+  rig = new FrontEndRig().start()
+  rig.http('PUT', 'topics/t/queues/q')
+  rig.http('POST', 'topics/t/records', Array(4).fill({ key: 'k', value: 1 }))
+})
+
+const alter = (config: object, query = '') => rig.http('PATCH', `topics/t${query}`, { config })
+const codesOf = ({ effects = [] }: { effects?: Effect[] }) => effects.map(({ kind, code }) => `${kind} ${code}`)
+
+function health() {
+  rig.pass(5_000)
+  return rig.http('GET', 'health')
+}
+
+function settle(count: number, how: string, fields = {}): void {
+  const { records } = rig.http('POST', `topics/t/queues/q/receive?limit=${count}&wait=1s`)
+  rig.http('POST', `topics/t/queues/q/${how}`, { receipts: records.map(({ receipt }: any) => receipt), ...fields })
+}
+
+test('a harmless change has no effects', () => {
+  for (const config of [{ retentionMs: -1 }, { keep: 'both' }, { compression: 'zstd' }])
+    expect(alter(config, '?dryRun=true').effects).toEqual([])
+  settle(4, 'ack')
+  expect(alter({ retentionMs: 3_600_000 })).not.toContainAnyKeys(['effects', 'warnings'])
+})
+
+test('a dry run creates neither a queue nor its topics', () => {
+  const { image } = rig.broker
+  expect(rig.http('PUT', 'topics/new/queues/q?dryRun=true', { results: 'r' })).toMatchObject({
+    dryRun: true,
+    results: 'r',
+  })
+  expect(rig.http('PUT', 'topics/new?dryRun=true', { partitions: 3 }).partitions).toHaveLength(3)
+  expect(rig.broker.image).toBe(image)
+})
+
+test('a plan and the list of uses omit the names that a key may not see', () => {
+  rig.http('PUT', 'topics/t/queues/hidden')
+  rig.http('PUT', 'topics/hidden/queues/hidden', { deadLetter: 't' })
+  rig.http('PUT', 'schedules/hidden', { topic: 't', every: '1d', record: { value: 1 } })
+  rig.http('PUT', 'groups/hidden/offsets', { offsets: [{ topic: 't', partition: 0, nextOffset: 0 }] })
+  const full = alter({ cleanup: 'compact' }, '?dryRun=true')
+  expect(full.warnings.filter((text: string) => text.includes('hidden'))).toHaveLength(5)
+  rig.serve([{ actions: ['alter'], topics: ['t'], groups: [], cluster: false }])
+  const [plan, usage] = [alter({ cleanup: 'compact' }, '?dryRun=true'), rig.http('GET', 'topics/t/uses')]
+  expect([codesOf(plan), usage.uses.length]).toEqual([codesOf(full), 6])
+  expect(JSON.stringify([plan, usage])).not.toContain('hidden')
+  expect(rig.http('DELETE', 'topics/t?dryRun=true').code).toBe('not-allowed')
+})
+
+test('compaction that a Kafka client turns on while jobs wait is logged and reported until it is undone', () => {
+  const configs = [{ name: 'cleanup.policy', value: 'compact' }]
+  rig.send('IncrementalAlterConfigs', { resources: [{ resourceType: 2, resourceName: 't', configs }] })
+  expect(rig.complaints).toContain('harmful-change')
+  expect(health()).toMatchObject({
+    status: 'ok',
+    notices: [{ code: 'harmful-change', what: expect.stringContaining('keep=both') }],
+  })
+  alter({ cleanup: 'delete' })
+  expect(health().notices).toBeUndefined()
+})
+
+test('removing the tags of a push queue warns that its endpoint gets other records', () => {
+  rig.http('PUT', 'topics/t/queues/p', { tags: ['a'], paused: true, push: { url: 'http://127.0.0.1/' } })
+  expect(codesOf(rig.http('PUT', 'topics/t/queues/p', { tags: [] }))).toEqual(['exposes filter-widened'])
+})
+
+test('deleting finished records warns if the topic keeps history or keys', () => {
+  alter({ retentionMs: -1 })
+  expect(codesOf(alter({ keep: 'unfinished' }))).toEqual(['deletes finished-records'])
+  alter({ keep: 'both', cleanup: 'compact' })
+  expect(codesOf(rig.http('PUT', 'topics/t/queues/q', { deleteDone: true }))).toEqual(['deletes finished-keys'])
+})
+
+test('deleting and recreating a queue with a dead job warns that finished jobs repeat', () => {
+  alter({ keep: 'unfinished' })
+  settle(1, 'nack', { dead: true })
+  settle(3, 'ack')
+  rig.pass(1_000)
+  for (const method of ['DELETE', 'PUT'])
+    expect(codesOf(rig.http(method, 'topics/t/queues/q'))).toContain('repeats finished-jobs')
+})
+
+test.each([
+  ['group debug', 'delete', 'groups/debug'],
+  ['queue q', 'compact', 'topics/t/queues/q/dead'],
+])('health names the %s whose old work makes a topic refuse writes', (holder, cleanup, remedy) => {
+  const write = () => rig.http('POST', 'topics/t/records', [{ key: 'k', value: 'x'.repeat(100_000) }])
+  alter({ keep: 'both', cleanup, retentionMs: 1_000, overdueBytesMax: 65_536 })
+  write()
+  if (cleanup === 'compact') settle(1, 'nack', { dead: true })
+  else rig.http('PUT', 'groups/debug/offsets', { offsets: [{ topic: 't', partition: 0, nextOffset: 1 }] })
+  settle(5, 'ack')
+  rig.pass(60_000)
+  expect(write().code).toBe('work-overdue')
+  const report = health()
+  expect(report).toMatchObject({ status: 'degraded', clusterStatus: 'ok' })
+  expect(report.findings).toContainEqual(
+    expect.objectContaining({ code: 'work-overdue', what: expect.stringContaining(holder) }),
+  )
+  rig.http('DELETE', remedy)
+  rig.pass(60_000)
+  expect([health().status, write().ok]).toEqual(['ok', true])
+})
