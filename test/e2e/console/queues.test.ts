@@ -201,6 +201,7 @@ test('a fair queue shows its busiest keys, retries its waiting jobs on request, 
   await click('Edit tags')
   await fill('tags', 'urgent')
   await click('Save')
+  await click('Save anyway')
   await page.getByText('already read ahead with its previous tags').waitFor()
   await open('queues')
   await call('DELETE', '/v1/topics/exports')
@@ -337,6 +338,31 @@ test('cancels a waiting job, and changes the order of its queue', async () => {
   await click('Save')
   await page.getByRole('dialog').waitFor({ state: 'hidden' })
   expect(await call<object>('GET', queue)).toMatchObject({ cancelled: 1, order: 'key' })
+})
+
+test('shows what a change would do to waiting jobs and lets the user back out, and explains a loss', async () => {
+  const topic = '/v1/topics/invoices'
+  await call('PUT', `${topic}/queues/print`)
+  await call('POST', `${topic}/records`, Array(3).fill({ key: 'k', value: 1 }))
+  await open('topics/invoices/settings')
+  await page.getByText('Used by queue print (up to 3 unfinished).').waitFor()
+  await click('Edit cleanup')
+  await page.getByRole('dialog').getByRole('combobox').selectOption('compact')
+  await click('Save')
+  await page.getByRole('alert').getByText('The queue "print" has unfinished records').waitFor()
+  await expectAccessibleLayout(page, 'change-effects')
+  await click('Cancel')
+  await page.getByRole('dialog').waitFor({ state: 'hidden' })
+  expect(await call<object>('GET', topic)).toMatchObject({ config: { cleanup: { value: 'delete' } } })
+
+  await call('POST', `${topic}/trim`, { partition: 0, beforeOffset: 2 })
+  await call('POST', `${topic}/queues/print/receive?wait=5s`)
+  await open('queues/invoices/print')
+  await page.getByText(/offsets 0 to 1 of partition 0.*set keep to both/).waitFor()
+  await open('')
+  await page.getByText('before queue print processed them').waitFor()
+  expect(await page.getByText('The cluster is healthy.').count()).toBe(0)
+  await call('DELETE', topic)
 })
 
 test('discards the delayed records of a topic and purges its queue after the user has typed their names', async () => {

@@ -36,7 +36,12 @@ export function HealthFindings({ report, isClusterOnly = false }: { report: Heal
   const isHidden = !isHealthy && !causes.some(({ scope }) => scope === 'cluster')
   return (
     <ul class="findings" aria-label="Health">
-      {isHealthy && <li class="notice good">The cluster is healthy.</li>}
+      {report.status === 'ok' && <li class="notice good">The cluster is healthy.</li>}
+      {isHealthy && report.status !== 'ok' && causes.length === 0 && (
+        <li class="notice warn">
+          The status is {report.status}. The brokers work, but a topic, queue or group needs attention.
+        </li>
+      )}
       {isHidden && <li class="notice warn">There are problems with topics that your API key is not allowed to see.</li>}
       {Array.from(
         Map.groupBy(causes, ({ code }) => code),
@@ -72,7 +77,7 @@ function SimilarNotices({ notices }: { notices: readonly HealthNotice[] }) {
 }
 
 function SimilarCauses({ causes }: { causes: readonly HealthCause[] }) {
-  const [{ code, what, since, runbook, scope }] = causes
+  const [{ code, what, since, runbook }] = causes
   const related = causes.flatMap((cause) => cause.related)
   const plural = FINDING_KINDS[code]?.plural
   const isSingle = causes.length === 1
@@ -90,14 +95,13 @@ function SimilarCauses({ causes }: { causes: readonly HealthCause[] }) {
           </small>
         </p>
         {related.length > 0 && <Related findings={related} />}
-        {scope === 'cluster' && <Remedies causes={causes} />}
+        <Remedies causes={causes} />
       </div>
       <TargetButtons causes={causes} />
     </li>
   )
 }
 
-/** Shows the remedies of cluster problems, which need commands because the console cannot start or repair a broker. */
 function Remedies({ causes }: { causes: readonly (HealthCause | HealthNotice)[] }) {
   return (
     <details>

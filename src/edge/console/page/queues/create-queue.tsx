@@ -58,6 +58,7 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
       title="New queue"
       button="Create"
       curl={name.topic === '' || name.queue === '' ? null : buildJsonCurlCommand('PUT', queuePath(name), body)}
+      change={['PUT', queuePath(name), body]}
       onSubmit={submit}
       onClose={onClose}
     >

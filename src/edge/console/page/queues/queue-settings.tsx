@@ -11,6 +11,7 @@ import { FormField } from '../parts/form-field.tsx'
 import { formatCountWithNoun } from '../parts/format.ts'
 import { SettingList } from '../parts/setting-list.tsx'
 import { buildRouteLink, navigateTo } from '../router.ts'
+import { DeletionEffects } from '../parts/effects.tsx'
 import { mayConfigureQueue, queuePath } from './queue-paths.ts'
 import { QUEUE_FIELDS, type SettingField } from './setting-fields.ts'
 
@@ -84,6 +85,7 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
             The queue, its delivery state and its list of <strong>{formatCountWithNoun(queue.dead, 'dead job')}</strong>{' '}
             will be deleted. The records remain in the topic, unless it keeps only unfinished work.
           </p>
+          <DeletionEffects path={queuePath(queue)} />
         </ConfirmDialog>
       )}
     </div>
@@ -113,6 +115,7 @@ function EditSettingDialog({
       button="Save"
       canSubmit={text !== initialText}
       curl={buildJsonCurlCommand(method, path, body)}
+      change={[method, path, body]}
       onSubmit={async () => {
         const { warnings = [] } = await sendJson<Queue>(method, path, body)
         onWarnings(warnings)

@@ -72,11 +72,21 @@ function RateChart({ queue }: { queue: Queue }) {
   )
 }
 
+function describeLoss(loss: NonNullable<Queue['losses']>[number] | undefined): string {
+  if (loss === undefined) return ''
+  const { at, from, until, partition, cause } = loss
+  const time = `${formatDateTime(Date.parse(at)).slice(0, -4)} ${timeZoneLabel()}`
+  const remedy =
+    cause === 'deletion' || cause === 'compaction' ? ' To protect unfinished jobs, set keep to both on the topic.' : ''
+  return ` The latest loss, at ${time}, was within offsets ${from} to ${until - 1} of partition ${partition}.${remedy}`
+}
+
 function listWarnings({
   paused,
   pausedUntil,
   push,
   lost,
+  losses,
   partitions,
   isFairnessLimited,
   deadEvicted,
@@ -103,9 +113,9 @@ function listWarnings({
       `The queue had no memory for the details of ${formatCountWithNoun(deadEvicted, 'dead job')}. Only the dead-letter ` +
         'topic lists such jobs, but retrying or discarding all dead jobs includes them.',
     lost > 0 &&
-      `Retention, compaction or a trim request deleted up to ${formatCountWithNoun(lost, 'job')} that the queue had not processed.`,
+      `Retention, compaction or a trim request deleted up to ${formatCountWithNoun(lost, 'job')} that the queue had not processed.${describeLoss(losses?.findLast(({ isDead }) => !isDead))}`,
     deadLost !== undefined &&
-      `Retention, compaction or a trim request deleted ${formatCountWithNoun(deadLost, 'dead job')}.`,
+      `Retention, compaction or a trim request deleted ${formatCountWithNoun(deadLost, 'dead job')}.${describeLoss(losses?.findLast(({ isDead }) => isDead))}`,
     isReordering === true && 'Delivery pauses until the queue has read the keys of its jobs.',
   ].filter((warning) => warning !== false)
 }

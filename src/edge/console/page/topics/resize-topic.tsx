@@ -32,6 +32,7 @@ export function ResizeTopicDialog({ topic, onClose, onDone }: ResizeTopicDialogP
       title="Resize topic"
       button={keepsOrder ? 'Resize' : 'Add partitions'}
       curl={buildJsonCurlCommand('POST', at, body)}
+      change={['POST', at, body]}
       onSubmit={submit}
       onClose={onClose}
     >

@@ -14,6 +14,8 @@ import { FormField } from '../parts/form-field.tsx'
 import { formatBytes, formatCountWithNoun, formatExactDuration } from '../parts/format.ts'
 import { SettingList } from '../parts/setting-list.tsx'
 import { navigateTo, buildRouteLink } from '../router.ts'
+import { DeletionEffects } from '../parts/effects.tsx'
+import { TopicUseList } from './topic-uses.tsx'
 
 interface Setting {
   readonly name: string
@@ -50,6 +52,7 @@ export function TopicSettingsTab({ topic, onChange }: { topic: Topic; onChange: 
           {warning}
         </p>
       ))}
+      <TopicUseList topic={topic.topic} />
       <SettingList
         settings={settings.map((setting) => ({
           ...setting,
@@ -112,6 +115,7 @@ function EditSettingDialog({ topic, setting, onClose, onChanged }: EditSettingDi
       title={`Edit ${name}`}
       button="Save"
       curl={buildJsonCurlCommand('PATCH', to, body)}
+      change={['PATCH', to, body]}
       onSubmit={submit}
       onClose={onClose}
     >
@@ -152,6 +156,7 @@ function DeleteTopicDialog({ topic, onClose }: { topic: Topic; onClose: () => vo
       <p>
         This permanently deletes the topic, its queues and <strong>{formatCountWithNoun(records, 'record')}</strong>.
       </p>
+      <DeletionEffects path={to} />
     </ConfirmDialog>
   )
 }

@@ -1,0 +1,34 @@
+// Shows what a change would do to those who use a topic, from a dry run of its request.
+
+import { useEffect, useState } from 'preact/hooks'
+import type { Effect } from '../../../../../openapi/client/types.gen.ts'
+import { ApiError, sendJson } from '../api/request.ts'
+
+export type ChangeRequest = Parameters<typeof sendJson>
+
+/** Resolves to the effects that the user must accept first. An older broker behind a load balancer reports none. */
+export async function findHarmfulEffects([method, path, body]: ChangeRequest): Promise<Effect[]> {
+  try {
+    const { effects } = await sendJson<{ effects: Effect[] }>(method, `${path}?dryRun=true`, body)
+    return effects.filter(({ kind }) => kind !== 'note')
+  } catch (error) {
+    if (error instanceof ApiError && error.problem.code === 'unknown-parameter') return []
+    throw error
+  }
+}
+
+export function EffectList({ effects }: { effects: readonly Effect[] }) {
+  return [...new Map(effects.map((effect) => [effect.message, effect])).values()].map(({ kind, message }) => (
+    <div key={message} class={`notice ${kind === 'deletes' ? 'bad' : 'warn'}`} role="alert">
+      <p>{message.split('`').map((part, i) => (i % 2 === 0 ? part : <code key={i}>{part}</code>))}</p>
+    </div>
+  ))
+}
+
+/** Lists who is affected by a deletion, for a dialog that asks anyway. */
+export function DeletionEffects({ path }: { path: string }) {
+  const [effects, setEffects] = useState<readonly Effect[]>([])
+  // The deletion itself reports an error.
+  useEffect(() => void findHarmfulEffects(['DELETE', path]).then(setEffects, () => {}), [path])
+  return <EffectList effects={effects.filter(({ isImplied, subject }) => !isImplied || subject.name !== undefined)} />
+}
