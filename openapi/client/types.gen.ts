@@ -493,7 +493,15 @@ export type Topic = {
      */
     sqs?: boolean;
     /**
-     * Side effects of the change, such as keys that move. Present only in the response to a change.
+     * True in the response to a dry run.
+     */
+    dryRun?: boolean;
+    /**
+     * What the change does to those who use the topic.
+     */
+    effects?: Array<Effect>;
+    /**
+     * The messages of the effects that are not implied.
      */
     warnings?: Array<string>;
 };
@@ -623,6 +631,46 @@ export type Partition = {
     };
 };
 
+export type Effect = {
+    /**
+     * What happens to the work of the subject. Only `note` is harmless.
+     */
+    kind: 'deletes' | 'stops' | 'reorders' | 'repeats' | 'exposes' | 'weakens' | 'note';
+    /**
+     * Stable identifier of the cause.
+     */
+    code: string;
+    /**
+     * The affected use of the topic.
+     */
+    subject: {
+        /**
+         * Kind of use. `topic` stands for all clients of the topic.
+         */
+        kind: 'topic' | 'kafka' | 'sqs' | 'keys' | 'webhook' | 'records' | 'archive' | 'queue' | 'former-queue' | 'group' | 'dead-letters' | 'retries' | 'results' | 'delayed' | 'schedule';
+        /**
+         * Name of the queue, group, schedule or webhook, if the caller may see it.
+         */
+        name?: string;
+        /**
+         * Topic of the queue whose dead letters or results are stored here.
+         */
+        topic?: string;
+    };
+    /**
+     * False if the effect depends on the records or on what clients do next.
+     */
+    isCertain: boolean;
+    /**
+     * True if the request itself says as much, as when a trim deletes records. Only a dry run lists such effects.
+     */
+    isImplied: boolean;
+    /**
+     * The effect and its remedy.
+     */
+    message: string;
+};
+
 export type TopicCreate = {
     /**
      * Number of partitions. If omitted, the default configured on the broker applies.
@@ -739,6 +787,52 @@ export type TopicConfigPatch = {
      * How much "keep" may hold beyond retentionMs in a partition before new records are rejected. -1 means no limit. While disk space is low, the limit is at most one segment.
      */
     overdueBytesMax?: -1 | number;
+};
+
+export type TopicUses = {
+    /**
+     * The uses that the brokers know. HTTP producers and readers without a group are not listed.
+     */
+    uses: Array<TopicUse>;
+    /**
+     * False if a broker did not respond in time, or the cluster is below feature level 10.
+     */
+    isComplete: boolean;
+    /**
+     * Whether Kafka clients can connect to the cluster.
+     */
+    hasKafkaListener: boolean;
+};
+
+export type TopicUse = {
+    /**
+     * Kind of use. `topic` stands for all clients of the topic.
+     */
+    kind: 'topic' | 'kafka' | 'sqs' | 'keys' | 'webhook' | 'records' | 'archive' | 'queue' | 'former-queue' | 'group' | 'dead-letters' | 'retries' | 'results' | 'delayed' | 'schedule';
+    /**
+     * Name of the queue, group, schedule or webhook, if the caller may see it.
+     */
+    name?: string;
+    /**
+     * Topic of the queue whose dead letters or results are stored here.
+     */
+    topic?: string;
+    /**
+     * Upper bound of the stored, archived, delayed or unfinished records. At most 1 if the name is hidden.
+     */
+    count?: number;
+    /**
+     * Whether the queue has `deleteDone`.
+     */
+    deletesDone?: boolean;
+    /**
+     * Whether it writes records that a compacted topic refuses.
+     */
+    isKeyless?: boolean;
+    /**
+     * Size of the record of a schedule.
+     */
+    recordBytes?: number;
 };
 
 export type TopicAlter = {
@@ -864,6 +958,18 @@ export type TopicDeleted = {
      * Unique id of the topic. A topic that is recreated with the same name gets a new id.
      */
     topicId: string;
+    /**
+     * True in the response to a dry run.
+     */
+    dryRun?: boolean;
+    /**
+     * What the change does to those who use the topic.
+     */
+    effects?: Array<Effect>;
+    /**
+     * The messages of the effects that are not implied.
+     */
+    warnings?: Array<string>;
 };
 
 export type TopicResize = {
@@ -901,7 +1007,15 @@ export type Trimmed = {
      */
     logStartOffset: number;
     /**
-     * Present if a queue or consumer group had not finished the deleted records.
+     * True in the response to a dry run.
+     */
+    dryRun?: boolean;
+    /**
+     * What the change does to those who use the topic.
+     */
+    effects?: Array<Effect>;
+    /**
+     * The messages of the effects that are not implied.
      */
     warnings?: Array<string>;
 };
@@ -1790,7 +1904,15 @@ export type Queue = {
      */
     isReordering?: true;
     /**
-     * Warnings about settings that the broker could not fully apply, or with which jobs can be lost. Present only in the response to the request that creates or updates the queue.
+     * True in the response to a dry run.
+     */
+    dryRun?: boolean;
+    /**
+     * What the change does to those who use the topic.
+     */
+    effects?: Array<Effect>;
+    /**
+     * The messages of the effects that are not implied.
      */
     warnings?: Array<string>;
     /**
@@ -2529,6 +2651,18 @@ export type QueueDeleted = {
      * Name of the queue.
      */
     queue: string;
+    /**
+     * True in the response to a dry run.
+     */
+    dryRun?: boolean;
+    /**
+     * What the change does to those who use the topic.
+     */
+    effects?: Array<Effect>;
+    /**
+     * The messages of the effects that are not implied.
+     */
+    warnings?: Array<string>;
 };
 
 export type QueueOrderChange = {
@@ -3612,7 +3746,7 @@ export type Finding = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'kafka-listener-missing' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'kafka-listener-missing' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'work-overdue' | 'queue-dead';
     /**
      * `critical` if client requests are failing or data is at risk, otherwise `warning`.
      */
@@ -3676,7 +3810,7 @@ export type HealthCause = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'kafka-listener-missing' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'queue-dead';
+    code: 'no-controller' | 'partitions-offline' | 'under-min-isr' | 'replica-stalled' | 'under-replicated' | 'broker-impaired' | 'broker-down' | 'voter-count-mismatch' | 'rack-loss-stops-writes' | 'host-loss-stops-writes' | 'peer-down' | 'clock-off' | 'restore-unfinished' | 'kafka-listener-missing' | 'mixed-versions' | 'damaged' | 'disk-refusing' | 'disk-low' | 'sync-slow' | 'archive-stuck' | 'descriptors-low' | 'budget-full' | 'jit-off' | 'certificate-expires' | 'certificate-expired' | 'transaction-hangs' | 'group-stuck' | 'partition-hot' | 'queue-full' | 'queue-unattended' | 'push-endpoint-down' | 'queue-results-blocked' | 'webhook-rejecting' | 'queue-records-lost' | 'work-overdue' | 'queue-dead';
     /**
      * Highest severity of this root cause and of the health findings grouped under it.
      */
@@ -3744,7 +3878,7 @@ export type HealthNotice = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'key-expires' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
+    code: 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'key-expires' | 'writes-refused' | 'harmful-change' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
     /**
      * Always `notice`.
      */
@@ -6545,7 +6679,12 @@ export type DeleteTopicData = {
          */
         topic: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}';
 };
 
@@ -6669,7 +6808,12 @@ export type AlterTopicData = {
          */
         topic: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}';
 };
 
@@ -6743,7 +6887,12 @@ export type CreateTopicData = {
          */
         topic: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}';
 };
 
@@ -6813,6 +6962,64 @@ export type CreateTopicResponses = {
 
 export type CreateTopicResponse = CreateTopicResponses[keyof CreateTopicResponses];
 
+export type ListTopicUsesData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+    };
+    query?: never;
+    url: '/v1/topics/{topic}/uses';
+};
+
+export type ListTopicUsesErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found.
+     */
+    404: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+};
+
+export type ListTopicUsesError = ListTopicUsesErrors[keyof ListTopicUsesErrors];
+
+export type ListTopicUsesResponses = {
+    /**
+     * The uses of the topic.
+     */
+    200: TopicUses;
+};
+
+export type ListTopicUsesResponse = ListTopicUsesResponses[keyof ListTopicUsesResponses];
+
 export type ResizeTopicData = {
     body: TopicResize;
     path: {
@@ -6821,7 +7028,12 @@ export type ResizeTopicData = {
          */
         topic: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}/resize';
 };
 
@@ -6895,7 +7107,12 @@ export type AddPartitionsData = {
          */
         topic: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}/partitions';
 };
 
@@ -6973,7 +7190,12 @@ export type RetirePartitionData = {
          */
         partition: number;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}/partitions/{partition}/retire';
 };
 
@@ -7051,7 +7273,12 @@ export type TrimTopicData = {
          */
         topic: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}/trim';
 };
 
@@ -8592,7 +8819,12 @@ export type DeleteQueueData = {
          */
         queue: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}/queues/{queue}';
 };
 
@@ -8724,7 +8956,12 @@ export type PutQueueData = {
          */
         queue: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}/queues/{queue}';
 };
 
@@ -9029,7 +9266,12 @@ export type PurgeQueueData = {
          */
         queue: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}/queues/{queue}/purge';
 };
 
@@ -9095,7 +9337,12 @@ export type SetQueueOrderData = {
          */
         queue: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+    };
     url: '/v1/topics/{topic}/queues/{queue}/order';
 };
 

@@ -2,6 +2,7 @@
 
 import { beforeEach, expect, test } from 'bun:test'
 import type { Effect } from '../../../src/core/services/changes/index.ts'
+import { encodeBatch } from '../../support/kafka/batches.ts'
 import { FrontEndRig } from './front-end-rig.ts'
 
 let rig: FrontEndRig
@@ -66,6 +67,17 @@ test('compaction that a Kafka client turns on while jobs wait is logged and repo
   })
   alter({ cleanup: 'delete' })
   expect(health().notices).toBeUndefined()
+})
+
+test('indexing a topic that Kafka clients write names the partitioner of its keys', () => {
+  rig.create('shared', 6)
+  for (let i = 0; i < 60; i++)
+    rig.run(rig.client.produce('shared', encodeBatch([{ key: `k${i}` }]), Bun.hash.crc32(`k${i}`) % 6))
+  const plan = (partitioner?: string) =>
+    rig.http('PATCH', 'topics/shared?dryRun=true', { partitioner, config: { keyIndex: 'on' } }).warnings.join()
+  expect(plan()).toMatch(/can no longer write.*partitioner crc32/)
+  expect(plan('murmur2')).toContain('partitioner crc32')
+  expect(plan('crc32')).not.toMatch(/can no longer write|partitioner crc32/)
 })
 
 test('removing the tags of a push queue warns that its endpoint gets other records', () => {

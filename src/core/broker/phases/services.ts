@@ -144,7 +144,7 @@ function createChangeService(
     events: options.events,
     topicDefaults: options.settings.topicDefaults,
     isUpToDate: internal.isUpToDate,
-    statuses: (topic) => fetchPath.statuses(topic),
+    fetchPath,
     validateLocally: (command) => topicCommands.validate(command),
   })
 }

@@ -17,9 +17,11 @@ import { type Change, needsSurvey, planChange, type PlanOptions } from './plan.t
 import type { TopicState } from './topic-harms.ts'
 import { TopicTroubles } from './troubles.ts'
 import { UseSurvey, type UseSurveyContext } from './use-survey.ts'
+import { detectPartitioner } from './partitioner-detection.ts'
 
 /** How long a plan waits for the latest metadata. */
 const CATCH_UP_TIMEOUT_MS = 300
+const DETECTION_TIMEOUT_MS = 1_000
 
 interface ChangeServiceContext extends UseSurveyContext {
   readonly events: EventLogger
@@ -56,7 +58,34 @@ export class ChangeService {
     if (options.isDryRun || command.kind !== 'create-topic') await timers.within(CATCH_UP_TIMEOUT_MS, isUpToDate())
     const reply = validateLocally(command) ?? previewTopicCommand(image(), command, clock.now(), topicDefaults)
     const change = this.#changeOf(command, reply)
-    return { reply, effects: change === null ? [] : await this.plan(change, options) }
+    const effects =
+      change === null ? [] : await Promise.all([this.plan(change, options), this.#advisePartitioner(change)])
+    return { reply, effects: effects.flat() }
+  }
+
+  /** Names the partitioner of the recent keys, if a change relies on a different one. */
+  async #advisePartitioner(change: Change): Promise<Effect[]> {
+    if (change.kind !== 'settings') return []
+    const { topic: before, after } = change
+    const startsIndexing = before.keyIndex === 'off' && after.keyIndex === 'on'
+    if (after.kafkaProducers === 'off' || (!startsIndexing && before.partitioner === after.partitioner)) return []
+    const { image, timers, fetchPath } = this.#context
+    const found = await timers.within(
+      DETECTION_TIMEOUT_MS,
+      detectPartitioner(fetchPath, image().topicNamed(after.name)!),
+    )
+    if (found === null || found === after.partitioner) return []
+    const message = `The recent keys of topic "${after.name}" were placed by the partitioner ${found}.`
+    return [
+      {
+        kind: 'note',
+        code: 'partitioner-detected',
+        subject: { kind: 'kafka' },
+        isCertain: false,
+        isImplied: false,
+        message,
+      },
+    ]
   }
 
   /** Logs the harmful effects of a change whose client cannot be told, and adds them to the health report. */
@@ -82,6 +111,7 @@ export class ChangeService {
       minInSyncReplicas: effectiveMinInSyncReplicas(resolved, topic?.partitions[0].replicas.length ?? 1),
       replicationFactor: (topic ?? topicDefaults).replicationFactor,
       partitions: topic === null ? topicDefaults.partitions : activeCount(topic),
+      partitioner: topic?.partitioner ?? 'naru',
       isSqs: topic?.sqs !== undefined,
       inSyncReplicas: Math.min(...limited.map(({ isr }) => isr.length)),
     }

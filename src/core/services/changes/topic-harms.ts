@@ -1,11 +1,13 @@
 // What a change to the settings of a topic can do to its uses.
 
 import { isArchived, retentionPeriodMs, retentionSizeBytes, type TopicConfig } from '../../cluster/metadata/index.ts'
+import type { Partitioner } from '../../foundation/base/index.ts'
 import { type Harm, hasRecords, implied, note, type RuleTable, selectRules } from './effect.ts'
 
 /** The effective values of everything that a request to alter a topic can change. */
 interface TopicSettings extends TopicConfig {
   readonly replicationFactor: number
+  readonly partitioner: Partitioner
 }
 
 export interface TopicState extends TopicSettings {
@@ -27,6 +29,7 @@ const RULES: RuleTable<TopicSettings, Rule> = {
   deleteRetentionMs: [missedChanges],
   minInSyncReplicas: [durability],
   replicationFactor: [durability],
+  partitioner: [placement],
   recordBytesMax: [recordSize],
   replicaLagMessagesMax: [],
   replicaLagMsMax: [],
@@ -186,13 +189,47 @@ function* indexing(_before: TopicState, after: TopicState): Iterable<Harm> {
     ),
     on: ['records', 'kafka'],
   }
-  if (after.partitions > 1)
+  if (after.partitions > 1 && after.partitioner === 'naru')
     yield {
       kind: 'stops',
       code: 'kafka-writes',
       on: ['kafka'],
       isCertain: true,
-      message: `Kafka clients can no longer write to topic "${after.name}", and the index misses most of their keys, because they choose other partitions. Use a topic with one partition.`,
+      message: `Kafka clients can no longer write to topic "${after.name}", and the index misses most of their keys, because they choose other partitions. Also set the partitioner of those clients, such as murmur2.`,
+    }
+  else if (after.partitions > 1)
+    yield {
+      ...implied(
+        'stops',
+        'kafka-writes',
+        `Kafka clients that do not place keys with ${after.partitioner} are refused.`,
+      ),
+      on: ['kafka'],
+    }
+}
+
+function* placement(_before: TopicState, after: TopicState): Iterable<Harm> {
+  if (after.partitions === 1) return
+  const stale = isKeyed(after) ? ' A moved key keeps its old value in its old partition.' : ''
+  yield {
+    kind: 'reorders',
+    code: 'keys-move',
+    on: ['records'],
+    message: `Most keys that were written over HTTP move to another partition, so their new records may be read before their older ones.${stale}`,
+  }
+  yield {
+    kind: 'repeats',
+    code: 'late-retries',
+    on: ['records'],
+    message: 'A write that is retried during the change may be stored twice. Stop the HTTP producers first.',
+  }
+  if (after.partitioner !== 'naru')
+    yield {
+      ...note(
+        'old-producers',
+        'TypeScript producers of version 0.5.0 and earlier ignore the partitioner, so their keys are misplaced or refused. Upgrade them first.',
+      ),
+      on: ['records'],
     }
 }
 
@@ -252,7 +289,7 @@ function* compactionLags(_before: TopicState, after: TopicState): Iterable<Harm>
       `compactionLagMs (${min}) overrides the shorter compactionLagMsMax (${max}), so replaced and deleted values of ` +
         `topic "${name}" stay readable for that long. Lower compactionLagMs.`,
     )
-  if (after.kafkaProducers === 'on' && after.partitions > 1)
+  if (after.kafkaProducers === 'on' && after.partitions > 1 && after.partitioner === 'naru')
     yield note(
       'tombstones-misplaced',
       `Kafka and HTTP clients choose different partitions of topic "${name}" for the same key. ` +

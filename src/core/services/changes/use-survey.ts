@@ -1,11 +1,11 @@
 // Finds out who uses a topic. It asks the partition leaders for their offsets, and then every broker about the queues,
 // groups and schedules that it coordinates. A missing answer makes the result incomplete, and never delays it for long.
 
-import { type ClusterImage, hasFeature, type TopicImage } from '../../cluster/metadata/index.ts'
-import type { PartitionStatus } from '../../storage/partition/index.ts'
+import { type ClusterImage, hasFeature } from '../../cluster/metadata/index.ts'
 import { forEachTimeSliced, limits, schema } from '../../foundation/base/index.ts'
 import type { Clock } from '../../foundation/ports/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
+import type { FetchService } from '../../data/fetch/index.ts'
 import type {
   CoordinatorRefusal,
   PeerCommandRegistry,
@@ -81,7 +81,7 @@ export interface UseSurveyContext {
   readonly groups: GroupService
   readonly schedules: ScheduleService
   readonly image: () => ClusterImage
-  readonly statuses: (topic: TopicImage) => Promise<ReadonlyMap<number, PartitionStatus>>
+  readonly fetchPath: FetchService
 }
 
 export class UseSurvey {
@@ -116,13 +116,13 @@ export class UseSurvey {
 
   /** `only` restricts the counts to one partition, or to its records before an offset. */
   async collect(name: string, only?: { readonly partition: number; readonly beforeOffset?: number }): Promise<Usage> {
-    const { image, timers, statuses, schedules } = this.#context
+    const { image, timers, fetchPath, schedules } = this.#context
     const topic = image().topicNamed(name)
     const [known, delayed] =
       topic === null
         ? []
         : await Promise.all([
-            timers.within(ROUND_TIMEOUT_MS, statuses(topic)),
+            timers.within(ROUND_TIMEOUT_MS, fetchPath.statuses(topic)),
             timers.within(ROUND_TIMEOUT_MS, schedules.estimatePending([topic.id])),
           ])
     const partitions = (topic?.partitions ?? []).filter(({ partition }) => partition === (only?.partition ?? partition))

@@ -75,6 +75,7 @@ function stateOf({ name, settings, inheritedConfig, isSqsQueue = false }: Resour
     name,
     partitions: Number(merged['partitions']),
     replicationFactor: Number(merged['replicationFactor']),
+    partitioner: merged['partitioner'] as TopicState['partitioner'],
     isSqs: isSqsQueue,
     // `findWarnings` compares the minimum with the number of brokers.
     inSyncReplicas: Infinity,

@@ -80,7 +80,10 @@ export const OPERATION_COLUMNS: Record<string, Column> = {
   deleteQueue: { request: ['DELETE', '/queues/q'] },
 }
 
-export const COLUMNS: Record<string, Column> = { ...OPERATION_COLUMNS }
+export const COLUMNS: Record<string, Column> = {
+  ...OPERATION_COLUMNS,
+  'set partitioner': { request: ['PATCH', '', { partitioner: 'murmur2' }] },
+}
 for (const [name, samples] of Object.entries(TOPIC_SAMPLES))
   for (const [value, others] of samples) {
     COLUMNS[`set ${name}=${String(value)}`] = { config: { ...others }, request: alter({ [name]: value }) }

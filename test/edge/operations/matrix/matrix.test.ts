@@ -32,6 +32,7 @@ const KNOWN_HARMS: Record<string, string[]> = {
   'reset archive=copy': ['archive: deletes records'],
   'reset queue tags': ['keyed: exposes queue'],
   'reset queue order': ['keyed: reorders queue'],
+  'set partitioner': ['keyed: reorders records'],
   addPartitions: ['keyed: reorders records'],
 }
 
