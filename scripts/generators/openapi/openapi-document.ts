@@ -20,6 +20,9 @@ import { annotateOpenApiPaths, type DocumentedPaths } from './annotate.ts'
 import { HTTP_INTRODUCTION, openApiTags } from './introductions.ts'
 import { describePermissions } from './permissions.ts'
 
+/** A nested object up to this length is also put on one line, which keeps the document below 1 MiB. */
+const JOINED_CHARS_MAX = 300
+
 type Responses = RouteConfig['responses']
 
 /**
@@ -77,7 +80,8 @@ export function generateOpenApiDocument(routes: readonly Route[]): string {
     tags: openApiTags(),
   })
   annotateOpenApiPaths(document.paths as DocumentedPaths)
-  return `${joinWrappers(joinWrappers(joinInnermostLines(JSON.stringify(document, null, '\t'))))}\n`
+  const json = joinWrappers(joinWrappers(joinInnermostLines(JSON.stringify(document, null, '\t'))))
+  return `${joinInnermostLines(json, JOINED_CHARS_MAX)}\n`
 }
 
 /** Puts each object on one line if its content is a single line. */
@@ -86,9 +90,9 @@ function joinWrappers(json: string): string {
 }
 
 /** Puts each object or array of indented JSON on one line if it contains no other. This saves much indentation. */
-function joinInnermostLines(json: string): string {
+function joinInnermostLines(json: string, charsMax = Infinity): string {
   return json.replaceAll(/[[{]\n(?:\t+[^\t\]}\n](?:[^\n]*[^[{\n])?\n)+\t+[\]}]/g, (lines) =>
-    lines.replaceAll(/\n\t+/g, ' '),
+    lines.length > charsMax ? lines : lines.replaceAll(/\n\t+/g, ' '),
   )
 }
 
