@@ -212,7 +212,7 @@ export const HEALTH_FINDING_CATALOGUE = {
       'Each API key or JWT subject has its own transactional ids. Producers with different keys therefore do not ' +
       'fence each other, and both can commit the same work.',
     doNext: 'If one producer replaces the other, stop the older one. If they are unrelated, give them different ids.',
-    prevent: 'Change the secret of a producer with `naru key rotate`, instead of giving it a new key.',
+    prevent: 'Change the secret of a producer with `naru key rotate ID`, instead of giving it a new key.',
   },
   'upgrade-unfinished': {
     severity: 'notice',

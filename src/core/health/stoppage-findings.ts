@@ -42,7 +42,9 @@ function overdueFinding({
   return {
     code: 'work-overdue',
     subject: { topic: topic.name, partitions: [partition], offset, ...(holder && { [holder.kind]: holder.name }) },
-    what: `Topic ${topic.name} refuses writes, because ${cause} offset ${offset} of partition ${partition}, which is older than its retention${hint}`,
+    what:
+      `Topic ${topic.name} refuses writes, because ${cause} offset ${offset} of partition ${partition}, which is ` +
+      `older than its retention${hint}`,
     doNext: OVERDUE_ADVICE[holder?.kind ?? 'nobody'],
   }
 }

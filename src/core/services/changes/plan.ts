@@ -36,7 +36,9 @@ export function planChange(change: Change, usage: Usage, options: PlanOptions): 
       subject: { kind: 'topic' },
       isCertain: false,
       isImplied: alike.every(({ isImplied }) => isImplied),
-      message: `Not every broker has reported who uses topic "${change.topic.name}", so it is unknown whether the change ${kind} their work.`,
+      message:
+        `Not every broker has reported who uses topic "${change.topic.name}", so it is unknown whether the change ` +
+        `${kind} their work.`,
     })
   return effects
 }

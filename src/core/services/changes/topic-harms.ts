@@ -86,12 +86,17 @@ export function finishedRecordsHarm(topic: TopicState, remedy: string): Harm {
     code: 'finished-records',
     on: ['records'],
     isImplied: historyMs(topic) < Infinity,
-    message: `The records of topic "${topic.name}" that every queue and group has finished are deleted, whatever their retention. ${remedy}`,
+    message:
+      `The records of topic "${topic.name}" that every queue and group has finished are deleted, whatever their ` +
+      `retention. ${remedy}`,
   }
 }
 
 export function finishedKeysMessage(who: string, topic: string): string {
-  return `${who} has deleteDone, so a key of topic "${topic}" disappears when its job is done, even with keep=both. Keep the state in another topic.`
+  return (
+    `${who} has deleteDone, so a key of topic "${topic}" disappears when its job is done, even with keep=both. ` +
+    'Keep the state in another topic.'
+  )
 }
 
 function* deletion(before: TopicState, after: TopicState): Iterable<Harm> {
@@ -105,7 +110,8 @@ function* deletion(before: TopicState, after: TopicState): Iterable<Harm> {
       on: ['queue', 'group'],
       when: hasRecords,
       message: (who) =>
-        `${who} has unfinished records, which ${startsCompacting ? 'compaction deletes if a later record has their key' : 'cleanup can now delete sooner'}. ${remedy}`,
+        `${who} has unfinished records, which ` +
+        `${startsCompacting ? 'compaction deletes if a later record has their key' : 'cleanup can now delete sooner'}. ${remedy}`,
     }
   }
   if (isSmaller || historyMs(after) < historyMs(before) || (before.keep !== 'recent' && after.keep === 'recent'))
@@ -132,7 +138,9 @@ function* archiving(before: TopicState, after: TopicState): Iterable<Harm> {
     code: 'archived-records',
     on: ['archive'],
     when: hasRecords,
-    message: `The records of topic "${after.name}" that only the archive has become unreadable once a later record is deleted. To prevent that, also set retentionMs and retentionBytes to -1.`,
+    message:
+      `The records of topic "${after.name}" that only the archive has become unreadable once a later record is ` +
+      'deleted. To prevent that, also set retentionMs and retentionBytes to -1.',
   }
 }
 
@@ -167,7 +175,8 @@ function copyHarm(kind: 'deletes' | 'stops', { name }: TopicState, consequence: 
     message: (who, use) =>
       use.kind === 'retries'
         ? `${who} copies its failed records to topic "${name}". ${consequence}. Do not use this setting here.`
-        : `${who} has "${name}" as its dead-letter topic. ${consequence}. Change the "deadLetter" of the queue, or do not use this setting.`,
+        : `${who} has "${name}" as its dead-letter topic. ${consequence}. Change the "deadLetter" of the queue, or do ` +
+          'not use this setting.',
   }
 }
 
@@ -195,7 +204,9 @@ function* indexing(_before: TopicState, after: TopicState): Iterable<Harm> {
       code: 'kafka-writes',
       on: ['kafka'],
       isCertain: true,
-      message: `Kafka clients can no longer write to topic "${after.name}", and the index misses most of their keys, because they choose other partitions. Also set the partitioner of those clients, such as murmur2.`,
+      message:
+        `Kafka clients can no longer write to topic "${after.name}", and the index misses most of their keys, ` +
+        'because they choose other partitions. Also set the partitioner of those clients, such as murmur2.',
     }
   else if (after.partitions > 1)
     yield {
@@ -215,7 +226,9 @@ function* placement(_before: TopicState, after: TopicState): Iterable<Harm> {
     kind: 'reorders',
     code: 'keys-move',
     on: ['records'],
-    message: `Most keys that were written over HTTP move to another partition, so their new records may be read before their older ones.${stale}`,
+    message:
+      'Most keys that were written over HTTP move to another partition, so their new records may be read before ' +
+      `their older ones.${stale}`,
   }
   yield {
     kind: 'repeats',
@@ -227,7 +240,8 @@ function* placement(_before: TopicState, after: TopicState): Iterable<Harm> {
     yield {
       ...note(
         'old-producers',
-        'TypeScript producers of version 0.5.0 and earlier ignore the partitioner, so their keys are misplaced or refused. Upgrade them first.',
+        'TypeScript producers of version 0.5.0 and earlier ignore the partitioner, so their keys are misplaced or ' +
+          'refused. Upgrade them first.',
       ),
       on: ['records'],
     }
@@ -339,7 +353,9 @@ function* durability(before: TopicState, after: TopicState): Iterable<Harm> {
       kind: 'stops',
       code: 'not-enough-replicas',
       on: ['topic'],
-      message: `Writes with acks=all fail until ${minInSyncReplicas} replicas are in sync. A partition has ${inSyncReplicas}. Add or start brokers first.`,
+      message:
+        `Writes with acks=all fail until ${minInSyncReplicas} replicas are in sync. A partition has ` +
+        `${inSyncReplicas}. Add or start brokers first.`,
     }
   if (minInSyncReplicas < before.minInSyncReplicas || after.replicationFactor < before.replicationFactor)
     yield implied('weakens', 'fewer-replicas', 'Acknowledged records may be on fewer brokers.')
@@ -362,6 +378,8 @@ function* protection(before: TopicState, after: TopicState): Iterable<Harm> {
       kind: 'weakens',
       code: 'kafka-unprotected',
       on: ['kafka'],
-      message: `Topic "${after.name}" can now be resized, after which Kafka clients can never write to it. To keep them, use naru topic grow.`,
+      message:
+        `Topic "${after.name}" can now be resized, after which Kafka clients can never write to it. To keep them, ` +
+        'use naru topic grow.',
     }
 }

@@ -113,9 +113,11 @@ function listWarnings({
       `The queue had no memory for the details of ${formatCountWithNoun(deadEvicted, 'dead job')}. Only the dead-letter ` +
         'topic lists such jobs, but retrying or discarding all dead jobs includes them.',
     lost > 0 &&
-      `Retention, compaction or a trim request deleted up to ${formatCountWithNoun(lost, 'job')} that the queue had not processed.${describeLoss(losses?.findLast(({ isDead }) => !isDead))}`,
+      `Retention, compaction or a trim request deleted up to ${formatCountWithNoun(lost, 'job')} that the queue had not processed.` +
+        describeLoss(losses?.findLast(({ isDead }) => !isDead)),
     deadLost !== undefined &&
-      `Retention, compaction or a trim request deleted ${formatCountWithNoun(deadLost, 'dead job')}.${describeLoss(losses?.findLast(({ isDead }) => isDead))}`,
+      `Retention, compaction or a trim request deleted ${formatCountWithNoun(deadLost, 'dead job')}.` +
+        describeLoss(losses?.findLast(({ isDead }) => isDead)),
     isReordering === true && 'Delivery pauses until the queue has read the keys of its jobs.',
   ].filter((warning) => warning !== false)
 }
