@@ -672,6 +672,11 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return { before: record?.settings ?? null, queue: this.#describer.describeUnmeasured(view) }
   }
 
+  /** Lists a topic's queues on all brokers. Returns none if a coordinator is unavailable. */
+  listEverywhere(topicId: QueueId['topicId']): Promise<MinRequiredOffsets['queues']> {
+    return this.#trimmer.listQueues(topicId)
+  }
+
   /** Returns the stored settings of a queue. Unlike `describe`, it contacts no other broker. */
   async recordOf(address: QualifiedQueueName): Promise<NonNullable<QueueState['record']> | QueueServiceRefusal> {
     const state = await this.#stateOf(address)

@@ -69,6 +69,12 @@ export class AcknowledgedRecordTrimmer implements TimerListener {
     this.#cancel()
   }
 
+  /** Returns the queues of a topic, or none if a coordinator does not respond. */
+  async listQueues(topicId: TopicId): Promise<MinRequiredOffsets['queues']> {
+    const all = await this.#collectRequiredOffsets(topicId, 'queues')
+    return all.kind === 'needed' ? all.queues : []
+  }
+
   #cancel(): void {
     if (this.#timer !== null) this.#context.timers.cancel(this.#timer)
     this.#timer = null
