@@ -55,10 +55,9 @@ export class BenchTopic {
         : (await topic.run('create-topic')).leaders
     topic.leaders = leaderIds.map((id) => deployment.nodes[id - 1])
     // A Kafka broker lists a new topic in its metadata before it accepts writes. Readers skip the empty record.
-    if (deployment.system.protocol === 'kafka') {
+    if (deployment.system.protocol === 'kafka' && topic.leaders.length <= FIRST_WRITES_MAX) {
       for (const [partition, { port }] of topic.leaders.entries())
-        if (partition < FIRST_WRITES_MAX)
-          await topic.run('first-write', { recordBytes: 0, targets: [{ port, partition }] })
+        await topic.run('first-write', { recordBytes: 0, targets: [{ port, partition }] })
     }
     return topic
   }

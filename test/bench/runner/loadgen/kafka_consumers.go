@@ -48,7 +48,7 @@ func trickle(driver) loadResult {
 func consumeInGroups(driver) loadResult {
 	clients := make([]*kgo.Client, spec.Concurrency)
 	for i := range clients {
-		clients[i] = newKafkaClient(kgo.ConsumeTopics(spec.Topic), kgo.ConsumerGroup(fmt.Sprint(time.Now().UnixNano(), "-", i)))
+		clients[i] = newKafkaClient(kgo.ConsumeTopics(spec.Topic), kgo.FetchMaxWait(50*time.Millisecond), kgo.ConsumerGroup(fmt.Sprint(time.Now().UnixNano(), "-", i)))
 	}
 	readOnce := func() {
 		var readers sync.WaitGroup
