@@ -23,7 +23,11 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
       text: 'SASL offers PLAIN and OAUTHBEARER, even while the broker requires no credentials. It has no SCRAM or Kerberos.',
       seenAs: /^SaslHandshake on an open port/,
     },
-    { text: 'There is no `__consumer_offsets` topic, no schema registry, and no record format before version 2.' },
+    {
+      text:
+        'There is no `__consumer_offsets` topic, no schema registry, and no record format before version 2. ' +
+        'kafka-node 5 needs those formats, so it can neither produce nor consume.',
+    },
   ],
   Topics: [
     {
@@ -33,7 +37,8 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     {
       text:
         '`LogAppendTime` applies when Kafka clients read, so a change also affects earlier records. HTTP readers ' +
-        'get both times.',
+        'get both times. ' +
+        'Only Kafka clients can set it, and `naru export` omits it.',
     },
     {
       text: 'A replication factor above the number of brokers is accepted, and each broker gets one replica.',
@@ -49,7 +54,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
       text:
         "Settings without [a counterpart](#topic-settings) are ignored, and values are clamped to Naru's ranges. " +
         'The broker logs both as `kafka-settings-adjusted`. Ignored and equivalent values read back as declared. ' +
-        'Durability, retention and sizes read back as enforced.',
+        'Clamped values and `unclean.leader.election.enable` read back as enforced.',
       seenAs: /^(CreateTopics with a clamped setting: \S+value|DescribeConfigs of all settings)/,
     },
     {
@@ -82,7 +87,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
       text:
         'Each API key or JWT subject has its own transactional ids. A principal with `operate` that starts a ' +
         'session with an id ' +
-        'that it has never used aborts the open transactions of others with that id, as `forceTerminateTransaction` needs.',
+        'aborts the open transactions of others with that id, as `forceTerminateTransaction` needs.',
     },
     { text: 'A topic with a key index rejects transactions with `POLICY_VIOLATION`.' },
     {

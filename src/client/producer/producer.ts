@@ -469,7 +469,11 @@ export class Producer<T = unknown> {
   #failed({ topic, partition, recordCount, hasUnawaitedRecords }: PendingBatch, error: NaruError): void {
     if (hasUnawaitedRecords) this.#failure ??= error
     if (error.code === 'unknown-topic') this.#topics.get(topic)?.forget()
-    if (error.code === 'unknown-partition' || error.code === 'partition-retiring')
+    if (
+      error.code === 'unknown-partition' ||
+      error.code === 'partition-retiring' ||
+      error.problem?.['keyPartition'] !== undefined
+    )
       this.#topics.get(topic)?.refreshMetadata()
     try {
       this.#options.onError?.(error, { topic, partition, recordCount })

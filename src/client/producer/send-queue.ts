@@ -332,8 +332,13 @@ export class PartitionSendQueue {
     if (this.#identity !== null && (problem.code === 'gap' || isProducerIdInvalid(problem))) {
       return this.#outOfSequence(batch, problem)
     }
+    // The partitioner has changed. Sequence numbers keep later batches from overtaking this one while it is rerouted.
+    const isMisplaced = problem['keyPartition'] !== undefined && this.#identity !== null && !batch.pinned
     // A retiring partition recognizes duplicates, so its rejection also covers earlier attempts. A removed one cannot.
-    if (problem.code === 'partition-retiring' || (problem.code === 'unknown-partition' && !batch.isUncertain)) {
+    if (
+      problem.code === 'partition-retiring' ||
+      ((problem.code === 'unknown-partition' || isMisplaced) && !batch.isUncertain)
+    ) {
       this.closure ??= NaruError.of(problem)
       this.#needsNewIdentity = true
       this.#onClosed()

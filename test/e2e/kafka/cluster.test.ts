@@ -108,3 +108,24 @@ test('a partitioner from a manifest reaches a running producer, and survives a b
   expect((await describeTopic(name, restored)).partitioner).toBe('crc32')
   expect(await restored.readValues(name)).toHaveLength((await broker.readValues(name)).length)
 })
+
+test('a producer reroutes its records in order if a topic gains a partitioner and an index at once', async () => {
+  await broker.call('PUT', '/v1/topics/both', { partitions: 6 })
+  await using producer = new Producer({ brokers: broker.url, batchBytes: 1_024 })
+  await producer.send('both', { value: -1 })
+  await broker.call('PATCH', '/v1/topics/both', { partitioner: 'crc32', config: { keyIndex: 'on' } })
+  for (const id of IDS)
+    await waitUntil(async () => (await describeTopic('both', cluster.broker(id))).partitioner === 'crc32')
+  const records = Array.from({ length: 2_000 }, (_, value) => ({ key: `k${value % 30}`, value }))
+  await Promise.all(records.map((record) => producer.send('both', record)))
+  const stored = (await broker.readAll('both')).filter(({ key }) => key)
+  expect(Object.groupBy(stored, ({ key }) => key!)).toMatchObject(Object.groupBy(records, ({ key }) => key))
+})
+
+test('a manifest grows a topic with a Kafka partitioner, even before the first Kafka write', async () => {
+  await broker.call('PUT', '/v1/topics/awaited', { partitions: 2, partitioner: 'murmur2' })
+  const file = join(cluster.folder, 'grown.json')
+  writeFileSync(file, JSON.stringify({ topics: { awaited: { partitions: 3 } } }))
+  await broker.cli('apply', file)
+  expect((await describeTopic('awaited')).partitions.map(({ state }) => state)).toEqual(Array(3).fill('active'))
+})

@@ -3,9 +3,10 @@
 
 import { isPartitioner, limits, type Partitioner, schema } from '../../foundation/base/index.ts'
 
-const { isCount, isObject, objectWith, optional, stringUpTo } = schema
+const { isCount, isObject, listOf, objectWith, optional, stringUpTo } = schema
 
 export const KAFKA_SETTING_CHARS_MAX = 256
+export const PARTITIONER_CHANGES_MAX = 16
 export const KAFKA_SETTINGS_MAX = 64
 /** Kafka's `max.message.bytes` includes the 61 bytes of a batch header, so Naru can provide a value up to this one. */
 export const KAFKA_MESSAGE_BYTES_MAX = limits.RECORD_BYTES_MAX + 61
@@ -13,8 +14,8 @@ export const KAFKA_MESSAGE_BYTES_MAX = limits.RECORD_BYTES_MAX + 61
 export interface KafkaTopicFields {
   /** Absent if it is `naru`. */
   readonly partitioner?: Partitioner | undefined
-  /** The latest change of the partitioner. The retry of an earlier write is routed like its first attempt. */
-  readonly partitionerChange?: { readonly from: Partitioner; readonly changedAt: number } | undefined
+  /** The latest changes of the partitioner, oldest first. The retry of an earlier write is routed like its first attempt. */
+  readonly partitionerChanges?: readonly { readonly from: Partitioner; readonly changedAt: number }[] | undefined
   /** The Kafka settings that `config` cannot express, as a client has spelled them. Never empty. */
   readonly kafkaSettings?: Readonly<Record<string, string>> | undefined
 }
@@ -33,7 +34,9 @@ export function isKafkaSettingsPatch(value: unknown): value is Readonly<Record<s
 
 export const KAFKA_TOPIC_SCHEMA = {
   partitioner: optional(isPartitioner),
-  partitionerChange: optional(objectWith({ from: isPartitioner, changedAt: isCount })),
+  partitionerChanges: optional(
+    listOf(objectWith({ from: isPartitioner, changedAt: isCount }), PARTITIONER_CHANGES_MAX),
+  ),
   kafkaSettings: optional(
     (value): value is Readonly<Record<string, string>> =>
       isKafkaSettingsPatch(value) && Object.values(value).every(isSettingText),
@@ -43,12 +46,12 @@ export const KAFKA_TOPIC_SCHEMA = {
 /** Returns only the fields that differ from their defaults. */
 export function kafkaFieldsOf({
   partitioner = 'naru',
-  partitionerChange,
+  partitionerChanges,
   kafkaSettings = {},
 }: KafkaTopicFields): KafkaTopicFields {
   return {
     ...(partitioner !== 'naru' && { partitioner }),
-    ...(partitionerChange && { partitionerChange }),
+    ...(partitionerChanges && { partitionerChanges }),
     ...(Object.keys(kafkaSettings).length > 0 && { kafkaSettings }),
   }
 }

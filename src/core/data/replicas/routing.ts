@@ -71,8 +71,7 @@ export class TopicRoutingTable {
           partition >= start && partition < end && (retirement?.retiredAt ?? Infinity) >= beforeMs,
       )
       .map(({ partition }) => partition)
-    const change = topic.partitionerChange
-    const partitioner = change !== undefined && ms <= change.changedAt ? change.from : this.partitioner
+    const partitioner = topic.partitionerChanges?.find(({ changedAt }) => ms <= changedAt)?.from ?? this.partitioner
     if (active.join() === this.active.join() && partitioner === this.partitioner) return this
     return new TopicRoutingTable(this.topic, this.#defaults, this.replicas, active, partitioner)
   }

@@ -47,9 +47,12 @@ export function escapeName(id: string): string {
   return id.replaceAll(/[^\w.-]+|^\.\.?$/g, (text) => Array.from(new TextEncoder().encode(text), escapeByte).join(''))
 }
 
-/** Any further internal topic must have the prefix `__naru`. Tools would misread a topic with one of Kafka's internal names. */
+/**
+ * Any further internal topic must have the prefix `__naru`. Tools would misread a topic with one of Kafka's internal
+ * names, and a manifest cannot have the field `__proto__`.
+ */
 const INTERNAL_NAME =
-  /^__(?:naru|(?:archive|attempts|groups|queues|schedules|transactions|consumer_offsets|transaction_state)$)/
+  /^__(?:naru|(?:archive|attempts|groups|queues|schedules|transactions|consumer_offsets|transaction_state|proto__)$)/
 
 export function isInternalName(text: string): boolean {
   return text.startsWith('__') && INTERNAL_NAME.test(text)

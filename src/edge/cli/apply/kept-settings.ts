@@ -45,5 +45,8 @@ export function withKeptSettings(declared: Resource, existing: ReadonlyMap<strin
       (keepsReplicas && pinnedDefaults.includes(name)) ||
       (isSqs && SQS_TOPIC_CONFIG.includes(name)),
   )
-  return { ...declared, settings: { ...settings, config: { ...kept, ...groupOf(settings, 'config') } } }
+  return {
+    ...declared,
+    settings: { partitioner: current['partitioner'], ...settings, config: { ...kept, ...groupOf(settings, 'config') } },
+  }
 }

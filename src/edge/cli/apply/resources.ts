@@ -51,9 +51,10 @@ export function groupOf(settings: Settings | null, name: string): Settings | nul
   return (settings?.[name] ?? null) as Settings | null
 }
 
-/** Whether Kafka clients write to a topic, which can then gain partitions but cannot be resized. */
+/** Whether a topic has Kafka writers, or their partitioner. It can then gain partitions, but must not be resized. */
 export function hasKafkaProducers(topic: Settings): boolean {
-  return groupOf(topic, 'config')?.['kafkaProducers'] === 'on'
+  const stated = groupOf(topic, 'config')?.['kafkaProducers']
+  return stated === undefined ? (topic['partitioner'] ?? 'naru') !== 'naru' : stated === 'on'
 }
 
 export function mapValues<From, To>(

@@ -52,7 +52,7 @@ test.each(NAMES)('with %s, a topic that Kafka clients wrote gains an index, and 
   for (const [partition, records] of rig.records('t').entries())
     for (const { key } of records) expect(REFERENCES[name](Buffer.from(key!))).toBe(partition)
   expect([keyOrderFindings(rig.broker), alter(rig, 'naru')]).toEqual([[], 'invalid-topic'])
-  const archived = Array.from(topicBackupRecords(rig.broker.image), clusterRecordCodec.encode)
+  const archived = Array.from(topicBackupRecords(rig.broker.image), (record) => clusterRecordCodec.encode(record))
   expect(parseTopicBackup(archived).topics).toMatchObject([{ partitioner: name }])
 })
 
@@ -84,6 +84,7 @@ test('a retry stores nothing again, whether its first attempt came before or aft
   alter(rig, 'murmur2')
   rig.pass(10)
   send('after')
+  alter(rig, 'crc32')
   rig.crash()
   expect([send('before').replayed, send('after').replayed, rig.values('t').length]).toEqual([
     true,

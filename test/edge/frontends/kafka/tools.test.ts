@@ -75,7 +75,7 @@ test('with LogAppendTime, acknowledgements, fetches and searches have the time o
 })
 
 test('a name with two underscores is ordinary, unless it is internal', () => {
-  for (const name of [...INTERNAL_TOPICS, '__naru.later', '__consumer_offsets'])
+  for (const name of [...INTERNAL_TOPICS, '__naru.later', '__proto__', '__consumer_offsets'])
     expect(create({}, name)).toBe('INVALID_TOPIC_EXCEPTION')
   const name = '__debezium-heartbeat.shop'
   rig.actAs('connect', [{ actions: ['create', 'read', 'write'], topics: ['__*'] }])

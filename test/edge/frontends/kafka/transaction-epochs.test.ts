@@ -111,11 +111,18 @@ test('an operator terminates the transaction of another key, and then sees it as
   expect([rig.values('t'), sharedIdFindings(rig.broker)]).toEqual([[], []])
 })
 
-test('an id that two keys use gives a notice, and a producer with an admin key fences nobody', () => {
+test('an id that two keys use gives a notice, and an operator who has used it can still terminate it', () => {
   rig.actAs('admin', [...ALL_GRANTS]).transact('t', ['a'], 'commit')
   const open = rig.actAs('app', WRITER).transact('t', ['b'], 'leave open')
-  rig.actAs('admin', [...ALL_GRANTS]).transact('t', ['c'], 'commit')
-  expect(rig.actAs('app', WRITER).errorFrom('EndTxn', { ...open, committed: true })).toBeNull()
+  const describeState = () =>
+    rig.send('DescribeTransactions', { transactionalIds: ['app'] }).transactionStates[0].transactionState
+  rig.actAs('admin', [...ALL_GRANTS])
+  expect([describeState(), rig.errorFrom('InitProducerId', named), describeState()]).toEqual([
+    'Ongoing',
+    null,
+    'CompleteAbort',
+  ])
+  expect(rig.actAs('app', WRITER).errorFrom('EndTxn', { ...open, committed: true })).toBe('PRODUCER_FENCED')
   expect(sharedIdFindings(rig.broker)).toMatchObject([{ code: 'kafka-id-shared' }])
   rig.restart(2 * 86_400_000).pass(1_000)
   expect(sharedIdFindings(rig.broker)).toEqual([])

@@ -6,7 +6,12 @@ import type { ClusterImage, TopicImage } from '../image.ts'
 import type { InvalidField } from '../topic-config-check.ts'
 import type { TopicConfigPatch } from '../topic-config.ts'
 import type { ClusterCommandOf } from '../command-schemas.ts'
-import { KAFKA_SETTINGS_MAX, kafkaFieldsOf, type KafkaTopicFields } from '../kafka-topic-fields.ts'
+import {
+  KAFKA_SETTINGS_MAX,
+  kafkaFieldsOf,
+  type KafkaTopicFields,
+  PARTITIONER_CHANGES_MAX,
+} from '../kafka-topic-fields.ts'
 
 export const KAFKA_PARTITIONS_MESSAGE =
   'cannot close partitions of a topic whose kafkaProducers setting is "on", because Kafka clients would keep writing to ' +
@@ -31,11 +36,11 @@ export function isReservedName(image: ClusterImage, name: string): boolean {
 /** The sender of a command must check this too, because an older controller would ignore the fields. */
 export function validateKafkaFieldsLevel(
   image: ClusterImage,
-  given: KafkaChanges & Pick<KafkaTopicFields, 'partitionerChange'>,
+  given: KafkaChanges & Pick<KafkaTopicFields, 'partitionerChanges'>,
 ): InvalidField[] {
   if (hasFeature(image, 'kafkaTopics')) return []
   const message = 'requires feature level 10. Upgrade all brokers, then run `naru cluster upgrade`.'
-  return (['partitioner', 'partitionerChange', 'kafkaSettings', 'assignments'] as const)
+  return (['partitioner', 'partitionerChanges', 'kafkaSettings', 'assignments'] as const)
     .filter((field) => given[field] !== undefined && given[field] !== 'naru')
     .map((field) => ({ pointer: `/${field}`, code: 'unknown', message }))
 }
@@ -49,13 +54,16 @@ export function changeKafkaFields(topic: TopicImage | null, changes: KafkaChange
   )
   return kafkaFieldsOf({
     partitioner,
-    partitionerChange: topic === null || partitioner === from ? topic?.partitionerChange : { from, changedAt: now },
+    partitionerChanges:
+      topic === null || partitioner === from
+        ? topic?.partitionerChanges
+        : [...(topic.partitionerChanges ?? []), { from, changedAt: now }].slice(-PARTITIONER_CHANGES_MAX),
     kafkaSettings: Object.fromEntries(settings.slice(-KAFKA_SETTINGS_MAX)),
   })
 }
 
 export function withKafkaFields(topic: TopicImage, fields: KafkaTopicFields): TopicImage {
-  const { partitioner: _, partitionerChange: _change, kafkaSettings: _settings, ...rest } = topic
+  const { partitioner: _, partitionerChanges: _change, kafkaSettings: _settings, ...rest } = topic
   return { ...rest, ...kafkaFieldsOf(fields) }
 }
 

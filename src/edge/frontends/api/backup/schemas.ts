@@ -55,10 +55,10 @@ const TopicCutSchema = z.object({
   config: settings.describe('Settings that are explicitly configured for the topic.'),
   createdAt: z.int().describe('Creation time of the topic, in Unix milliseconds.'),
   partitioner: z.string().optional().describe('The partitioner, unless it is `naru`.'),
-  partitionerChange: z
-    .record(z.string(), z.unknown())
+  partitionerChanges: z
+    .array(z.record(z.string(), z.unknown()))
     .optional()
-    .describe('The previous partitioner, and when it was replaced.'),
+    .describe('The previous partitioners, and when they were replaced.'),
   kafkaSettings: z.record(z.string(), z.string()).optional().describe('Settings as a Kafka client has declared them.'),
   sqs: z
     .record(z.string(), z.unknown())

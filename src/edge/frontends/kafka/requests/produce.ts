@@ -267,7 +267,7 @@ function validateWritable({ name, partitions, nextPartition, config, sqs, partit
   if (config.keyIndex === 'on' && partitions.length > 1 && partitioner === undefined)
     return refuse(
       'its key index uses the partitioner of Naru. Turn keyIndex off, and on again together with the partitioner of ' +
-        'these clients, such as murmur2.',
+        'these clients, such as murmur2. Keys that HTTP clients wrote must then be written again.',
     )
   return sqs !== undefined && name.endsWith('.fifo') ? refuse('it is an SQS FIFO queue') : null
 }

@@ -98,7 +98,7 @@ async function findSession(name: string, call: Call): Promise<SessionRecord | Fa
   const own = coordinator.sessionNamed(name, call.owner)
   // An operator who has terminated a transaction has a session too, which must not hide that of the producer.
   const used = call.mayMonitor ? coordinator.usedSessionsNamed(name) : []
-  let found = used.find((one) => one === own) ?? used.at(0) ?? own
+  let found = used.find(({ state }) => state === 'open') ?? used.at(0) ?? own
   const keepNewest = (record: TransactionStateRecord): void => {
     if (hasSession(record) && record.name === name && record.startedAt > (found?.startedAt ?? -1)) found = record
   }

@@ -72,8 +72,8 @@ async function startSession(
 }
 
 /**
- * Kafka's tools terminate a transaction by starting a session with its id. If an operator has never run a transaction
- * with that id, the request therefore aborts those of other principals.
+ * Kafka's tools terminate a transaction by starting a session with its id. An operator's request therefore aborts
+ * the open transactions of other principals with that id too.
  */
 async function terminateForOperator(
   coordinator: TransactionCoordinator,
@@ -83,9 +83,8 @@ async function terminateForOperator(
   if (call.owner === undefined || call.caller.clusterRefusal('operate') !== null) return null
   const loaded = await coordinator.records()
   if ('kind' in loaded) return loaded
-  const sessions = coordinator.usedSessionsNamed(name)
-  if (sessions.some(({ owner = call.owner }) => owner === call.owner)) return null
-  for (const open of sessions.filter(({ state }) => state === 'open')) {
+  const others = coordinator.usedSessionsNamed(name).filter(({ owner = call.owner }) => owner !== call.owner)
+  for (const open of others.filter(({ state }) => state === 'open')) {
     const refusal = await coordinator.abortAsOperator(open)
     if (refusal !== null) return refusal
     call.auditChange({ transaction: name, producerId: open.producerId })
