@@ -4706,11 +4706,11 @@ export type BackupCut = {
          */
         partitioner?: string;
         /**
-         * The previous partitioner, and when it was replaced.
+         * The previous partitioners, and when they were replaced.
          */
-        partitionerChange?: {
+        partitionerChanges?: Array<{
             [key: string]: unknown;
-        };
+        }>;
         /**
          * Settings as a Kafka client has declared them.
          */
