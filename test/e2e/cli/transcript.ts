@@ -107,6 +107,8 @@ const OTHER_COMMANDS = [
   'naru restore',
   'naru backup create saved --server "$BROKER"',
   'naru backup verify saved',
+  'naru backup list saved | wc -l',
+  'naru backup read saved missing',
   'naru backup restore saved --server "$BROKER"',
   'naru rejoin --as-new --data lost',
   'naru topic verify orders --partition 0',
