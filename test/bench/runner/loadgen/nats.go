@@ -263,6 +263,8 @@ func runNatsWorker(d driver) loadResult {
 	config := `{"stream_name":"` + stream + `","config":{"durable_name":"jobs","ack_policy":"explicit"}}`
 	must(fmt.Fprintf(s, "PUB $JS.API.CONSUMER.CREATE.%s.jobs %s %d\r\n%s\r\n", stream, inbox, len(config), config))
 	check(readReply(s))
+	// The other servers learn of the consumer's subscriptions after its leader has replied.
+	time.Sleep(time.Second)
 	count := strconv.Itoa(spec.Concurrency)
 	var commands []byte
 	left, unconfirmed := spec.Records, 0
