@@ -371,7 +371,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     request: JobFindRequest,
   ): Promise<JobSearchResult | QueueServiceRefusal> {
     const { settings } = view
-    const finder = new JobFinder(this.#context, route, settings, request)
+    const finder = new JobFinder(this.#context, route, settings, request, this.queue(view))
     const earlier = await finder.readResult()
     if (earlier !== null && 'kind' in earlier) return earlier
     const delayed = await finder.findDelayed()

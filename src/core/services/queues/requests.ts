@@ -20,6 +20,7 @@ import type { FetchStart, FetchRefusal } from '../../data/contracts/index.ts'
 
 /** All errors that a queue request can return. The edge maps each to a problem response in one table. */
 export type QueueServiceRefusal =
+  | { readonly kind: 'job-hidden' }
   | QueueRefusal
   | CoordinatorRefusal
   /** The topic does not exist or is currently unreadable. */

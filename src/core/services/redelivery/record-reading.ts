@@ -89,9 +89,13 @@ export async function readRecordsFrom(
   from: number,
   wanted: RecordSliceOptions,
   lastOffset = Infinity,
+  isUncommitted = false,
 ): Promise<RecordRead | null> {
   const startedMs = host.monotonicMs()
-  const position = await host.positionIn(route, partition, fetchRequestAtOffset(route, partition, from))
+  const position = await host.positionIn(route, partition, {
+    ...fetchRequestAtOffset(route, partition, from),
+    isUncommitted,
+  })
   // A broker that was slow to open the read is also slow to send the records.
   const timeoutMs = REMOTE_READ_TIMEOUT_MS + 2 * (host.monotonicMs() - startedMs)
   if (!('reader' in position)) return null

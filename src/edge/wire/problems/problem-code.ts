@@ -718,7 +718,8 @@ export const problemCodes = {
     status: 503,
     title: 'An earlier transaction is still in progress',
     retryable: true,
-    explanation: 'A transaction with the same name or `Idempotency-Key` has not ended yet.',
+    explanation:
+      'A transaction with the same name or `Idempotency-Key`, or one that precedes the job to cancel, has not ended yet.',
     remedy: 'Retry shortly. `GET /v1/transactions/{transaction}` shows the state of the earlier transaction.',
   },
   'results-unavailable': {

@@ -54,6 +54,11 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
         setting: 'order',
       })
     }
+    case 'job-hidden':
+      return new Problem(
+        'transaction-pending',
+        'The job waits behind an open transaction. Retry when it has ended. GET /v1/transactions lists the open ones.',
+      )
     case 'too-many-cancelled':
       return new Problem(
         'limit-reached',

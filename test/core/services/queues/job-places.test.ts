@@ -199,3 +199,28 @@ for (const settings of [{}, { order: 'none', fair: true, inFlightPerKeyMax: 1 }]
       expect(rig.describe().totals).toMatchObject({ cancelled: 1, completed: 0, failed: 0 })
     },
   )
+
+describe.each([0, 600])('with %d other jobs in between', (count) => {
+  test.each([0, WAIT_MS])(
+    'a cancelled job that becomes due does not hide its successor with the delay %d',
+    (delayMs) => {
+      const rig = JobRig.with().send(2_000)
+      rig.cancel()
+      rig
+        .send(delayMs)
+        .add(count + 1)
+        .pass(3_000)
+      expect([rig.cancel().isCancelled, rig.drain()]).toEqual([true, 0])
+    },
+  )
+
+  test('a repeated cancellation spares an older job that has become due', () => {
+    const rig = JobRig.with()
+      .send(2_000)
+      .send()
+      .add(count + 1)
+    rig.cancel()
+    rig.pass(3_000)
+    expect([rig.cancel().isCancelled, rig.drain()]).toEqual([true, 1])
+  })
+})

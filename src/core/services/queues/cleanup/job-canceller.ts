@@ -6,10 +6,10 @@ import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
 import { readRecordsFrom } from '../../redelivery/index.ts'
 import { cancellationTest, type DelayedJob } from '../../schedules/index.ts'
-import { JobFinder, type JobFinderContext, type JobRecord, SEARCH_RETRY_MS } from '../inspection/job-finder.ts'
+import { hasRun, JobFinder, type JobFinderContext, type JobRecord, SEARCH_RETRY_MS } from '../inspection/job-finder.ts'
 import { checkCancellable } from '../machine/cancelling.ts'
 import type { QueueId } from '../machine/commands.ts'
-import { jobStateOf, skipReasonOf } from '../machine/job-state.ts'
+import { jobStateOf } from '../machine/job-state.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { QueueSettings } from '../machine/settings.ts'
 import type { RewindingQueueOperations } from '../delivery/truncation-detector.ts'
@@ -40,6 +40,7 @@ type Search = Target &
 const MOVED = { kind: 'moved' } as const
 const MOVING_WAIT_MS = 5_000
 const NOT_FOUND: JobCancelResult = { job: null, isCancelled: false }
+const HIDDEN: QueueServiceRefusal = { kind: 'job-hidden' }
 const UNREADABLE: QueueServiceRefusal = { kind: 'unreadable', refusal: { kind: 'loading' } }
 
 export class JobCanceller {
@@ -84,25 +85,21 @@ export class JobCanceller {
   /** Selects by the time at which a job was accepted, even if it is cancelled, so that a retry selects the same job. */
   async #cancelNewest(search: Search): Promise<Outcome> {
     const { route, state, settings, before } = search
-    const finder = new JobFinder(this.#context, route, settings, search)
+    const finder = new JobFinder(this.#context, route, settings, search, state)
     const jobs = await finder.findDelayed()
     if (jobs === null) return UNREADABLE
     const delayed = jobs.at(0)
-    const find = (): Promise<JobRecord | null> => finder.findRecord(null, [], before, delayed?.scheduledAt)
-    let record = await find()
+    const record = await finder.findRecord(null, [], before, delayed?.scheduledAt)
     if (delayed !== undefined) {
-      const isReplaced = record !== null && record.appendedAt > delayed.scheduledAt && !hasRun(state, record)
+      const isReplaced = record !== null && record.acceptedAt > delayed.scheduledAt && !hasRun(state, record)
       if (!isReplaced) return this.#cancelDelayed(search, [delayed])
     }
-    if ((record === null || hasRun(state, record)) && finder.hidden.length > 0) {
-      if (!(await finder.awaitHidden())) return UNREADABLE
-      record = await find()
-    }
+    if ((record === null || hasRun(state, record)) && (await finder.isHidden())) return HIDDEN
     return record === null ? withContinuation(NOT_FOUND, finder) : this.#cancelRecord(search, record)
   }
 
   async #cancelAll(search: Search): Promise<Outcome> {
-    const finder = new JobFinder(this.#context, search.route, search.settings, search)
+    const finder = new JobFinder(this.#context, search.route, search.settings, search, search.state)
     let result = NOT_FOUND
     let count = 0
     for await (const outcome of this.#cancelEach(search, finder)) {
@@ -124,10 +121,8 @@ export class JobCanceller {
       const outcome = await this.#cancelDelayed(search, jobs)
       yield 'kind' in outcome ? outcome : { ...outcome, count: jobs.filter(({ isCancelled }) => !isCancelled).length }
     }
-    for await (const record of finder.findAll(search.before)) yield this.#cancelRecord(search, record)
-    // The caller continues with the records that were behind an open transaction.
-    for (const { partition, offset } of finder.hidden) finder.unsearched.set(partition, offset)
-    if (!(await finder.awaitHidden())) yield UNREADABLE
+    for await (const record of finder.findAll(search.before))
+      yield record === null ? HIDDEN : this.#cancelRecord(search, record)
   }
 
   async #cancelDelayed({ state, settings, topic, queue, id }: Search, jobs: readonly DelayedJob[]): Promise<Outcome> {
@@ -187,7 +182,7 @@ export class JobCanceller {
     if ('kind' in bounds) return { kind: 'unreadable', refusal: bounds }
     // The job may wait behind an open transaction.
     if (offset >= bounds.visibleEnd)
-      return offset >= bounds.nextOffset && offset < bounds.highWatermark ? MOVED : NOT_FOUND
+      return offset >= bounds.nextOffset && offset < bounds.highWatermark ? HIDDEN : NOT_FOUND
     const wanted = {
       recordsMax: 1,
       bytesMax: 1,
@@ -205,15 +200,6 @@ export class JobCanceller {
       ? NOT_FOUND
       : { partition, offset, keyHash: slice.keyHashes[0], batch: slice.batches[0] }
   }
-}
-
-/** Whether a job has finished in another way than by a cancellation. */
-function hasRun(queue: QueueState, record: JobRecord): boolean {
-  return (
-    !record.isCancelled &&
-    jobStateOf(queue, record, record.keyHash) === 'finished' &&
-    skipReasonOf(queue, record) !== 'cancelled'
-  )
 }
 
 function withContinuation(result: JobCancelResult, { unsearched }: JobFinder): JobCancelResult {

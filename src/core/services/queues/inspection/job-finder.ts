@@ -6,14 +6,16 @@ import { formatJobId, type JobPosition, jobResultKey, limits } from '../../../fo
 import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
 import type { KeyService } from '../../keys/index.ts'
-import { appendedAtOf, RecordReader } from '../../../storage/record/index.ts'
+import { appendedAtOf, readRecordHeader, RecordReader } from '../../../storage/record/index.ts'
 import { readRecordsFrom } from '../../redelivery/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
-import { cancellationTest, type DelayedJob, type ScheduleService } from '../../schedules/index.ts'
+import { cancellationTest, type DelayedJob, SCHEDULED_AT_HEADER, type ScheduleService } from '../../schedules/index.ts'
 import { identifyJob } from '../job-identity.ts'
 import { decodeJobResult, type StoredJobResult } from '../results/job-result-record.ts'
 import type { QueuePartitionPosition } from '../machine/commands.ts'
+import { jobStateOf, skipReasonOf } from '../machine/job-state.ts'
+import type { QueueState } from '../machine/queue.ts'
 import type { QueueSettings } from '../machine/settings.ts'
 import type { JobFindRequest, QueueServiceRefusal, RecordLocation } from '../requests.ts'
 import { describeResultsRefusal } from '../results/results-monitor.ts'
@@ -39,6 +41,8 @@ export interface JobRecord extends JobPosition {
   /** The batch may include other records. */
   readonly batch: Uint8Array
   readonly keyHash: number | null
+  /** The time at which the job was sent, which precedes `appendedAt` if it was delayed. */
+  readonly acceptedAt: number
   readonly isExpired: boolean
   /** Whether the job was cancelled before it was due. */
   readonly isCancelled: boolean
@@ -48,6 +52,7 @@ interface OffsetRange {
   readonly partition: number
   readonly from: number
   until: number
+  readonly isUncommitted?: true
 }
 
 export class JobFinder {
@@ -55,8 +60,9 @@ export class JobFinder {
   isComplete = true
   /** For each partition that was not searched completely, the offset below which the search would continue. */
   readonly unsearched = new Map<number, number>()
-  /** The ends of the partitions whose last records wait behind an open transaction. */
-  readonly hidden: RecordLocation[] = []
+  /** The records that wait behind an open transaction. */
+  readonly hidden: OffsetRange[] = []
+  readonly #queue: QueueState | null
   readonly #context: JobFinderContext
   readonly #route: TopicRoutingTable
   readonly #settings: QueueSettings
@@ -66,7 +72,14 @@ export class JobFinder {
   /** The append time of the oldest batch in the latest search. */
   #searchedSince = Infinity
 
-  constructor(context: JobFinderContext, route: TopicRoutingTable, settings: QueueSettings, request: JobFindRequest) {
+  constructor(
+    context: JobFinderContext,
+    route: TopicRoutingTable,
+    settings: QueueSettings,
+    request: JobFindRequest,
+    queue: QueueState | null,
+  ) {
+    this.#queue = queue
     this.#context = context
     this.#route = route
     this.#settings = settings
@@ -97,21 +110,18 @@ export class JobFinder {
     return null
   }
 
-  /** Waits for the records in `hidden` to become readable. Resolves to false if that takes too long. */
-  async awaitHidden(): Promise<boolean> {
-    const { fetchPath, timers } = this.#context
-    for (const deadlineMs = timers.nowMs() + DURATION_MS_MAX; this.hidden.length > 0;) {
-      if (timers.nowMs() >= deadlineMs) return false
-      const bounds = await fetchOffsetBounds(fetchPath, this.#route.topic.id, this.hidden[0].partition)
-      if ('kind' in bounds || bounds.nextOffset < this.hidden[0].offset) await timers.sleep(SEARCH_RETRY_MS)
-      else this.hidden.shift()
-    }
-    return true
+  /** Whether the id may be among the records that an open transaction has hidden from the search. */
+  async isHidden(): Promise<boolean> {
+    const finder = new JobFinder(this.#context, this.#route, this.#settings, this.#request, null)
+    finder.#deadlineMs = this.#context.fetchPath.monotonicMs() + DURATION_MS_MAX
+    for (const range of this.hidden) if ((await finder.#search(range)) !== null) return true
+    return !finder.isComplete
   }
 
-  /** Yields the records with the id. The time that the caller takes for them counts toward the limit of the search. */
-  async *findAll(before?: readonly RecordLocation[]): AsyncGenerator<JobRecord> {
+  /** Yields the records with the id, or only null if one is hidden. The caller's time counts toward the limit of the search. */
+  async *findAll(before?: readonly RecordLocation[]): AsyncGenerator<JobRecord | null> {
     const ranges = await this.#fetchRanges(before)
+    if (await this.isHidden()) return yield null
     this.#deadlineMs = this.#context.fetchPath.monotonicMs() + DURATION_MS_MAX
     for (const { partition, from, until: end } of ranges) {
       for (let until = end; until > from && !this.unsearched.has(partition); until -= RECORDS_PER_READ) {
@@ -142,30 +152,41 @@ export class JobFinder {
     this.#deadlineMs = this.#context.fetchPath.monotonicMs() + DURATION_MS_MAX
     const named = POSITION_ID.exec(this.#request.id)
     const likely = hint ?? (named && { partition: Number(named[1]), offset: Number(named[2]) })
+    const starts = new Map(places.map((place) => [place.partition, place.firstHeld ?? place.nextOffset]))
     let newest: JobRecord | null = null
     if (likely && ranges.some(({ partition, until }) => partition === likely.partition && likely.offset < until))
       newest = await this.#search({ partition: likely.partition, from: likely.offset, until: likely.offset + 1 })
     if (newest !== null) {
       if (formatJobId(newest) === this.#request.id) return newest
       // The id may have been sent again. The result already accounts for the jobs that have finished.
-      const starts = new Map(places.map((place) => [place.partition, place.firstHeld ?? place.nextOffset]))
       ranges = ranges.map((range) => ({ ...range, from: Math.max(range.from, starts.get(range.partition) ?? 0) }))
     }
     for (let size = TURN_OFFSETS_MIN; ranges.length > 0; size = Math.min(2 * size, TURN_OFFSETS_MAX)) {
       for (const range of ranges) {
         const from = Math.max(range.from, range.until - size)
         const found = await this.#search({ ...range, from })
-        if (found !== null && (newest === null || found.appendedAt >= newest.appendedAt)) newest = found
+        if (found !== null) newest = this.#newerOf(newest, found)
         if (!this.isComplete && this.#isAtLimit) {
           for (const { partition, until } of ranges) this.unsearched.getOrInsert(partition, until)
           return newest
         }
-        const isRestOlder = found !== null || this.#searchedSince < (newest?.appendedAt ?? since)
+        // A job that was sent during the delay of another one precedes it in the log.
+        const time = from > (starts.get(range.partition) ?? 0) ? 'acceptedAt' : 'appendedAt'
+        const isRestOlder =
+          (found !== null && found[time] === found.appendedAt) ||
+          this.#searchedSince < Math.max(newest?.[time] ?? 0, since)
         range.until = isRestOlder ? range.from : from
       }
       ranges = ranges.filter(({ from, until }) => from < until)
     }
     return newest
+  }
+
+  /** Selects the job that was sent last, unless it has run and the other one became due after it. */
+  #newerOf(a: JobRecord | null, b: JobRecord): JobRecord {
+    if (a === null) return b
+    const [first, last] = (a.appendedAt - b.appendedAt || a.offset - b.offset) > 0 ? [b, a] : [a, b]
+    return first.acceptedAt > last.acceptedAt && this.#queue !== null && !hasRun(this.#queue, first) ? first : last
   }
 
   get #isAtLimit(): boolean {
@@ -183,7 +204,8 @@ export class JobFinder {
       const bounds = await fetchOffsetBounds(this.#context.fetchPath, id, partition)
       if (!('kind' in bounds)) {
         const { logStartOffset, visibleEnd, nextOffset, highWatermark } = bounds
-        if (nextOffset < Math.min(end, highWatermark)) this.hidden.push({ partition, offset: highWatermark })
+        if (nextOffset < Math.min(end, highWatermark))
+          this.hidden.push({ partition, from: nextOffset, until: highWatermark, isUncommitted: true })
         return [{ partition, from: logStartOffset, until: Math.min(end, visibleEnd) }]
       }
       this.unsearched.set(partition, end)
@@ -193,8 +215,8 @@ export class JobFinder {
     return (await Promise.all(ranges)).flat()
   }
 
-  /** Returns the last record with the id in a range, and adds every such record to `all`. */
-  async #search({ partition, from, until }: OffsetRange, all?: JobRecord[]): Promise<JobRecord | null> {
+  /** Returns the newest record with the id in a range, and adds every such record to `all`. */
+  async #search({ partition, from, until, isUncommitted }: OffsetRange, all?: JobRecord[]): Promise<JobRecord | null> {
     const { fetchPath } = this.#context
     const { codec } = fetchPath
     const tags = this.#settings.tags.length === 0 ? null : new Set(this.#settings.tags)
@@ -206,7 +228,7 @@ export class JobFinder {
       const bounds = { ...wanted, recordsMax: Math.min(RECORDS_PER_READ, until - next) }
       const slice = this.#isAtLimit
         ? null
-        : await readRecordsFrom(fetchPath, this.#route, partition, next, bounds, until - 1)
+        : await readRecordsFrom(fetchPath, this.#route, partition, next, bounds, until - 1, isUncommitted)
       this.#readCount++
       if (slice === null) {
         this.unsearched.set(partition, Math.max(until, this.unsearched.get(partition) ?? 0))
@@ -223,7 +245,8 @@ export class JobFinder {
           const { offset } = record
           const keyHash = slice.keyHashes[slice.offsets.indexOf(offset)]
           const isCancelled = cancellationTest({ topicId: this.#route.topic.id, queue: this.#request.queue })(record)
-          found = {
+          const match = {
+            acceptedAt: Math.min(Number(readRecordHeader(record, SCHEDULED_AT_HEADER)) || appendedAt, appendedAt),
             partition,
             offset,
             appendedAt,
@@ -232,7 +255,8 @@ export class JobFinder {
             isExpired: slice.expired.includes(offset),
             isCancelled,
           }
-          all?.push(found)
+          all?.push(match)
+          found = this.#newerOf(found, match)
         }
       }
       next = slice.nextOffset
@@ -240,4 +264,13 @@ export class JobFinder {
     }
     return found
   }
+}
+
+/** Whether a job has finished in another way than by a cancellation. */
+export function hasRun(queue: QueueState, record: JobRecord): boolean {
+  return (
+    !record.isCancelled &&
+    jobStateOf(queue, record, record.keyHash) === 'finished' &&
+    skipReasonOf(queue, record) !== 'cancelled'
+  )
 }

@@ -64,7 +64,7 @@ const PARTITION_AT = 18
 const TTL_BYTES = 8
 const TOPIC_ID_AT = 22
 const ID_AT = 42
-const HEADER = 'naru-scheduled-at'
+export const SCHEDULED_AT_HEADER = 'naru-scheduled-at'
 const NO_TAGS: readonly never[] = []
 const NO_HEADER = new Uint8Array(0)
 const encoder = new TextEncoder()
@@ -92,7 +92,7 @@ export class ScheduledRecordWriter {
     this.written = new ScheduledRecordBuffer(spare)
     this.#codec = codec
     this.#scheduledAt = scheduledAt
-    this.#header = scheduledAt === 0 ? NO_HEADER : encodeRecordHeader(HEADER, String(scheduledAt))
+    this.#header = scheduledAt === 0 ? NO_HEADER : encodeRecordHeader(SCHEDULED_AT_HEADER, String(scheduledAt))
     this.#head = new Uint8Array(ID_AT)
     this.#head[0] = FORMAT_VERSION
     writeU64(this.#head, SCHEDULED_AT, scheduledAt)
@@ -150,7 +150,7 @@ export class ScheduledRecordWriter {
 
   /** Adds the `naru-scheduled-at` header or replaces an earlier one, unless that would exceed the header limits. */
   #addHeader(record: RecordFieldSpans): void {
-    if (readRecordHeader(record, HEADER) !== null) setRecordHeaders(record, [[HEADER, null]])
+    if (readRecordHeader(record, SCHEDULED_AT_HEADER) !== null) setRecordHeaders(record, [[SCHEDULED_AT_HEADER, null]])
     const own = record.headersEnd - record.headersStart
     const header = this.#header
     if (header === NO_HEADER || record.headerCount >= limits.RECORD_HEADERS_MAX) return

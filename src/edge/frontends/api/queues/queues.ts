@@ -210,6 +210,7 @@ export const queueOperations: readonly ControlOperation[] = [
       'invalid',
       'limit-reached',
       'results-unavailable',
+      'transaction-pending',
       'unsupported',
       'no-leader',
       ...DEAD_RECORD_PROBLEMS,
