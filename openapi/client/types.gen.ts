@@ -9470,7 +9470,7 @@ export type CancelJobErrors = {
      */
     500: Problem;
     /**
-     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `results-unavailable`: Job results cannot be stored. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `transaction-pending`: An earlier transaction is still in progress. `results-unavailable`: Job results cannot be stored. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
      */
     503: Problem;
     /**
