@@ -10,7 +10,7 @@ import { FRONT_ENDS, sqsOf, NO_KEY } from '../support/front-ends.ts'
 let cluster: ClusterProcesses
 const on = (id: number, topic: string) => ({ broker: cluster.broker(id), key: NO_KEY, topic })
 const call = (id: number, method: string, path: string, body?: unknown) =>
-  cluster.broker(id).call<any>(method, `/v1/${path}`, body)
+  cluster.broker(id).call<{ effects?: Effect[]; warnings: string[]; isComplete: boolean }>(method, `/v1/${path}`, body)
 const summarize = (effects: Effect[] = []) =>
   effects.map(({ code, subject }) => `${code} ${subject.kind} ${subject.name}`).sort()
 

@@ -50,7 +50,11 @@ test('a change to a queue has one audit entry, whichever broker receives it', as
 
 test('the produce alert fires for a load on any one transport', async () => {
   const describe = async (id: number) =>
-    ((await (await request(on(id), 'GET', '/v1/topics/t')).json()) as any).partitions[0]
+    (
+      (await (await request(on(id), 'GET', '/v1/topics/t')).json()) as {
+        partitions: { leader: number; isr: number[] }[]
+      }
+    ).partitions[0]
   await request(on(1), 'PATCH', '/v1/topics/t', { config: { minInSyncReplicas: 3 } })
   const { leader } = await describe(1)
   await cluster.stop((leader % 3) + 1)

@@ -46,10 +46,10 @@ afterAll(async () => {
   remove()
 })
 
-async function call(method: string, path: string, body?: unknown): Promise<any> {
+async function call(method: string, path: string, body?: unknown) {
   const response = await request(admin, method, `/v1${path}`, body)
   if (!response.ok) throw new Error(await response.text())
-  return response.json()
+  return JSON.parse(await response.text())
 }
 
 /** Creates a topic with one record and a webhook, a schedule, and a key with these actions. */

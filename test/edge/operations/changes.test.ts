@@ -23,7 +23,10 @@ function health() {
 
 function settle(count: number, how: string, fields = {}): void {
   const { records } = rig.http('POST', `topics/t/queues/q/receive?limit=${count}&wait=1s`)
-  rig.http('POST', `topics/t/queues/q/${how}`, { receipts: records.map(({ receipt }: any) => receipt), ...fields })
+  rig.http('POST', `topics/t/queues/q/${how}`, {
+    receipts: records.map(({ receipt }: { receipt: string }) => receipt),
+    ...fields,
+  })
 }
 
 test('a harmless change has no effects', () => {
@@ -91,6 +94,23 @@ test('deleting finished records warns if the topic keeps history or keys', () =>
   alter({ keep: 'both', cleanup: 'compact' })
   expect(codesOf(rig.http('PUT', 'topics/t/queues/q', { deleteDone: true }))).toEqual(['deletes finished-keys'])
 })
+
+test.each([
+  ['unfinished', false, true],
+  ['recent', true, true],
+  ['recent', false, false],
+])(
+  'turning off the archive with unlimited retention, keep=%s and deleteDone=%p warns: %p',
+  (keep, deleteDone, isWarned) => {
+    alter({ archive: 'copy', segmentMs: 1_000, retentionBytes: 0, keep })
+    rig.http('PUT', 'topics/t/queues/q', { deleteDone })
+    settle(4, 'ack')
+    rig.pass(60_000)
+    expect(
+      codesOf(alter({ archive: 'off', retentionMs: -1, retentionBytes: -1 })).includes('deletes archived-records'),
+    ).toBe(isWarned)
+  },
+)
 
 test('deleting and recreating a queue with a dead job warns that finished jobs repeat', () => {
   alter({ keep: 'unfinished' })

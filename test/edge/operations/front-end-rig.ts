@@ -35,7 +35,7 @@ export class FrontEndRig extends KafkaRig {
   }
 
   /** Returns the JSON of the response, with the field `ok`. A path without a leading slash is below /v1. */
-  http(method: string, path: string, body?: unknown, headers: Record<string, string> = {}): any {
+  http(method: string, path: string, body?: unknown, headers: Record<string, string> = {}) {
     const init = withContentLength({
       method,
       body: JSON.stringify(body),
@@ -48,7 +48,7 @@ export class FrontEndRig extends KafkaRig {
     return this.run(send())
   }
 
-  sqs(action: string, body: object): any {
+  sqs(action: string, body: object) {
     return this.http('POST', '/', body, {
       'content-type': 'application/x-amz-json-1.0',
       'x-amz-target': `AmazonSQS.${action}`,

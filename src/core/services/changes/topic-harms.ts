@@ -127,20 +127,21 @@ function* deletion(before: TopicState, after: TopicState): Iterable<Harm> {
 }
 
 function* archiving(before: TopicState, after: TopicState): Iterable<Harm> {
-  if (
-    !isArchived(before) ||
-    isArchived(after) ||
-    (after.retentionMs < 0 && after.retentionBytes < 0 && after.keep !== 'unfinished')
-  )
-    return
+  if (!isArchived(before) || isArchived(after)) return
+  const keepsAll = after.retentionMs < 0 && after.retentionBytes < 0 && after.keep !== 'unfinished'
+  const consequence = `records of topic "${after.name}" that only the archive has become unreadable once a later record is deleted.`
+  const harm = { kind: 'deletes', code: 'archived-records' } as const
+  if (!keepsAll)
+    yield {
+      ...harm,
+      on: ['archive'],
+      message: `The ${consequence} To prevent that, set retentionMs and retentionBytes to -1, and do not use keep=unfinished.`,
+    }
   yield {
-    kind: 'deletes',
-    code: 'archived-records',
-    on: ['archive'],
-    when: hasRecords,
-    message:
-      `The records of topic "${after.name}" that only the archive has become unreadable once a later record is ` +
-      'deleted. To prevent that, also set retentionMs and retentionBytes to -1.',
+    ...harm,
+    on: ['queue'],
+    when: ({ deletesDone }) => deletesDone === true,
+    message: (who) => `${who} has deleteDone, and the ${consequence} Turn deleteDone off first.`,
   }
 }
 

@@ -48,7 +48,7 @@ class Cell {
     this.topic = `${name}-${readers}${row.suffix ?? ''}`
   }
 
-  #call(method: string, path: string, body?: unknown): any {
+  #call(method: string, path: string, body?: unknown) {
     return this.rig.http(method, `topics/${this.topic}${path}`, body)
   }
 
@@ -100,7 +100,7 @@ class Cell {
       const { records } = this.#call('POST', '/queues/q/receive?limit=100&wait=20ms')
       if (records === undefined || records.length === 0) return records ? deliveries : null
       deliveries.push(records)
-      this.#call('POST', '/queues/q/ack', { receipts: records.map(({ receipt }: any) => receipt) })
+      this.#call('POST', '/queues/q/ack', { receipts: records.map(({ receipt }: { receipt: string }) => receipt) })
     }
   }
 

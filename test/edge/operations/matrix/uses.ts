@@ -43,7 +43,9 @@ function feedingQueue(subject: Use['kind'], setting: string, settle: 'ack' | 'na
       rig.http('PUT', queue, { [setting]: topic })
       const runJob = () => {
         write(rig, `${topic}-source`, {})
-        const receipts = rig.http('POST', `${queue}/receive`).records?.map(({ receipt }: any) => receipt)
+        const receipts = rig
+          .http('POST', `${queue}/receive`)
+          .records?.map(({ receipt }: { receipt: string }) => receipt)
         rig.http('POST', `${queue}/${settle}`, { receipts, ...(settle === 'nack' && { dead: true }) })
       }
       return { stops: () => appends(rig, topic, runJob) }
