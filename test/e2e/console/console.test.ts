@@ -273,7 +273,7 @@ test('the overview reports dead records, and the queue page retries the selected
   await open('')
   await page.getByText('Queue mail of topic orders has 5 dead records').waitFor()
   // Dead records are a problem of the queue, so the cluster gets no badge.
-  await page.getByText('The cluster is healthy.').waitFor()
+  expect(await page.getByText('The cluster is healthy.').count()).toBe(0)
   expect(await page.locator('.mark-count').count()).toBe(0)
   await page.getByRole('link', { name: 'View dead jobs' }).click()
   await rows().nth(4).waitFor()

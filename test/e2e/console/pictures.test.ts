@@ -73,6 +73,7 @@ test('console screenshots match the stored baseline', async () => {
         await Promise.all(
           ['.findings', '[aria-label=Queues] table', 'canvas'].map((part) => page.locator(part).first().waitFor()),
         )
+      if (view.endsWith('/settings')) await page.getByText('Used by').waitFor()
       const name = `${view || 'overview'}, ${colorScheme}${viewport === PHONE_VIEWPORT ? ', phone' : ''}`
       const png = await takeStableScreenshot(page)
       found[name] = (await greys(png)).toHex()

@@ -12,6 +12,9 @@ import { FINDING_KINDS, findingTarget } from './finding-targets.ts'
 /** Number of buttons that an entry shows until the user asks for all of them. */
 const BUTTONS_MAX = 4
 
+/** Besides cluster problems, these show their remedy, because no single button in the console resolves them. */
+const NEEDS_REMEDY: ReadonlySet<Finding['code']> = new Set(['queue-records-lost', 'work-overdue'])
+
 /**
  * Health findings with these codes are not listed individually under their root cause. They are collapsed into one line
  * that lists the affected topics.
@@ -77,7 +80,7 @@ function SimilarNotices({ notices }: { notices: readonly HealthNotice[] }) {
 }
 
 function SimilarCauses({ causes }: { causes: readonly HealthCause[] }) {
-  const [{ code, what, since, runbook }] = causes
+  const [{ code, what, since, runbook, scope }] = causes
   const related = causes.flatMap((cause) => cause.related)
   const plural = FINDING_KINDS[code]?.plural
   const isSingle = causes.length === 1
@@ -95,7 +98,7 @@ function SimilarCauses({ causes }: { causes: readonly HealthCause[] }) {
           </small>
         </p>
         {related.length > 0 && <Related findings={related} />}
-        <Remedies causes={causes} />
+        {(scope === 'cluster' || NEEDS_REMEDY.has(code)) && <Remedies causes={causes} />}
       </div>
       <TargetButtons causes={causes} />
     </li>
