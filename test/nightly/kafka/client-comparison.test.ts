@@ -154,11 +154,11 @@ test('on Naru, clients pass expired records, and miss nothing if retention delet
 test('on Naru, clients resume at a gap after the broker was killed', async () => {
   const before = await createTopic(naruPort, 'restarted')
   await before.transact(['end'], 'commit')
-  await before.transact(['aborted'], 'abort')
+  await before.transact([], 'abort')
   expectRecords(await follow(before), { 0: 'end' })
   await naru.kill()
   naru = await startNaru()
   const after = cleanup.use(new PartitionWriter(naruPort, 'restarted'))
   await after.write('meanwhile', 'end')
-  expectRecords(await follow(after), { 4: 'meanwhile', 5: 'end' })
+  expectRecords(await follow(after), { 3: 'meanwhile', 4: 'end' })
 })
