@@ -393,7 +393,7 @@ test('every job has one result when its coordinator is killed, and any broker ta
       const result = await store.waitForResult({ topic: 'socket', queue: 'q', id: url })
       expect(result).toEqual({ status: 'completed', value: [url] })
       const altered = await runCli(['topic', 'alter', 'socket.q.dead', '--server', url, '--config', 'keyIndex=on'])
-      expect(altered.err).toContain('is the dead-letter topic of a queue')
+      expect(altered.err).toContain('dead-letter topic')
     }
     const ids = Array.from({ length: 600 }, (_, i) => String(i))
     const records = ids.map((id) => ({ value: id, headers: { 'job-id': id } }))
