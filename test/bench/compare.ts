@@ -151,7 +151,7 @@ interface Options {
   data?: string
   json?: string
   chart?: string
-  page?: string
+  page?: string[]
   from?: string[]
 }
 
@@ -215,7 +215,7 @@ const program = new Command('scripts/compare')
   .option('--data <folder>', 'parent of the data folders, on the disk to measure (default: the cache folder)')
   .option('--json <file>', 'write the value of every round to this file')
   .option('--chart <file>', 'write an SVG chart to this file')
-  .option('--page <file>', 'replace the tables between the comparison markers of this Markdown file', parseExistingFile)
+  .option('--page <files...>', 'replace the tables between the summary and comparison markers of these Markdown files')
   .option(
     '--from <files...>',
     'report these JSON files instead of measuring; a later file replaces rows of an earlier one',
@@ -305,10 +305,10 @@ function reportTargets(results: Results): boolean {
 function report(results: Results): void {
   console.log(formatTables(results))
   if (options.chart !== undefined) writeFileSync(options.chart, drawChart(withoutBeside(results)))
-  if (options.page !== undefined) {
-    const page = readFileSync(options.page, 'utf8')
+  for (const path of options.page ?? []) {
+    const page = readFileSync(path, 'utf8')
     writeFileSync(
-      options.page,
+      path,
       page
         .replace(PAGE_SUMMARY, () => `${formatSummary(withoutBeside(results))}\n\n`)
         .replace(PAGE_SECTION, () => `${formatTables(withoutBeside(results))}\n\n`),
@@ -316,8 +316,10 @@ function report(results: Results): void {
   }
 }
 
-if (options.page !== undefined && !PAGE_SECTION.test(readFileSync(options.page, 'utf8'))) {
-  program.error(`error: ${options.page} has no section between <!-- comparison --> and <!-- /comparison -->`)
+for (const path of options.page ?? []) {
+  const page = existsSync(path) ? readFileSync(path, 'utf8') : ''
+  if (!PAGE_SECTION.test(page) && !PAGE_SUMMARY.test(page))
+    program.error(`error: ${path} is not a page with <!-- summary --> or <!-- comparison --> markers`)
 }
 if (options.targets && options.beside === undefined && options.from === undefined) {
   program.error('error: --targets needs --beside or --from')
