@@ -279,6 +279,11 @@ describe('documents', () => {
     expect(names.filter((name) => !name.endsWith(version))).toEqual([])
   })
 
+  test("each version's entry in the changelog is under 5 KB", () => {
+    for (const entry of readText('.github/CHANGELOG.md').split(/^## /m))
+      expect(entry.length, entry.slice(0, 5)).toBeLessThan(5_000)
+  })
+
   test('every relative link resolves from the folder of its document', () => {
     const broken = documents.flatMap((path) =>
       findBrokenLinks(path, readText(path)).map((link) => `${path} links to ${link}`),
