@@ -371,11 +371,12 @@ export async function compareReplicatedWorkers(run: ComparisonRun): Promise<void
     const warmupSeconds = clientWarmupSeconds(seconds)
     const records = Math.round(JOBS_PER_S.replicated * (seconds + warmupSeconds))
     const readSyncs = async (): Promise<number> => (system.protocol === 'naru' ? countSyncs(topic.deployment) : 0)
-    let syncsBefore = 0
-    const result = await topic.run('jobs', { concurrency: 10, records, seconds, warmupSeconds }, async () => {
-      syncsBefore = await readSyncs()
+    let syncsBefore = Promise.resolve(0)
+    const result = await topic.run('jobs', { concurrency: 10, records, seconds, warmupSeconds }, () => {
+      // Waiting here would delay the first sample of the CPU time.
+      syncsBefore = readSyncs()
     })
-    return [...rateAndCpu(result), (1_000 * ((await readSyncs()) - syncsBefore)) / result.records]
+    return [...rateAndCpu(result), (1_000 * ((await readSyncs()) - (await syncsBefore))) / result.records]
   }
   await run.warmUp(systems, measure)
   const label = 'Three replicas, one worker, 10 jobs at a time, synced'
