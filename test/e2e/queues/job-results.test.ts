@@ -394,6 +394,7 @@ test('every job has one result when its coordinator is killed, and any broker ta
       expect(result).toEqual({ status: 'completed', value: [url] })
       const altered = await runCli(['topic', 'alter', 'socket.q.dead', '--server', url, '--config', 'keyIndex=on'])
       expect(altered.err).toContain('dead-letter topic')
+      await runCli(['topic', 'alter', 'socket.q.dead', '--server', url, '--config', 'keyIndex=off'])
     }
     const ids = Array.from({ length: 600 }, (_, i) => String(i))
     const records = ids.map((id) => ({ value: id, headers: { 'job-id': id } }))
