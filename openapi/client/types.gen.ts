@@ -5234,6 +5234,10 @@ export type KeyResources = {
         name: string;
     }>;
     /**
+     * Number of schedules that any key may have defined, below feature level 10. Absent if there are none.
+     */
+    unattributedSchedules?: number;
+    /**
      * Schedules that the key has defined, if there are any. Those defined below feature level 10 are not listed.
      */
     schedules?: Array<{

@@ -161,7 +161,14 @@ export function addKeyCommand(program: Command): void {
 }
 
 /** Lists what a revoked key has set up, each with the command that ends it. */
-function formatResources({ pushQueues, webhooks, keys, schedules = [], isComplete }: KeyResources): string {
+function formatResources({
+  pushQueues,
+  webhooks,
+  keys,
+  schedules = [],
+  unattributedSchedules,
+  isComplete,
+}: KeyResources): string {
   const lines = [
     ...pushQueues.map(({ topic, queue, origin }) => `push to ${origin}: naru queue stop-push ${topic} ${queue}`),
     ...webhooks.map(({ topic, name }) => `webhook URL: naru webhook rotate ${topic} ${name}`),
@@ -171,6 +178,9 @@ function formatResources({ pushQueues, webhooks, keys, schedules = [], isComplet
   const list = lines.map((line) => `  ${line}\n`).join('')
   return (
     (list === '' ? '' : `The key has set up the following, which keeps working until you run the command:\n${list}`) +
+    (unattributedSchedules === undefined
+      ? ''
+      : `Schedules whose author is unknown keep running (${unattributedSchedules}). Check naru schedule list.\n`) +
     (isComplete
       ? ''
       : 'A broker did not respond, so push queues and schedules of the key may be missing from this output.\n')

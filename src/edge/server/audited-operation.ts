@@ -24,7 +24,7 @@ export async function runAudited(
 ): Promise<Response> {
   const rule = OPERATIONS[operation.id]
   if (call.query.get('dryRun') === 'true') return withAuditDetails(await operation.run(path, call), null)
-  const findChanges = await watchChanges(path.broker, rule, call.address)
+  using findChanges = await watchChanges(path.broker, rule, call.address)
   const response = await operation.run(path, call)
   receiveAuditDetails(response)
   if (auditDetailsOf(response) !== undefined) return response

@@ -159,6 +159,15 @@ test('a harmful change needs --yes only with --strict, and a dry run lists its e
   expect(await compact('--strict', '--yes')).toMatchObject({ code: 0, err: expect.stringContaining('The queue "a"') })
 })
 
+test('--strict also plans new topics and their queues, and advises a change to the manifest', async () => {
+  await apply('topics: {source: {queues: {q: {deadLetter: letters}}}}')
+  expect((await apply('topics: {letters: {config: {keyIndex: on}}}', ['--strict'])).code).toBe(1)
+  expect(await apply('topics: {fresh: {config: {cleanup: compact}, queues: {q: {}}}}', ['--strict'])).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('set keep: both'),
+  })
+})
+
 test('applies a changed secret and keeps the URL of the webhook', async () => {
   const manifest = 'topics: {events: {webhooks: {w: {verify: {scheme: github, secret: {env: SECRET}}}}}}'
   await apply(manifest, ['--secrets-dir', folder], { SECRET: 'old' })

@@ -281,6 +281,19 @@ test('Kafka commits from outside a group are audited when they start or rewind, 
     expect(await admin.broker.cli('group', 'describe', group, '--key-file', keyFile)).toMatchObject({ code: 0 })
 })
 
+test('concurrent changes to a topic each have an entry with only their own setting', async () => {
+  const { topic } = await prepare()
+  const configs = [{ flush: 'os' }, { compression: 'zstd' }, { segmentMs: 5_000 }]
+  const entries = await audited(() =>
+    Promise.all(configs.map((config) => call('PATCH', `/topics/${topic}`, { config }))),
+  )
+  expect(entries.map(({ changes }) => Object.keys(changes!).join()).sort()).toEqual([
+    'compression',
+    'flush',
+    'segmentMs',
+  ])
+})
+
 test('naru topic alter accepts units', async () => {
   const { topic } = await prepare()
   await admin.broker.cli('topic', 'alter', topic, '--config', 'retentionMs=30d', '--key-file', keyFile)

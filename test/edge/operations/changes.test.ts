@@ -83,6 +83,14 @@ test('indexing a topic that Kafka clients write names the partitioner of its key
   expect(plan('crc32')).not.toMatch(/can no longer write|partitioner crc32/)
 })
 
+test('a results topic that is the dead-letter topic of another queue is a warning in the response', () => {
+  for (const query of ['?dryRun=true', ''])
+    expect(codesOf(rig.http('PUT', `topics/t/queues/r${query}`, { results: 't.q.dead' }))).toContain(
+      'stops copies-refused',
+    )
+  expect(rig.complaints).not.toContain('harmful-change')
+})
+
 test('removing the tags of a push queue warns that its endpoint gets other records', () => {
   rig.http('PUT', 'topics/t/queues/p', { tags: ['a'], paused: true, push: { url: 'http://127.0.0.1/' } })
   expect(codesOf(rig.http('PUT', 'topics/t/queues/p', { tags: [] }))).toEqual(['exposes filter-widened'])

@@ -129,7 +129,13 @@ export class ChangeService {
       return command.count === topic.partitions
         ? null
         : { kind: command.kind === 'resize-topic' ? 'resize' : 'grow', topic }
-    if (command.kind !== 'retire-partition') return { kind: 'settings', topic, after: this.stateOf(name, reply.topic) }
+    if (command.kind !== 'retire-partition')
+      return {
+        kind: 'settings',
+        topic,
+        after: this.stateOf(name, reply.topic),
+        named: command.kind === 'alter-topic' ? Object.keys(command.config) : [],
+      }
     const { image, clock } = this.#context
     const { partition, afterMs } = command
     const { state, retirement } = findPartition(image().topicNamed(name)!, partition)!

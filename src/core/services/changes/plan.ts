@@ -7,7 +7,9 @@ import { findSettingHarms, type TopicState } from './topic-harms.ts'
 
 /** `topic` is the state before the change. That of a new topic has the default settings. */
 export type Change = { readonly topic: TopicState } & (
-  { readonly kind: 'create-topic' | 'settings'; readonly after: TopicState } | PartitionChange | QueueChange
+  | { readonly kind: 'create-topic' | 'settings'; readonly after: TopicState; readonly named?: readonly string[] }
+  | PartitionChange
+  | QueueChange
 )
 
 export interface PlanOptions {
@@ -58,7 +60,7 @@ function findHarms(change: Change, { isDryRun }: PlanOptions): Harm[] {
     'queue' in change
       ? findQueueHarms(topic, change)
       : 'after' in change
-        ? findSettingHarms(topic, change.after)
+        ? findSettingHarms(topic, change.after, change.named)
         : findPartitionHarms(topic, change)
   return [...harms].filter(({ on, isImplied = false }) =>
     change.kind === 'create-topic'

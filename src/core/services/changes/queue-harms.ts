@@ -64,7 +64,7 @@ export function* findQueueHarms(topic: TopicState, change: QueueChange): Iterabl
 }
 
 /** The ways in which the topic can delete the jobs of the queue. Every declaration reports them. */
-function* exposure(topic: TopicState, { before, after }: QueueUpdate): Iterable<Harm> {
+function* exposure(topic: TopicState, { before, after, queue }: QueueUpdate): Iterable<Harm> {
   const { name } = topic
   let retryMs = 0
   for (let attempt = 1; attempt < (after.attemptsMax || after.backoffMs.length + 1); attempt++)
@@ -74,6 +74,8 @@ function* exposure(topic: TopicState, { before, after }: QueueUpdate): Iterable<
       'retries-outlast-retention',
       `The retries of a job take longer than topic "${name}" retains it. ${keepAdvice(name)}`,
     )
+  if (before?.deleteDone === true && after.deleteDone && isKeyed(topic))
+    yield note('finished-keys', finishedKeysMessage(`Queue "${queue}"`, name))
   if (compactsJobs(topic))
     yield {
       kind: before === null ? 'deletes' : 'note',
@@ -85,7 +87,8 @@ function* exposure(topic: TopicState, { before, after }: QueueUpdate): Iterable<
 
 function* creation(topic: TopicState, { queue, after, startsLate }: QueueUpdate): Iterable<Harm> {
   yield* deletingDone(DEFAULT_QUEUE_SETTINGS, after, topic, queue)
-  if (startsLate) return yield* skipping(topic)
+  if (startsLate || after.tags.length > 0) yield* skipping(topic)
+  if (startsLate) return
   yield {
     kind: 'note',
     code: 'backlog',

@@ -49,8 +49,16 @@ const RULES: RuleTable<TopicSettings, Rule> = {
   overdueBytesMax: [overdueWork],
 }
 
-export function* findSettingHarms(before: TopicState, after: TopicState): Iterable<Harm> {
-  for (const rule of selectRules<TopicSettings, Rule>(RULES, before, after)) yield* rule(before, after)
+export function* findSettingHarms(
+  before: TopicState,
+  after: TopicState,
+  named: readonly string[] = [],
+): Iterable<Harm> {
+  const rules = selectRules<TopicSettings, Rule>(RULES, before, after)
+  // These notes describe a state, so a request that repeats a value gets them again.
+  for (const [name, row] of Object.entries(RULES))
+    for (const rule of [expiringKeys, compactionLags]) if (named.includes(name) && row.includes(rule)) rules.add(rule)
+  for (const rule of rules) yield* rule(before, after)
 }
 
 export function keepAdvice(topic: string): string {
@@ -114,7 +122,11 @@ function* deletion(before: TopicState, after: TopicState): Iterable<Harm> {
         `${startsCompacting ? 'compaction deletes if a later record has their key' : 'cleanup can now delete sooner'}. ${remedy}`,
     }
   }
-  if (isSmaller || historyMs(after) < historyMs(before) || (before.keep !== 'recent' && after.keep === 'recent'))
+  if (
+    isSmaller ||
+    historyMs(after) < historyMs(before) ||
+    (before.keep !== 'recent' && after.keep === 'recent' && (historyMs(after) < Infinity || isCompacted(after)))
+  )
     yield {
       kind: 'deletes',
       code: 'older-records',
@@ -270,7 +282,8 @@ function* expiringKeys(_before: TopicState, after: TopicState): Iterable<Harm> {
 }
 
 function* finishedKeys(before: TopicState, after: TopicState): Iterable<Harm> {
-  if (isKeyed(before) || !isKeyed(after)) return
+  const startsIndexing = before.keyIndex === 'off' && after.keyIndex === 'on'
+  if (!startsIndexing && (isKeyed(before) || !isKeyed(after))) return
   yield {
     kind: 'deletes',
     code: 'finished-keys',

@@ -16,7 +16,7 @@ import { findUncompared, formatStep, hasSecrets, planChanges, type PlanOptions, 
 import { labelOf, type Resource } from './resources.ts'
 import { findWarnings } from './warnings.ts'
 import { formatYaml } from './yaml-text.ts'
-import { addEffects } from './effects.ts'
+import { addEffects, adviseForManifest } from './effects.ts'
 
 export interface ApplyOptions extends ApiClientOptions, PlanOptions {
   yes?: true
@@ -60,7 +60,9 @@ export async function applyManifest(file: string, options: ApplyOptions): Promis
         name,
         differences,
         losses,
-        ...(effects.length > 0 && { effects }),
+        ...(effects.length > 0 && {
+          effects: effects.map((one) => ({ ...one, message: adviseForManifest(one.message) })),
+        }),
       })),
     )
   const hasUncompared = steps.some(({ action, resource }) => action === 'keep' && hasSecrets(resource.settings))
@@ -132,7 +134,7 @@ async function plan(
 function withoutRepeats(onWarning: (message: string) => void): (message: string) => void {
   const seen = new Set<string>()
   return (message) => {
-    if (!seen.has(message)) onWarning(message)
+    if (!seen.has(message)) onWarning(adviseForManifest(message))
     seen.add(message)
   }
 }

@@ -8,14 +8,15 @@ import {
   type TopicState,
   UNKNOWN_USAGE,
   type Usage,
+  type Effect,
 } from '../../../core/services/changes/index.ts'
 import { DEFAULT_QUEUE_SETTINGS, type QueueSettings } from '../../../core/services/queues/index.ts'
+import type { PlanView } from '../../wire/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { callWithRetries } from './cluster-resources.ts'
 import type { Step } from './plan.ts'
 import { apiPathOf, groupOf, hasKafkaProducers, HIDDEN, labelOf, type Resource, type Settings } from './resources.ts'
 
-/** A new topic has nothing to lose, so its steps get only the warnings in the responses. */
 export async function addEffects(
   api: ApiClient,
   steps: readonly Step[],
@@ -28,12 +29,44 @@ export async function addEffects(
   for (const step of steps) {
     const label = `topic ${step.resource.topic}`
     const topic = existing.get(label)
-    const changes = topic === undefined || step.action === 'keep' ? [] : changesOf(step, topic, declared.get(label)!)
+    if (topic === undefined) {
+      planned.push({ ...step, effects: await planOnNewTopic(api, step, declared.get(label)!) })
+      continue
+    }
+    const changes = step.action === 'keep' ? [] : changesOf(step, topic, declared.get(label)!)
     const usage =
-      changes.length === 0 ? UNKNOWN_USAGE : await usages.getOrInsertComputed(topic!, (one) => readUsage(api, one))
+      changes.length === 0 ? UNKNOWN_USAGE : await usages.getOrInsertComputed(topic, (one) => readUsage(api, one))
     planned.push({ ...step, effects: changes.flatMap((change) => planChange(change, usage, { isDryRun: true })) })
   }
   return planned
+}
+
+/** The broker's defaults are unknown here, so the notes that depend on them are left to the responses. */
+async function planOnNewTopic(api: ApiClient, step: Step, settings: Settings): Promise<readonly Effect[]> {
+  const { resource } = step
+  if (resource.kind !== 'topic') {
+    const changes = changesOf(step, { ...resource, name: resource.topic, settings }, settings)
+    return changes
+      .flatMap((change) => planChange(change, { ...UNKNOWN_USAGE, isComplete: true }, { isDryRun: true }))
+      .filter(({ kind }) => kind !== 'note')
+  }
+  if (Object.keys(groupOf(settings, 'config')!).length === 0) return []
+  // A queue or schedule may name the topic already, which only the brokers know.
+  const plan = await api
+    .call<PlanView>('PUT', `${apiPathOf(resource)}?dryRun=true`, settings)
+    .catch((error: unknown): PlanView => {
+      if (error instanceof BrokerResponseError) return {}
+      throw error
+    })
+  return plan.effects ?? []
+}
+
+/** The next run would undo a setting that a command has changed, so the remedy must be made in the file. */
+export function adviseForManifest(message: string): string {
+  return message.replace(
+    /run `naru topic alter \S+ --config keep=both`/,
+    "set keep: both in the topic's config in the manifest",
+  )
 }
 
 function readUsage(api: ApiClient, topic: Resource): Promise<Usage> {

@@ -196,7 +196,12 @@ async function describeTopic(name: string, options: ChangeOptions): Promise<void
   await print(`\nUsed by${usage!.isComplete ? '' : ' (a broker has not reported its uses)'}:\n`)
   await printTable(
     ['USE', 'NAME', 'OF TOPIC', 'RECORDS'],
-    uses.map((use) => [use.kind, use.name, use.topic, use.count]),
+    uses.map((use) => [
+      use.kind,
+      use.name,
+      use.topic,
+      use.name === undefined && (use.kind === 'queue' || use.kind === 'group') ? undefined : use.count,
+    ]),
   )
 }
 

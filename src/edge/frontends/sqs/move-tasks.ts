@@ -12,6 +12,7 @@ const RATE_PER_S_MAX = 500
 
 export async function startMessageMoveTask(call: SqsCall, parameters: Parameters): Promise<object> {
   const source = await openByArn(call, parameters, 'SourceArn')
+  call.auditedParameters = { destination: parameters.string('DestinationArn') ?? null }
   if (sourcesOf(call, source.name).length === 0 && (await findSourcesInEffect(call, source.name)).length === 0)
     throw new SqsError('InvalidParameterValue', 'Source queue must be configured as a Dead Letter Queue.')
   const destination = parameters.string('DestinationArn')

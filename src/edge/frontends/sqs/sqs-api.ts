@@ -161,7 +161,9 @@ export class SqsApi {
     const rule = OPERATIONS[definition.operation]
     const topic = call?.queueName ?? ''
     http.performed = { rule, topic, problem: problem ?? call?.writeProblem ?? null }
-    if (problem === null && call?.findChanges) withAuditDetails(response, await call.findChanges())
+    using findChanges = call?.findChanges
+    const parameters = call?.auditedParameters
+    if (problem === null && findChanges) withAuditDetails(response, parameters ? { parameters } : await findChanges())
     const isAudited = rule.audit !== undefined || isDenial(response.status)
     return isAudited ? withAuditedSettings(response, { sqs: action, ...(topic && { topic }) }) : response
   }

@@ -7,7 +7,7 @@ import type {
   QueueService,
   QueueServiceRefusal,
 } from '../../../core/services/queues/index.ts'
-import type { AuthenticatedCaller, AuditDetails } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { DataPathDeps } from '../../http/index.ts'
 import { type Problem, refusalToProblem, queueRefusalToProblem } from '../../wire/index.ts'
 import {
@@ -17,6 +17,7 @@ import {
   type OperationName,
   OPERATIONS,
   watchChanges,
+  type ChangeWatch,
 } from '../../operations/index.ts'
 import { asSqsError, SqsError, throwIfProblem } from './errors.ts'
 import type { Parameters as RequestParameters } from './parameters.ts'
@@ -105,9 +106,11 @@ export class SqsCall {
   /** The operation that the action performs. The default applies to the broker's own move tasks. */
   operation: OperationName = 'moveMessages'
   /** Describes what the action has changed. Set once the action has been authorized, if there is an audit log. */
-  findChanges: (() => Promise<AuditDetails | null>) | null = null
+  findChanges: ChangeWatch | null = null
   /** Why the latest write has failed. The response to a batch reports that with status 200. */
   writeProblem: Problem | null = null
+  /** The parameters that the audit entry shows. */
+  auditedParameters: object | undefined
   /** The queue that the request names, for the audit log. */
   queueName = ''
   /** The caller's name among the receivers of a queue. The default applies to the broker's own move tasks. */

@@ -21,6 +21,13 @@ interface Snapshot {
 /** Null if the resource does not exist. */
 type Reading = Snapshot | null | 'unavailable'
 
+/** Until it is disposed, other changes to the resource wait. */
+export type ChangeWatch = (() => Promise<AuditDetails | null>) & Disposable
+
+/** The end of the latest watch of each resource. */
+const TURNS = new WeakMap<Broker, Map<string, Promise<void>>>()
+const TURN_WAIT_MS = 2_000
+
 const READERS: Record<AuditedResource, (broker: Broker, names: Names) => Reading | Promise<Reading>> = {
   topic({ image }, { topic: name = '' }) {
     const topic = image.topicNamed(name)
@@ -94,17 +101,29 @@ function prefixed(prefix: string, settings: object): Snapshot['settings'] {
  * Call it before an operation, on the broker that performs it. Call the result afterwards: it resolves to the details
  * of the audit entry, or to null if the operation needs none.
  */
-export async function watchChanges(
-  broker: Broker,
-  { audit }: OperationRule,
-  names: Names,
-): Promise<() => Promise<AuditDetails | null>> {
-  if (audit === undefined || audit === 'reported') return () => Promise.resolve(null)
-  if (audit === 'request' || audit === 'name') return () => Promise.resolve({})
+export async function watchChanges(broker: Broker, { audit }: OperationRule, names: Names): Promise<ChangeWatch> {
+  if (audit === undefined || audit === 'reported' || audit === 'request' || audit === 'name') {
+    const details = audit === 'request' || audit === 'name' ? {} : null
+    return Object.assign(() => Promise.resolve(details), { [Symbol.dispose]() {} })
+  }
+  const release = await takeTurn(broker, `${audit}/${names.topic}/${audit === 'access' ? '' : names[audit]}`)
   const isInMetadata = audit !== 'queue' && audit !== 'schedule'
   const isBehind = isInMetadata && (await broker.member.catchUp()) !== null
   const before = isBehind ? 'unavailable' : await READERS[audit](broker, names)
-  return async () => compare(before, await READERS[audit](broker, names))
+  return Object.assign(async () => compare(before, await READERS[audit](broker, names)), { [Symbol.dispose]: release })
+}
+
+/** Waits for this broker's earlier changes to a resource, which would otherwise appear in the entry of this one. */
+async function takeTurn(broker: Broker, resource: string): Promise<() => void> {
+  const turns = TURNS.getOrInsertComputed(broker, () => new Map())
+  const earlier = turns.get(resource)
+  const { promise, resolve } = Promise.withResolvers<void>()
+  turns.set(resource, promise)
+  if (earlier !== undefined) await Promise.race([earlier, Bun.sleep(TURN_WAIT_MS)])
+  return () => {
+    if (turns.get(resource) === promise) turns.delete(resource)
+    resolve()
+  }
 }
 
 function compare(before: Reading, after: Reading): AuditDetails | null {

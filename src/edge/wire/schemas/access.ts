@@ -164,6 +164,10 @@ export const KeyResourcesSchema = z
         z.object({ id: z.string().describe('Public id of the key.'), name: z.string().describe('Name of the key.') }),
       )
       .describe('API keys that the key has created.'),
+    unattributedSchedules: z
+      .int()
+      .optional()
+      .describe('Number of schedules that any key may have defined, below feature level 10. Absent if there are none.'),
     schedules: z
       .array(z.object({ topic: ResourceTopic, name: z.string().describe('Name of the schedule.') }))
       .optional()

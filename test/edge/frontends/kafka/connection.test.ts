@@ -70,14 +70,15 @@ test('a quota delays writes and reports the delay', () => {
   expect(rig.values('t')).toHaveLength(50)
 })
 
-test('a quota counts decompressed bytes, also between the batches of one request', () => {
+test('a quota counts decompressed bytes, and delays the next request instead of timing out this one', () => {
   rig.listen({ quotas: new QuotaRegistry({ ...NO_QUOTAS, produceBytesPerS: 100_000 }, () => rig.clock.monotonic()) })
   rig.send('ApiVersions', {})
   const records = encodeBatch(['x'.repeat(1_000_000)], { codec: 'gzip' })
   const startMs = rig.clock.monotonic()
   rig.send('Produce', { acks: -1, topicData: [{ name: 't', partitionData: Array(8).fill({ index: 0, records }) }] })
-  expect(rig.clock.monotonic() - startMs).toBeWithin(65_000, 75_000)
-  expect(rig.values('t')).toHaveLength(8)
+  expect(rig.clock.monotonic() - startMs).toBeLessThan(5_000)
+  expect(rig.write('t', ['x'])).toBe(8)
+  expect(rig.clock.monotonic() - startMs).toBeWithin(75_000, 85_000)
 })
 
 test('stalled large requests leave memory for other writers, and give way to a waiting one', () => {

@@ -26,8 +26,12 @@ export class CronScheduleState {
         if (this.byName.size >= cronsMax) return replyOnly({ kind: 'too-many-crons', cronsMax })
         return { records: [command.cron], reply: { kind: 'cron-put', isNew: true, cron: command.cron } }
       }
-      if (serializeDefinition(cron) === serializeDefinition(command.cron))
-        return replyOnly({ kind: 'cron-put', isNew: false, cron })
+      if (serializeDefinition(cron) === serializeDefinition(command.cron)) {
+        const { setBy } = command.cron
+        // A schedule from before feature level 10 gets its author when it is declared again.
+        const same = cron.setBy === undefined && setBy !== undefined ? { ...cron, setBy } : cron
+        return { records: same === cron ? [] : [same], reply: { kind: 'cron-put', isNew: false, cron: same } }
+      }
       const { lastAt, createdAt, isPaused } = cron
       const put = { ...command.cron, lastAt, createdAt, isPaused, nextAt: isPaused ? null : command.cron.nextAt }
       return { records: [put], reply: { kind: 'cron-put', isNew: false, cron: put } }

@@ -371,7 +371,10 @@ async function removeKey(path: ControlPathDeps, call: ControlRequestContext): Pr
   if (!response.ok) return response
   const resources = own ?? (await listKeyResources(path, call))
   const { pushQueues, webhooks, keys, schedules = [], isComplete } = resources
-  const isEmpty = isComplete && pushQueues.length + webhooks.length + keys.length + schedules.length === 0
+  const isEmpty =
+    isComplete &&
+    resources.unattributedSchedules === undefined &&
+    pushQueues.length + webhooks.length + keys.length + schedules.length === 0
   return jsonResponse(isEmpty ? { id } : { id, resources })
 }
 

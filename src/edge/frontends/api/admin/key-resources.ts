@@ -18,7 +18,11 @@ export async function listKeyResources(path: ControlPathDeps, call: ControlReque
   const local = await queues.listPushQueuesSetBy(principal)
   const pushQueues = [...('kind' in local ? [] : local), ...others.flatMap(({ view }) => view?.pushQueues ?? [])]
   const { crons } = path.broker.schedules
-  const own = await crons.list(({ setBy }) => setBy === principal)
+  let unattributedSchedules = others.reduce((sum, { view }) => sum + (view?.unattributedSchedules ?? 0), 0)
+  const own = await crons.list(({ setBy }) => {
+    if (setBy === undefined) unattributedSchedules++
+    return setBy === principal
+  })
   const schedules = [...('kind' in own ? [] : own), ...others.flatMap(({ view }) => view?.schedules ?? [])]
   const webhooks = [...image.webhooks.all()].flatMap(({ topicId, name, createdBy, rotatedBy }) => {
     const topic = image.topicById(topicId)?.name
@@ -35,6 +39,7 @@ export async function listKeyResources(path: ControlPathDeps, call: ControlReque
     ...(schedules.length > 0 && {
       schedules: sortBy(schedules, ({ name }) => name).map(({ topic, name }) => ({ topic, name })),
     }),
+    ...(unattributedSchedules > 0 && { unattributedSchedules }),
     isComplete: hasAllCoordinators && others.every(({ view }) => view?.isComplete === true),
   }
 }

@@ -13,7 +13,7 @@ import {
   withAuditedSettings,
   type ChangeRequestContext,
 } from '../../../http/index.ts'
-import { observedEffect, PLACEHOLDER_TOPIC_ID, planQueueUpdate } from '../../../operations/index.ts'
+import { observedEffect, PLACEHOLDER_TOPIC_ID, planQueueUpdate, type Effect } from '../../../operations/index.ts'
 import {
   omitUndefined,
   parseJsonWithSchema,
@@ -46,8 +46,8 @@ export async function putQueue(path: ControlPathDeps, call: ChangeRequestContext
   if (push instanceof Problem) return problemResponse(push)
   const deadLetterIfNew = await chooseDefaultDeadLetter(path, call, given)
   if (deadLetterIfNew instanceof Problem) return problemResponse(deadLetterIfNew)
-  const handled = await prepareTopics(path, call, given)
-  if (handled !== null) return handled
+  const effects = await prepareTopics(path, call, given)
+  if (effects instanceof Response) return effects
   const request = {
     topic,
     queue,
@@ -59,7 +59,7 @@ export async function putQueue(path: ControlPathDeps, call: ChangeRequestContext
     from,
   }
   const preview = await broker.queues.previewPut(request, PLACEHOLDER_TOPIC_ID)
-  const effects = 'kind' in preview ? [] : await planQueueUpdate(broker, call, preview, from.kind !== 'earliest')
+  if (!('kind' in preview)) effects.push(...(await planQueueUpdate(broker, call, preview, from.kind !== 'earliest')))
   const put = call.isDryRun ? preview : await broker.queues.put(request)
   if ('kind' in put) {
     const needsLogin = put.kind === 'push-queue-protected' && caller.isAnonymous
@@ -126,16 +126,13 @@ async function prepareTopics(
   path: ControlPathDeps,
   call: ChangeRequestContext,
   { results = null, deadLetter = defaultDeadLetterOf(call.address) }: PutQueueBody,
-): Promise<Response | null> {
+): Promise<Response | Effect[]> {
   if (results !== null && results === deadLetter)
     return problemResponse(Problem.at('/results', 'must differ from the dead-letter topic'))
-  return (
-    (await createTopicOfQueue(path, call)) ??
-    (results === null ? null : prepareResultsTopic(path, results, call.isDryRun))
-  )
+  return (await createTopicOfQueue(path, call)) ?? (results === null ? [] : prepareResultsTopic(path, results, call))
 }
 
-function* observeEffects(topic: string, put: PutQueueResult): Iterable<ReturnType<typeof observedEffect>> {
+function* observeEffects(topic: string, put: PutQueueResult): Iterable<Effect> {
   if (put.missesRecords)
     yield observedEffect(
       'records-missed',

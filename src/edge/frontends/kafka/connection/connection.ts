@@ -11,7 +11,7 @@ import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { type ApiName, decodeRequest, encodeResponse, type KafkaRequest } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import { APIS } from '../protocol/messages.gen.ts'
-import { Call, type ClientSession, QUOTA_RECHECK_MS } from '../requests/call.ts'
+import { Call, type ClientSession } from '../requests/call.ts'
 import type { HandlerContext } from '../requests/context.ts'
 import { HANDLERS } from '../requests/handlers.ts'
 import { RefusedSequences } from '../requests/refused-sequences.ts'
@@ -23,6 +23,7 @@ import { type SaslDeps, SaslExchange } from './sasl.ts'
 const SIZE_BYTES = 4
 const API_KEY_BYTES = 2
 const TLS_HANDSHAKE_PREFIX = 0x1603
+const QUOTA_RECHECK_MS = 1_000
 /** How long a large request may receive nothing while others wait for its memory. */
 const CONTENDED_STALL_MS = 5_000
 

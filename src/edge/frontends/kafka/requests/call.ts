@@ -115,29 +115,15 @@ export class Call {
   }
 
   /** Call it before a change to a topic. The result audits what has changed since. */
-  async watchTopic(topic: string): Promise<() => Promise<void>> {
+  async watchTopic(topic: string): Promise<(() => Promise<void>) & Disposable> {
     const findChanges = this.context.recorder.isAuditing
       ? await watchChanges(this.broker, ruleOf(this.header.api), { topic })
       : null
-    return async () => {
+    const audit = async (): Promise<void> => {
       const details = await findChanges?.()
       if (details) this.auditChange({ topic }, details)
     }
-  }
-
-  /** Kafka has no error for an exceeded quota, so the request is delayed. Resolves to false if the client has left. */
-  async awaitProduceQuota(): Promise<boolean> {
-    const {
-      session,
-      context: { clock },
-    } = this
-    for (;;) {
-      const waitMs = session.caller.allowance?.waitMs('produceBytes') ?? 0
-      if (waitMs === 0 || session.isClosed) return waitMs === 0
-      await new Promise<void>((resolve) =>
-        clock.wakeAt(clock.monotonic() + Math.min(waitMs, QUOTA_RECHECK_MS), resolve),
-      )
-    }
+    return Object.assign(audit, { [Symbol.dispose]: () => findChanges?.[Symbol.dispose]() })
   }
 
   /** Brings the metadata up to date if it lacks one of the topics, which another broker may have just created. */
@@ -179,7 +165,6 @@ export class Call {
 }
 
 const CONCURRENT_ITEMS_MAX = 16
-export const QUOTA_RECHECK_MS = 1_000
 
 /** Keeps one item for each key, so that a small request cannot demand the same large description many times. */
 export function distinctBy<Item>(items: readonly Item[], keyOf: (item: Item) => unknown): Item[] {

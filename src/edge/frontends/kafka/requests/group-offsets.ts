@@ -47,7 +47,7 @@ export async function offsetCommit(
     (generation < 0 && isExpelled(call, sender.group) ? new Failure('UNKNOWN_MEMBER_ID') : null)
   const ifUnknown = call.header.version >= 9 ? 'GROUP_ID_NOT_FOUND' : 'ILLEGAL_GENERATION'
   return commitValidOffsets(request, call, denial ?? (isOperator ? 'getTopic' : 'fetch'), async (offsets) => {
-    const overwritten = generation < 0 ? await findOverwritten(call, sender.group, offsets, isOperator) : null
+    const overwritten = await findOverwritten(call, sender.group, offsets, isOperator)
     const refusal = await call.broker.groups.classic.submit({ kind: 'classic-commit', ...sender, generation, offsets })
     if (refusal === null && overwritten !== null) call.auditChange({ group: sender.group }, overwritten)
     return refusal && noteExpulsion(call, sender, groupFailure(refusal, ifUnknown))
@@ -55,7 +55,8 @@ export async function offsetCommit(
 }
 
 /**
- * Returns the offsets to audit in a commit from outside the group. An operator's request looks like that of a consumer
+ * Returns the offsets to audit in a commit. Some tools reset them as a member.
+ * An operator's request looks like that of a consumer
  * that assigns its own partitions, but such a consumer keeps committing on its connection, and only moves forward.
  */
 async function findOverwritten(

@@ -141,8 +141,9 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   const transaction = batch.isTransactional ? await transactionOf(request, call, batch, replica) : null
   if (transaction instanceof Failure) return transaction
 
-  // The quota usually delays the next request, but one request can contain many large batches.
-  if ((request.expandedBytes ?? 0) > limits.KAFKA_REQUEST_BYTES_MAX && !(await call.awaitProduceQuota()))
+  // The quota delays the next request. Waiting within this one would time it out, so only its excess is refused.
+  const isOversized = (request.expandedBytes ?? 0) > limits.KAFKA_PRODUCE_BYTES_MAX
+  if (isOversized && (call.session.caller.allowance?.waitMs('produceBytes') ?? 0) > 0)
     return new Failure('REQUEST_TIMED_OUT')
   const { expansionMemory } = context
   let reserved = batch.codec === 'none' ? 0 : limits.KAFKA_BATCH_BYTES_MAX

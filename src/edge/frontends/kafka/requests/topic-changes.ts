@@ -21,7 +21,7 @@ export async function changeTopic(
   const preview = previewTopicCommand(broker.image, command, broker.nowMs(), topicDefaults)
   // The controller would take a command with an invalid name or count for a corrupt message.
   const isInvalid = preview.kind === 'invalid-name' || preview.kind === 'invalid-topic'
-  const audit = await call.watchTopic(command.name)
+  using audit = await call.watchTopic(command.name)
   const reply = validateOnly || isInvalid ? preview : await submitTopicChange(broker, command)
   if (reply.kind !== 'created' && reply.kind !== 'altered' && reply.kind !== 'grown') return topicFailure(reply)
   if (validateOnly) return reply.topic

@@ -133,7 +133,7 @@ export async function deleteTopics(
         ? findTopicByUuid(call, 'deleteTopic', given.topicId)
         : findTopic(call, 'deleteTopic', given.name)
     if (topic instanceof Failure) return { ...given, ...topic }
-    const audit = await call.watchTopic(topic.name)
+    using audit = await call.watchTopic(topic.name)
     const reply = await submitTopicChange(call.broker, { kind: 'delete-topic', name: topic.name, id: topic.id })
     if (reply.kind !== 'deleted') return { ...given, ...topicFailure(reply) }
     await audit()
