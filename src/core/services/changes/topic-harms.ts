@@ -41,7 +41,7 @@ const RULES: RuleTable<TopicSettings, Rule> = {
   archiveRetentionBytes: [deletion],
   archiveCaching: [protection],
   writerHeader: [protection],
-  keyIndex: [expiringKeys, finishedKeys, indexing],
+  keyIndex: [expiringKeys, finishedKeys, indexedCopies, indexing],
   compactionLagMs: [compactionLags, missedChanges],
   compactionLagMsMax: [compactionLags],
   kafkaProducers: [protection],
@@ -55,9 +55,10 @@ export function* findSettingHarms(
   named: readonly string[] = [],
 ): Iterable<Harm> {
   const rules = selectRules<TopicSettings, Rule>(RULES, before, after)
-  // These notes describe a state, so a request that repeats a value gets them again.
+  // These rules describe a state, so a request that repeats a value gets them again.
   for (const [name, row] of Object.entries(RULES))
-    for (const rule of [expiringKeys, compactionLags]) if (named.includes(name) && row.includes(rule)) rules.add(rule)
+    for (const rule of [expiringKeys, compactionLags, indexedCopies])
+      if (named.includes(name) && row.includes(rule)) rules.add(rule)
   for (const rule of rules) yield* rule(before, after)
 }
 
@@ -188,9 +189,14 @@ function copyHarm(kind: 'deletes' | 'stops', { name }: TopicState, consequence: 
     message: (who, use) =>
       use.kind === 'retries'
         ? `${who} copies its failed records to topic "${name}". ${consequence}. Do not use this setting here.`
-        : `${who} has "${name}" as its dead-letter topic. ${consequence}. Change the "deadLetter" of the queue, or do ` +
-          'not use this setting.',
+        : `Topic "${name}" is the dead-letter topic of a queue. ${who} copies its failed jobs there. ${consequence}. ` +
+          'Change the "deadLetter" of the queue, or do not use this setting.',
   }
+}
+
+function* indexedCopies(_before: TopicState, after: TopicState): Iterable<Harm> {
+  if (after.keyIndex === 'on')
+    yield { ...copyHarm('stops', after, 'With a key index, the topic rejects all copies'), isCertain: true }
 }
 
 function* indexing(_before: TopicState, after: TopicState): Iterable<Harm> {
@@ -202,7 +208,6 @@ function* indexing(_before: TopicState, after: TopicState): Iterable<Harm> {
     }
     return yield resultsHarm(after)
   }
-  yield { ...copyHarm('stops', after, 'With a key index, the topic rejects all copies'), isCertain: true }
   yield {
     ...implied(
       'stops',
