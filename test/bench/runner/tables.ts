@@ -1,4 +1,4 @@
-// Formats the results of a comparison as the Markdown tables of docs/performance.md.
+// Formats the results of a comparison as the Markdown tables of the manual.
 
 import { compareColumns, median, type Results, type Row } from './results.ts'
 
