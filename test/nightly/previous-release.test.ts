@@ -3,7 +3,7 @@
 
 import { $ } from 'bun'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { symlinkSync } from 'node:fs'
+import { rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, createScratchFolder } from '../support/broker-process.ts'
 import { RELEASES } from '../support/releases.ts'
@@ -16,6 +16,8 @@ const { folder, remove } = createScratchFolder('previous-release')
 
 beforeAll(async () => {
   await $`git clone --shared --no-checkout ${ROOT} . && git checkout ${LATEST.commit}`.cwd(folder).quiet()
+  // This file expects the defects of the release's own version of Bun.
+  rmSync(join(folder, 'test/conformance/admin/bun-limits.test.ts'))
   await $`mkdir -p ${ROOT}/.tools`
   symlinkSync(join(ROOT, '.tools'), join(folder, '.tools'))
   await $`bun install --frozen-lockfile && bun ${join(folder, 'scripts/build.ts')} --client`.cwd(folder).quiet()
