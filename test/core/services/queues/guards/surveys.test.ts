@@ -108,7 +108,7 @@ test.each([
       replica: () => null,
     }
     const [trim, callRemoteBroker] = [mock(() => LOADING), mock(() => LOADING)]
-    const routes = { image: { featureLevel }, route: () => route }
+    const routes = { image: { featureLevel, topicById: () => route.topic }, metadataRouteOf: () => route }
     const deleter = new FinishedRecordDeleter({ routes, fetchPath: { trim }, callRemoteBroker } as never)
     expect(await deleter.delete('t' as never, 0, 5)).toBe(false)
     expect([callRemoteBroker.mock.calls.length, trim.mock.calls.length]).toEqual([deletions, trims])
