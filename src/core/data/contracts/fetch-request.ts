@@ -121,7 +121,7 @@ export interface FetchPosition extends ReadMode {
   readonly untilMs: number
   /** The error that stopped reads from this partition. Other partitions are unaffected. */
   problem: FetchRefusal | null
-  /** Set if `problem` is a timeout of the leader, and ends when its records arrive. */
+  /** Set if `problem` is a timeout of the leader, and ends when the leader has responded. */
   awaitsLeader?: boolean
   /**
    * Set if the requested offset was unreadable and the position was moved to the nearest readable one.

@@ -155,7 +155,8 @@ async function resolveRemotePosition(
   position.problem = placed
   // A long poll may outlast the outage.
   position.awaitsLeader = (request.dispatch ?? null) !== null
-  if (!position.awaitsLeader) read.leave()
+  if (position.awaitsLeader) read.releaseCredit()
+  else read.leave()
   return position
 }
 

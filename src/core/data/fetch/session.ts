@@ -519,7 +519,8 @@ export class FetchSession {
   #refresh(): void {
     if (this.#picksUpNew) this.#addNewPartitions()
     for (const position of this.positions) {
-      if (position.awaitsLeader === true && position.reader.isAvailable(position.offset)) {
+      const { reader, offset } = position
+      if (position.awaitsLeader === true && reader.isPositioned && !reader.isPending(offset)) {
         position.awaitsLeader = false
         position.problem = null
       }

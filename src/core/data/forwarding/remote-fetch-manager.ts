@@ -21,11 +21,12 @@ export class RemoteFetchManager {
   /** How long `open` waits for the response of each leader. */
   readonly #timeout = new GrowingTimeout<number>(GROWING_TIMEOUTS.remoteFetch, () => this.#context.timers.nowMs())
 
-  constructor(context: Omit<RemoteFetchContext, 'fork' | 'onEnd'>) {
+  constructor(context: Omit<RemoteFetchContext, 'fork' | 'tryTakeCredit' | 'returnCredit'>) {
     this.#context = {
       ...context,
       fork: (topic, partition, mode) => this.#createFetch(topic, partition, mode),
-      onEnd: () => this.#budget.release(limits.PLACE_CREDIT_BYTES_MAX),
+      tryTakeCredit: () => this.#budget.tryTake(limits.PLACE_CREDIT_BYTES_MAX),
+      returnCredit: () => this.#budget.release(limits.PLACE_CREDIT_BYTES_MAX),
     }
   }
 

@@ -55,8 +55,10 @@ export interface RemoteFetchContext {
   readonly waiting: FetchWaitManager
   /** Creates another fetch of the partition with the same read mode. */
   fork(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch
-  /** Called when the fetch ends, to return its credit to the shared budget. */
-  onEnd(): void
+  /** Takes the credit of one fetch from the shared budget. Returns false if there is no room. */
+  tryTakeCredit(): boolean
+  /** Returns the credit of one fetch to the shared budget. */
+  returnCredit(): void
 }
 
 /** The options of a fetch for one partition. */
@@ -122,6 +124,8 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   /** Bytes that were consumed but not yet granted as new credit. */
   #readBytes = 0
   #windowBytes: number
+  /** Whether the fetch counts against the shared budget. It always does in the `open` state. */
+  #hasCredit = true
   #failure: { readonly offset: number; readonly refusal: FetchRefusal } | null = null
 
   constructor(context: RemoteFetchContext, { id, name }: TopicImage, partition: number, options: RemoteFetchOptions) {
@@ -152,6 +156,13 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   /** Resolves a pending `open` with a timeout error. */
   timeOutOpen(): void {
     this.#settle(this.timeoutRefusal())
+  }
+
+  /** Returns the credit of a fetch that is not open to the shared budget. It takes the credit again when it opens. */
+  releaseCredit(): void {
+    if (!this.#hasCredit || this.#state === 'open') return
+    this.#hasCredit = false
+    this.#context.returnCredit()
   }
 
   /** The leader that was asked to open the fetch and has not responded yet, if any. */
@@ -274,7 +285,7 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
     this.#state = 'ended'
     this.#buffer.clear()
     this.#settle({ kind: 'closing' })
-    this.#context.onEnd()
+    this.releaseCredit()
   }
 
   // --- Leader communication ---
@@ -380,6 +391,12 @@ export class RemoteFetch implements PartitionReader, PeerResponseListener, Topic
   }
 
   #handlePositioned({ offset, untilOffset, epoch, jump, ...ends }: PeerFetchPositionResponse): void {
+    this.#hasCredit ||= this.#context.tryTakeCredit()
+    if (!this.#hasCredit) {
+      this.#endAtLeader()
+      this.#state = 'seeking'
+      return this.#scheduleRetry(LEADER_RETRY_INTERVAL_MS)
+    }
     this.#state = 'open'
     this.#openTimeoutMs = INITIAL_OPEN_TIMEOUT_MS
     this.#updateOffsets(ends)

@@ -333,6 +333,26 @@ test('a poll holds no credit for a partition whose leader did not respond', () =
   expect([reader.problems, rig.reads.usedBytes]).toEqual([['not-leader'], 0])
 })
 
+test('more polls than the remote read budget allows resume on one fetch when their leader returns', () => {
+  const rig = new DispatchRig(true)
+  rig.wire.cut()
+  const count = rig.reads.limitBytes / limits.PLACE_CREDIT_BYTES_MAX + 10
+  const request = buildFetchRequest('t', { dispatch: ALL, start: { kind: 'earliest' } })
+  const sessions = range(count).map(() => rig.clock.run(Promise.resolve(rig.path.open(request))) as FetchSession)
+  const readAll = () => sessions.map((session) => rig.clock.run(Promise.resolve(session.next(5_000))))
+  expect(rig.reads.usedBytes).toBe(0)
+  rig.wire.heal()
+  for (let round = 0; round < 2; round++) {
+    rig.pass(1_000)
+    expect(rig.reads.usedBytes).toBeLessThanOrEqual(rig.reads.limitBytes)
+    readAll()
+  }
+  expect(rig.reads.usedBytes).toBe(limits.PLACE_CREDIT_BYTES_MAX)
+  rig.write([1])
+  rig.pass(100)
+  expect(readAll()).not.toContain(null)
+})
+
 test('a dispatcher ends only if a recovery has lost a record that it has read', () => {
   const rig = new DispatchRig(true)
   const reader = new Reader(rig.path, byKey(1))
