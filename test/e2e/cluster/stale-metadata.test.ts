@@ -149,6 +149,8 @@ test('a broker that was paused while a topic was deleted and recreated does not 
 class FrameDroppingProxy {
   target = 0
   isGagged = false
+  /** Sets `isGagged` when a frame to the target contains this text. */
+  gagsAt: string | null = null
   gagsNew = false
   readonly #server: Server = createServer((client) => this.#join(client))
   readonly #sockets = new Set<Socket>()
@@ -179,10 +181,18 @@ class FrameDroppingProxy {
       one.on('error', () => {})
       one.on('close', () => other.destroy())
     }
-    client.pipe(broker)
     const { gagsNew } = this
     let isSocket = false
     let unread = Buffer.alloc(0)
+    let sent = Buffer.alloc(0)
+    client.on('data', (bytes: Buffer) => {
+      if (isSocket) sent = Buffer.concat([sent, bytes])
+      for (let frame = unmaskFrame(sent); frame !== null; frame = unmaskFrame(sent)) {
+        if (this.gagsAt !== null && frame.payload.includes(this.gagsAt)) this.isGagged = true
+        sent = sent.subarray(frame.end)
+      }
+      broker.write(bytes)
+    })
     broker.on('data', (bytes: Buffer) => {
       if (!isSocket) {
         isSocket = bytes.includes('HTTP/1.1 101')
@@ -210,37 +220,58 @@ function parseFrameLength(bytes: Buffer): number {
   return bytes.length < 10 ? 0 : 10 + Number(bytes.readBigUInt64BE(2))
 }
 
-test('a broker reports an unknown outcome if the controller confirms a topic change but its metadata never arrives', async () => {
-  const cluster = new FailoverCluster()
-  const proxy = new FrameDroppingProxy()
-  try {
-    // The broker with the lower id opens the connection, so the frames of broker 3 are unmasked. Broker 3 starts first
-    // and becomes the controller.
-    const address = `http://127.0.0.1:${await proxy.listen()}`
-    proxy.target = (await cluster.startBroker(3, ['--advertise', address])).port
-    await cluster.startBroker(2, ['--join', cluster.urlOf(3)])
-    await cluster.settled(1)
-    proxy.gagsNew = true
-    await cluster.startBroker(1, ['--join', address])
-    await cluster.settled(3)
-    expect(await cluster.controller()).toBe(3)
-    await cluster.broker(1).call('PUT', '/v1/topics/before')
-    proxy.isGagged = true
-    const changes = [
-      sendRequest(cluster, 1, 'PUT', '/v1/topics/made'),
-      sendRequest(cluster, 1, 'DELETE', '/v1/topics/before'),
-    ]
-    const [made, dropped, list] = await Promise.all([...changes, sendRequest(cluster, 1, 'GET', '/v1/topics')])
-    for (const { status, body } of [made, dropped]) expect([status, body.outcome]).toEqual([504, 'unknown'])
-    expect([list.status, list.body.outcome]).toEqual([503, 'none'])
-    proxy.isGagged = false
-    proxy.cutAll()
-    const told = async (topic: string): Promise<number> =>
-      (await sendRequest(cluster, 1, 'GET', `/v1/topics/${topic}`)).status
-    await pollUntilTrue(Date.now() + RESPONSE_TIMEOUT_MS, async () => (await told('made')) === 200)
-    expect(await told('before')).toBe(404)
-  } finally {
-    await cluster.end()
-    proxy.stop()
-  }
-})
+/** Returns the payload and the end of the masked frame at the start of `bytes`, or null if it is incomplete. */
+function unmaskFrame(bytes: Buffer): { payload: Buffer; end: number } | null {
+  const header = Buffer.from(bytes.subarray(0, 10))
+  header[1] &= 0x7f
+  const length = parseFrameLength(header)
+  const end = length + 4
+  if (length === 0 || end > bytes.length) return null
+  const maskAt = header[1] < 126 ? 2 : header[1] === 126 ? 4 : 10
+  return { payload: Buffer.from(bytes.subarray(maskAt + 4, end).map((byte, i) => byte ^ bytes[maskAt + (i % 4)])), end }
+}
+
+test.each([
+  ['create-topic', 'PUT', 'made', 200],
+  ['delete-topic', 'DELETE', 'before', 404],
+])(
+  'a broker reports an unknown outcome if the controller confirms %s but its metadata never arrives',
+  async (command, method, topic, finalStatus) => {
+    const cluster = new FailoverCluster()
+    const proxy = new FrameDroppingProxy()
+    try {
+      // The broker with the lower id opens the connection, so the frames of broker 3 are unmasked. Broker 3 starts first
+      // and becomes the controller.
+      const address = `http://127.0.0.1:${await proxy.listen()}`
+      proxy.target = (await cluster.startBroker(3, ['--advertise', address])).port
+      await cluster.startBroker(2, ['--join', cluster.urlOf(3)])
+      await cluster.settled(1)
+      proxy.gagsNew = true
+      await cluster.startBroker(1, ['--join', address])
+      await cluster.settled(3)
+      expect(await cluster.controller()).toBe(3)
+      await cluster.broker(1).call('PUT', '/v1/topics/before')
+      // A broker reads the metadata before it sends a change, and would not send it without a controller.
+      proxy.gagsAt = command
+      const path = `/v1/topics/${topic}`
+      const changing = sendRequest(cluster, 1, method, path)
+      await pollUntilTrue(
+        Date.now() + RESPONSE_TIMEOUT_MS,
+        async () => proxy.isGagged && (await sendRequest(cluster, 2, 'GET', path)).status === finalStatus,
+      )
+      const [changed, list] = await Promise.all([changing, sendRequest(cluster, 1, 'GET', '/v1/topics')])
+      expect([changed.status, changed.body.outcome]).toEqual([504, 'unknown'])
+      expect([list.status, list.body.outcome]).toEqual([503, 'none'])
+      proxy.gagsAt = null
+      proxy.isGagged = false
+      proxy.cutAll()
+      await pollUntilTrue(
+        Date.now() + RESPONSE_TIMEOUT_MS,
+        async () => (await sendRequest(cluster, 1, 'GET', path)).status === finalStatus,
+      )
+    } finally {
+      await cluster.end()
+      proxy.stop()
+    }
+  },
+)

@@ -27,6 +27,8 @@ export type ChangeWatch = (() => Promise<AuditDetails | null>) & Disposable
 /** The end of the latest watch of each resource. */
 const TURNS = new WeakMap<Broker, Map<string, Promise<void>>>()
 const TURN_WAIT_MS = 2_000
+/** How long a change waits for the latest metadata, so that a missing controller does not double its timeout. */
+const CATCH_UP_WAIT_MS = 2_000
 
 const READERS: Record<AuditedResource, (broker: Broker, names: Names) => Reading | Promise<Reading>> = {
   topic({ image }, { topic: name = '' }) {
@@ -108,7 +110,7 @@ export async function watchChanges(broker: Broker, { audit }: OperationRule, nam
   }
   const release = await takeTurn(broker, `${audit}/${names.topic}/${audit === 'access' ? '' : names[audit]}`)
   const isInMetadata = audit !== 'queue' && audit !== 'schedule'
-  const isBehind = isInMetadata && (await broker.member.catchUp()) !== null
+  const isBehind = isInMetadata && (await Promise.race([broker.member.catchUp(), Bun.sleep(CATCH_UP_WAIT_MS)])) !== null
   const before = isBehind ? 'unavailable' : await READERS[audit](broker, names)
   return Object.assign(async () => compare(before, await READERS[audit](broker, names)), { [Symbol.dispose]: release })
 }
