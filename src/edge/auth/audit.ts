@@ -10,6 +10,8 @@ export interface AuditDetails {
   readonly changes?: Readonly<Record<string, { readonly from: unknown; readonly to: unknown }>>
   readonly parameters?: object
   readonly result?: object
+  /** Set if the request has succeeded without changing anything. */
+  readonly unchanged?: true
   /** The start of details that were too long to be forwarded. */
   readonly truncated?: string
 }

@@ -72,6 +72,8 @@ export class AuthenticatedCaller implements ResourceOwner {
   readonly allowance: PrincipalQuota | null
   /** The records to which the caller's scoped ticket is limited. Null for any other credential. */
   readonly ticket: RecordFilter | null
+  /** Called when a request of this caller has created a topic as a side effect. */
+  onTopicCreated: ((topic: string) => void) | null = null
   readonly #authenticated: AuthenticatedIdentity
   readonly #currentPermissions: () => CallerPermissions
   /** The quota for `chargeWrite` and `fetchAllowance`. Unlike `allowance`, it is also set for a forwarded request. */
@@ -98,6 +100,14 @@ export class AuthenticatedCaller implements ResourceOwner {
   /** Returns a copy of this caller whose usage counts against `allowance`. */
   withQuota(allowance: PrincipalQuota | null): AuthenticatedCaller {
     return new AuthenticatedCaller(this.#authenticated, this.#currentPermissions, allowance)
+  }
+
+  /** Returns a copy of this caller for one request or connection, with its own `onTopicCreated`. */
+  withCreationListener(onTopicCreated: (topic: string) => void): AuthenticatedCaller {
+    const caller = this.withQuota(this.allowance)
+    caller.#byteAllowance = this.#byteAllowance
+    caller.onTopicCreated = onTopicCreated
+    return caller
   }
 
   /** Returns a copy of this caller for which only written and fetched bytes count against `allowance`. */

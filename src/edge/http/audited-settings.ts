@@ -9,7 +9,7 @@ const DETAILS_HEADER_CHARS_MAX = 12_000
 
 const DETAILS = new WeakMap<Response, AuditDetails | null>()
 
-/** Null means that the request has changed nothing, and needs no entry. */
+/** Null means that the request needs no entry. */
 export function withAuditDetails(response: Response, details: AuditDetails | null): Response {
   DETAILS.set(response, details)
   return response

@@ -84,3 +84,4 @@ export {
   traceHeaders,
   formatTraceparent,
 } from './trace-context.ts'
+export { forwardControlRequest } from './operation/forward.ts'

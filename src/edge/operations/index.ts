@@ -33,8 +33,20 @@ export { Deadline, DeadlineList } from './intake/deadlines.ts'
 export { Intake, type IntakeResult } from './intake/intake.ts'
 export { openWrite, writeBatches, writeRequestOf } from './intake/writes.ts'
 export { authorize, charge, watchClient } from './rules/admission.ts'
-export { type ChangeWatch, describeCreation, describeOffsets, watchChanges } from './rules/audited-changes.ts'
+export {
+  type ChangeWatch,
+  describeChanges,
+  describeOffsets,
+  settingsOfWebhook,
+  watchChanges,
+} from './rules/audited-changes.ts'
 export { type OperationName, type OperationOn, OPERATIONS } from './rules/catalogue.ts'
 export { isDenial, OperationRecorder, type Refusal } from './rules/recorder.ts'
-export type { OperationRule, RequiredPermission, RouteLabel, RoutePermissions } from './rules/rule.ts'
+export {
+  isAdministrative,
+  type OperationRule,
+  type RequiredPermission,
+  type RouteLabel,
+  type RoutePermissions,
+} from './rules/rule.ts'
 export { TOPIC_CHANGED, confirmMetadata, confirmTopicError, isTopicError } from './stale-metadata.ts'

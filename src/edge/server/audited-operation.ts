@@ -15,7 +15,24 @@ import {
 import { OPERATIONS, watchChanges } from '../operations/index.ts'
 
 /** The fields of a response that tell what a request has affected. */
-const RESULT_FIELDS = ['count', 'job', 'logStartOffset', 'featureLevel']
+const RESULT_FIELDS = [
+  'count',
+  'job',
+  'delayed',
+  'operation',
+  'offsets',
+
+  'featureLevel',
+  'was',
+  'moves',
+  'voters',
+  'discardedCount',
+  'lostFrom',
+  'previousExpiresAt',
+  'previousUrlExpiresAt',
+]
+
+type Fields = Readonly<Record<string, unknown>>
 
 export async function runAudited(
   operation: ControlOperation,
@@ -24,34 +41,61 @@ export async function runAudited(
 ): Promise<Response> {
   const rule = OPERATIONS[operation.id]
   if (call.query.get('dryRun') === 'true') return withAuditDetails(await operation.run(path, call), null)
-  using findChanges = await watchChanges(path.broker, rule, call.address)
-  const response = await operation.run(path, call)
+  using watch = await watchChanges(path.broker, rule, call.address)
+  const response = await operation.run(path, { ...call, watch })
   receiveAuditDetails(response)
-  if (auditDetailsOf(response) !== undefined) return response
+  const reported = auditDetailsOf(response)
+  if (reported === null || rule.audit === 'reported') return response
   if (!response.ok && (problemOfResponse(response)?.outcome ?? 'none') === 'none')
     return withAuditDetails(response, null)
-  const details = await (rule.audit === 'request' ? describeRequest(call, response) : findChanges())
+  const { unchanged, ...details } = {
+    ...(rule.audit === 'request' && response.ok && describeResult(fieldsOf(await response.clone().bytes()))),
+    ...(reported ?? (await watch.finish())),
+    ...describeParameters(operation, call),
+  }
   // A change with an unknown outcome may still take effect.
-  return withAuditDetails(response, details ?? (response.ok || rule.audit === 'reported' ? null : {}))
+  return withAuditDetails(response, unchanged && response.ok ? { ...details, unchanged } : details)
 }
 
-async function describeRequest(
-  { request, body }: ControlRequestContext,
-  response: Response,
-): Promise<AuditDetails | null> {
-  const parameters = { ...Object.fromEntries(new URL(request.url).searchParams), ...fieldsOf(body) }
-  const reply = response.ok ? fieldsOf(await response.clone().bytes()) : {}
-  const wasCancelled = schema.isObject(reply['job']) && reply['job']['state'] === 'finished'
-  const isEmpty = (reply['count'] === 0 && !reply['operation']) || reply['isCancelled'] === false
-  if (isEmpty || wasCancelled || parameters['dryRun'] === true) return null
+function describeParameters(operation: ControlOperation, { request, body }: ControlRequestContext): AuditDetails {
+  const { hides = [] } = OPERATIONS[operation.id]
+  const given = [
+    ...new URL(request.url).searchParams,
+    ...(operation.body?.binary === undefined ? Object.entries(fieldsOf(body)) : []),
+  ].filter(([name]) => name !== 'ticket' && !hides.includes(name))
+  return given.length === 0 ? {} : { parameters: Object.fromEntries(given) }
+}
+
+function describeResult(reply: Fields): AuditDetails {
   const result = RESULT_FIELDS.filter((name) => name in reply).map((name) => [name, reply[name]] as const)
   return {
-    ...(Object.keys(parameters).length > 0 && { parameters }),
     ...(result.length > 0 && { result: Object.fromEntries(result) }),
+    ...(isUnchanged(reply) && { unchanged: true }),
   }
 }
 
-function fieldsOf(json: Uint8Array): Readonly<Record<string, unknown>> {
+function isUnchanged({
+  dryRun,
+  count,
+  operation,
+  isCancelled,
+  job,
+  delayed,
+  moves,
+  offsets,
+  was,
+  featureLevel,
+}: Fields): boolean {
+  if (dryRun === true) return true
+  if (count !== undefined) return count === 0 && !operation
+  if (isCancelled !== undefined)
+    return !isCancelled || (!delayed && schema.isObject(job) && job['state'] === 'finished')
+  if (Array.isArray(moves)) return moves.length === 0
+  if (Array.isArray(offsets)) return offsets.every(({ before, nextOffset }: Fields) => before === nextOffset)
+  return was !== undefined && was === featureLevel
+}
+
+function fieldsOf(json: Uint8Array): Fields {
   const value = schema.parseJson(json)
   return schema.isObject(value) ? value : {}
 }

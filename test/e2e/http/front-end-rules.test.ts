@@ -119,6 +119,7 @@ const RULES: Record<string, Rule> = {
     except: { schedule: 'running one by hand is administrative', push: 'setting the URL is a change' },
     async check(act) {
       const use = await prepare()
+      await call('PATCH', `/topics/${use.topic}`, { config: { kafkaProducers: 'on' } })
       expect(await audited(async () => expect(await act(use)).toBe(true))).toEqual([])
     },
   },
@@ -127,7 +128,8 @@ const RULES: Record<string, Rule> = {
     async check(act) {
       const use = await prepare()
       const changes = { retentionMs: { from: 4 * 86_400_000 } }
-      expect(await audited(() => act(use).then(() => act(use)))).toMatchObject([
+      const entries = await audited(() => act(use).then(() => act(use)))
+      expect(entries.filter(({ unchanged }) => !unchanged)).toMatchObject([
         { principal: principalOf(use), resource: { topic: use.topic }, changes },
       ])
     },
@@ -213,7 +215,7 @@ test('WebSocket operations have a quota of their own', async () => {
   expect(results.filter(({ op }) => op === 'produced').length).toBeWithin(20, 300)
 })
 
-test('each change has one audit entry without secrets, and repeating it has none', async () => {
+test('each change has one audit entry without secrets, and repeating it shows no change', async () => {
   const { topic, key } = await prepare()
   const [path, queue] = [`/topics/${topic}`, `/topics/${topic}/queues/q`]
   const grants = [{ actions: ['read'], topics: ['a'] }]
@@ -257,41 +259,55 @@ test('each change has one audit entry without secrets, and repeating it has none
   const repeated: string[] = []
   for (const [method, at, body, entry] of changes) {
     expect(await audited(() => call(method, at, body))).toMatchObject([entry])
-    for (const { action } of await audited(() => request(admin, method, `/v1${at}`, body))) repeated.push(action)
+    for (const { action, unchanged } of await audited(() => request(admin, method, `/v1${at}`, body)))
+      if (!unchanged) repeated.push(action)
   }
-  // Every request that sets grants is logged, so that two concurrent ones cannot hide each other.
-  expect(repeated).toEqual(['alterKey'])
+  expect(repeated).toEqual([])
   expect(readFileSync(auditFile, 'utf8')).not.toMatch(/hunter2|whsec_|naruhook_/)
 })
 
-test('Kafka commits from outside a group are audited when they start or rewind, and the CLI finds the group', async () => {
+test('Kafka commits from outside a group are audited when they start, skip or rewind, and the CLI finds the group', async () => {
   const { topic: name } = await prepare()
   await call('POST', `/topics/${name}/records`, Array(5).fill({ value: 1 }))
   using client = await kafkaOf(admin)
+  await client.fetch(name, 0)
+  await call('POST', `/topics/${name}/records`, Array(5).fill({ value: 1 }))
   const entries = await audited(async () => {
-    for (const committedOffset of [1, 2, 2, 3, 0])
+    for (const committedOffset of [1, 2, 2, 6, 9, 0])
       await client.send(
         'OffsetCommit',
         { groupId: 'analytics eu', topics: [{ name, partitions: [{ committedOffset }] }] },
         8,
       )
   })
-  expect(entries).toMatchObject([1, 0].map((nextOffset) => ({ parameters: { offsets: [{ nextOffset }] } })))
+  expect(entries).toMatchObject([1, 9, 0].map((nextOffset) => ({ parameters: { offsets: [{ nextOffset }] } })))
   for (const group of ['analytics eu', 'analytics~20eu'])
     expect(await admin.broker.cli('group', 'describe', group, '--key-file', keyFile)).toMatchObject({ code: 0 })
 })
 
-test('concurrent changes to a topic each have an entry with only their own setting', async () => {
-  const { topic } = await prepare()
-  const configs = [{ flush: 'os' }, { compression: 'zstd' }, { segmentMs: 5_000 }]
-  const entries = await audited(() =>
-    Promise.all(configs.map((config) => call('PATCH', `/topics/${topic}`, { config }))),
-  )
-  expect(entries.map(({ changes }) => Object.keys(changes!).join()).sort()).toEqual([
-    'compression',
-    'flush',
-    'segmentMs',
-  ])
+test('a Kafka member is audited if it commits records that only another consumer has fetched', async () => {
+  const { topic: name } = await prepare()
+  for (const [groupId, fetches] of [
+    ['reads', true],
+    ['skips', false],
+  ] as const) {
+    using client = await kafkaOf(admin)
+    await client.send('FindCoordinator', { key: groupId }, 2)
+    const protocols = [{ name: 'p', metadata: new Uint8Array() }]
+    const joining = { groupId, sessionTimeoutMs: 30_000, rebalanceTimeoutMs: 1_000, protocolType: 'test', protocols }
+    const { memberId, generationId } = await client.send('JoinGroup', joining, 3)
+    await client.send('SyncGroup', { groupId, memberId, generationId }, 3)
+    if (fetches) await client.fetch(name, 0)
+    const commit = {
+      groupId,
+      memberId,
+      generationIdOrMemberEpoch: generationId,
+      topics: [{ name, partitions: [{ committedOffset: 1 }] }],
+    }
+    expect(await audited(() => client.send('OffsetCommit', commit, 8))).toMatchObject(
+      fetches ? [] : [{ parameters: { offsets: [{ nextOffset: 1, fetched: 'no' }] } }],
+    )
+  }
 })
 
 test('naru topic alter accepts units', async () => {

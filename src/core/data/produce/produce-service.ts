@@ -291,6 +291,7 @@ export class ProduceService implements ProduceSessionDependencies {
     const ended = await this.#context.refusalIn(request.transaction ?? null)
     if (ended !== null) return ended
     const reply = await this.#context.submit({ kind: 'create-topic', name: request.topic, isAuto: true })
+    if (reply.kind === 'created') request.author?.onTopicCreated?.(request.topic)
     if (reply.kind === 'recently-deleted') return { ...refusal, recentlyDeleted: true }
     if (reply.kind === 'too-many-topics') return { kind: 'too-many-topics', topicsMax: reply.topicsMax }
     if (reply.kind === 'too-many-partitions') return reply

@@ -89,6 +89,8 @@ export interface RecordAuthor {
    * field is null if the client has no scoped ticket.
    */
   readonly ticket: { readonly keys: ReadonlySet<string> | null; readonly tags: ReadonlySet<string> | null } | null
+  /** Called when a write has created its topic, even if the write then fails. */
+  readonly onTopicCreated?: ((topic: string) => void) | null
 }
 
 export interface IdempotencyKeyInfo {

@@ -53,14 +53,15 @@ export class ChangeService {
   async planCommand(
     command: PreviewableTopicCommand,
     options: PlanOptions,
-  ): Promise<{ reply: TopicReply; effects: Effect[] }> {
+  ): Promise<{ before: TopicImage | null; reply: TopicReply; effects: Effect[] }> {
     const { image, clock, timers, topicDefaults, isUpToDate, validateLocally } = this.#context
     if (options.isDryRun || command.kind !== 'create-topic') await timers.within(CATCH_UP_TIMEOUT_MS, isUpToDate())
+    const before = image().topicNamed(command.name)
     const reply = validateLocally(command) ?? previewTopicCommand(image(), command, clock.now(), topicDefaults)
     const change = this.#changeOf(command, reply)
     const effects =
       change === null ? [] : await Promise.all([this.plan(change, options), this.#advisePartitioner(change)])
-    return { reply, effects: effects.flat() }
+    return { before, reply, effects: effects.flat() }
   }
 
   /** Names the partitioner of the recent keys, if a change relies on a different one. */

@@ -12,7 +12,6 @@ const RATE_PER_S_MAX = 500
 
 export async function startMessageMoveTask(call: SqsCall, parameters: Parameters): Promise<object> {
   const source = await openByArn(call, parameters, 'SourceArn')
-  call.auditedParameters = { destination: parameters.string('DestinationArn') ?? null }
   if (sourcesOf(call, source.name).length === 0 && (await findSourcesInEffect(call, source.name)).length === 0)
     throw new SqsError('InvalidParameterValue', 'Source queue must be configured as a Dead Letter Queue.')
   const destination = parameters.string('DestinationArn')
@@ -44,6 +43,7 @@ export async function startMessageMoveTask(call: SqsCall, parameters: Parameters
       'InvalidParameterValue',
       'There is already a task running. Only one active task is allowed for a source queue arn at a given time.',
     )
+  call.auditDetails = describeMove(move)
   return { TaskHandle: handleOf(source, move) }
 }
 
@@ -71,7 +71,15 @@ export async function cancelMessageMoveTask(call: SqsCall, parameters: Parameter
   if (source === null || move === undefined)
     throw new SqsError('ResourceNotFoundException', 'No running task has this handle.')
   await alterQueue(call, source, { move: { ...move, status: 'CANCELLED' } })
+  call.auditDetails = describeMove(move)
   return { ApproximateNumberOfMessagesMoved: move.moved }
+}
+
+function describeMove({ id, destination, ratePerS, total, moved }: SqsMoveTask): SqsCall['auditDetails'] {
+  return {
+    parameters: { destination: destination ?? '(the original queues)', ratePerS },
+    result: { task: id, total, moved },
+  }
 }
 
 function handleOf({ name }: SqsQueue, { id }: SqsMoveTask): string {

@@ -70,6 +70,8 @@ export async function createQueue(call: SqsCall, parameters: Parameters): Promis
   call.requireFeatureLevel(FEATURE_LEVELS.sqs, 'The SQS API')
   checkFeatureLevel(call, name, attributes)
   await checkDeadLetterQueue(call, name, attributes)
+  // Another broker may be creating the same queue.
+  call.watch?.claim({})
   const topic = call.broker.image.topicNamed(name) ?? (await createTopic(call, name, attributes, tags))
   if (topic.sqs === undefined)
     throw new SqsError('QueueNameExists', `A topic that is not an SQS queue already has the name ${name}.`)
@@ -104,7 +106,11 @@ function createTopic(
   }
   const sqs = { isComplete: false, modifiedAt: call.broker.nowMs(), attributes, tags, moves: [] }
   return call.retry(true, async () => {
-    const reply = await submitTopicChange(call.broker, { kind: 'create-topic', name, partitions: 1, config, sqs })
+    const reply = await submitTopicChange(
+      call.broker,
+      { kind: 'create-topic', name, partitions: 1, config, sqs },
+      call.watch,
+    )
     if (reply.kind === 'created' || reply.kind === 'exists' || reply.kind === 'exists-differently') return reply.topic
     throw SqsError.of(
       refusalToProblem(
@@ -116,7 +122,11 @@ function createTopic(
 
 export function alterQueue(call: SqsCall, { id, name }: SqsQueue, change: QueueChange): Promise<SqsQueue> {
   return call.retry(true, async () => {
-    const reply = await submitTopicChange(call.broker, { kind: 'alter-sqs-queue', id, name, ...change })
+    const reply = await submitTopicChange(
+      call.broker,
+      { kind: 'alter-sqs-queue', id, name, ...change },
+      name === call.queueName ? call.watch : null,
+    )
     if (reply.kind === 'altered') return reply.topic as SqsQueue
     throw SqsError.of(
       refusalToProblem(
@@ -346,7 +356,12 @@ export async function setQueueAttributes(call: SqsCall, parameters: Parameters):
 export async function purgeQueue(call: SqsCall, parameters: Parameters): Promise<null> {
   const queue = await call.openQueue(parameters)
   // Cancel first, because a delayed message could otherwise be delivered between the two steps.
-  await scanDelayed(call, queue, 'cancelAll')
+  const delayed = await scanDelayed(call, queue, 'cancelAll')
+  if (call.watch !== null) {
+    const { visible, inFlight } = await countMessages(call, queue)
+    call.auditDetails =
+      visible + inFlight + delayed === 0 ? { unchanged: true } : { result: { purged: { visible, inFlight, delayed } } }
+  }
   await call.retry(true, async () => expectReply(await call.deps.queues.purge(addressOf(queue)), 'done', queue))
   return null
 }

@@ -161,9 +161,9 @@ export class SqsApi {
     const rule = OPERATIONS[definition.operation]
     const topic = call?.queueName ?? ''
     http.performed = { rule, topic, problem: problem ?? call?.writeProblem ?? null }
-    using findChanges = call?.findChanges
-    const parameters = call?.auditedParameters
-    if (problem === null && findChanges) withAuditDetails(response, parameters ? { parameters } : await findChanges())
+    using watch = call?.watch
+    if (problem === null && watch && rule.audit !== undefined)
+      withAuditDetails(response, { ...(await watch.finish()), ...call?.auditDetails })
     const isAudited = rule.audit !== undefined || isDenial(response.status)
     return isAudited ? withAuditedSettings(response, { sqs: action, ...(topic && { topic }) }) : response
   }

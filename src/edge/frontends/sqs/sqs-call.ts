@@ -7,7 +7,7 @@ import type {
   QueueService,
   QueueServiceRefusal,
 } from '../../../core/services/queues/index.ts'
-import type { AuthenticatedCaller } from '../../auth/index.ts'
+import type { AuthenticatedCaller, AuditDetails } from '../../auth/index.ts'
 import type { DataPathDeps } from '../../http/index.ts'
 import { type Problem, refusalToProblem, queueRefusalToProblem } from '../../wire/index.ts'
 import {
@@ -106,11 +106,11 @@ export class SqsCall {
   /** The operation that the action performs. The default applies to the broker's own move tasks. */
   operation: OperationName = 'moveMessages'
   /** Describes what the action has changed. Set once the action has been authorized, if there is an audit log. */
-  findChanges: ChangeWatch | null = null
+  watch: ChangeWatch | null = null
   /** Why the latest write has failed. The response to a batch reports that with status 200. */
   writeProblem: Problem | null = null
-  /** The parameters that the audit entry shows. */
-  auditedParameters: object | undefined
+  /** What the audit entry shows in addition to the changed settings. */
+  auditDetails: AuditDetails = {}
   /** The queue that the request names, for the audit log. */
   queueName = ''
   /** The caller's name among the receivers of a queue. The default applies to the broker's own move tasks. */
@@ -184,7 +184,7 @@ export class SqsCall {
     this.queueName ||= name
     await this.authorize(name, operation)
     if (this.deps.data.isAuditing)
-      this.findChanges ??= await watchChanges(this.broker, OPERATIONS[this.operation], { topic: name })
+      this.watch ??= await watchChanges(this.broker, OPERATIONS[this.operation], { topic: name })
     if (isFresh || !isSqsQueue(this.broker.image.topicNamed(name))) await this.catchUp()
     const topic = this.broker.image.topicNamed(name)
     return isSqsQueue(topic) ? topic : null

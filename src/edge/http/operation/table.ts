@@ -5,7 +5,7 @@ import type { z } from '@hono/zod-openapi'
 import type { LimitsView, ProblemCode } from '../../wire/index.ts'
 import type { AuthenticatedCaller, RequestAuthenticator } from '../../auth/index.ts'
 import type { ServerConnectionControls, RequestHeaderMap } from '../call.ts'
-import type { RoutedGroupCalls, RoutedQueueCalls, Broker, OperationName } from '../../operations/index.ts'
+import type { RoutedGroupCalls, RoutedQueueCalls, Broker, OperationName, ChangeWatch } from '../../operations/index.ts'
 import type { ProcessMonitor } from '../monitor.ts'
 import type { QueryParams } from '../query.ts'
 import type { RouteParams, RouteTarget, HttpMethod } from '../address.ts'
@@ -36,6 +36,8 @@ export interface ControlRequestContext<Query = unknown> {
   /** Used by long-polling operations to detect a disconnect and to disable the connection's idle timeout. */
   readonly request: Request
   readonly connection: ServerConnectionControls | null
+  /** Present if the request is audited. */
+  readonly watch?: ChangeWatch
 }
 
 export interface QueryParameter {

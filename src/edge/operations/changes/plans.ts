@@ -12,11 +12,13 @@ import {
 import type { QueuePreview } from '../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { Broker } from '../broker.ts'
+import type { ChangeWatch } from '../rules/audited-changes.ts'
 
 export interface ChangeRequest {
   readonly caller: AuthenticatedCaller
   readonly topic: string
   readonly isDryRun: boolean
+  readonly watch?: ChangeWatch
 }
 
 function maySee(caller: AuthenticatedCaller, topic: string, use: Use): boolean {

@@ -12,6 +12,7 @@ import type { Effect } from '../../../core/services/changes/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { type Broker, coreOf } from '../broker.ts'
 import { type ChangeRequest, observedEffect, planOptionsOf } from './plans.ts'
+import { type ChangeWatch, settingsSetBy } from '../rules/audited-changes.ts'
 
 export type TopicChangeReply = Awaited<ReturnType<CoreBroker['submit']>>
 
@@ -23,19 +24,41 @@ export async function changeTopic(
 ): Promise<{ reply: TopicChangeReply; effects: Effect[] }> {
   const plan = await broker.changes.planCommand(command, planOptionsOf(request))
   if (request.isDryRun) return plan
-  const reply = await coreOf(broker).submit(command)
+  const reply = await submitPlanned(broker, command, plan, request.watch)
   const isIndexed = reply.kind === 'altered' && command.kind === 'alter-topic' && command.config['keyIndex'] === 'on'
   const misplaced = isIndexed ? await countMisplacedRecords(broker, reply.topic) : 0
   return { reply, effects: misplaced === 0 ? plan.effects : [...plan.effects, misplacedKeysEffect(misplaced)] }
 }
 
 /** Makes a change for a client whose protocol has no warnings. The log and the health report show its harmful effects. */
-export async function submitTopicChange(broker: Broker, command: PreviewableTopicCommand): Promise<TopicChangeReply> {
+export async function submitTopicChange(
+  broker: Broker,
+  command: PreviewableTopicCommand,
+  watch?: ChangeWatch | null,
+): Promise<TopicChangeReply> {
   // The readers of the health report have different grants.
   const plan = await broker.changes.planCommand(command, { isDryRun: false, maySee: () => false })
-  const reply = await coreOf(broker).submit(command)
+  const reply = await submitPlanned(broker, command, plan, watch)
   if (reply.kind === plan.reply.kind) broker.changes.report(command.name, plan.effects)
   return reply
+}
+
+async function submitPlanned(
+  broker: Broker,
+  command: PreviewableTopicCommand,
+  plan: { readonly before: TopicImage | null; readonly reply: TopicChangeReply },
+  watch?: ChangeWatch | null,
+): Promise<TopicChangeReply> {
+  const reply = await coreOf(broker).submit(command)
+  const result = changedTopicOf(reply)
+  if (result !== null) watch?.claim(settingsSetBy(command, plan.before, changedTopicOf(plan.reply), result))
+  else if (reply.kind === 'exists') watch?.claim({})
+  return reply
+}
+
+function changedTopicOf(reply: TopicChangeReply): TopicImage | null {
+  const { kind } = reply
+  return kind === 'created' || kind === 'altered' || kind === 'grown' || kind === 'retiring' ? reply.topic : null
 }
 
 export function trimPartition(
@@ -69,10 +92,11 @@ export async function ensureTopic(
 ): Promise<TopicChangeReply | AutoCreationRefusal> {
   const topic = broker.image.topicNamed(name)
   if (topic !== null) return { kind: 'exists', topic }
-  return (
+  const reply =
     checkAutoCreation(broker, caller, name) ??
-    submitTopicChange(broker, { kind: 'create-topic', name, isAuto: true, ...fields })
-  )
+    (await submitTopicChange(broker, { kind: 'create-topic', name, isAuto: true, ...fields }))
+  if (reply.kind === 'created') caller.onTopicCreated?.(name)
+  return reply
 }
 
 function misplacedKeysEffect(count: number | null): Effect {

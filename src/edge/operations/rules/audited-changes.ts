@@ -1,31 +1,49 @@
 // Finds what an operation has changed by comparing a resource before and after it, so that the audit log describes a
 // change alike whichever front end made it.
 
-import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
+import {
+  type TopicImage,
+  findPartition,
+  type PartitionImage,
+  type PreviewableTopicCommand,
+  type WebhookSettings,
+} from '../../../core/cluster/metadata/index.ts'
 import { pushOrigin } from '../../../core/services/queues/index.ts'
 import type { TopicId } from '../../../core/foundation/base/index.ts'
 import type { AuditDetails } from '../../auth/index.ts'
 import type { Broker } from '../broker.ts'
 import type { AuditedResource, OperationRule } from './rule.ts'
 
-type Names = Readonly<Partial<Record<Exclude<AuditedResource, 'access'>, string>>>
+type Names = Readonly<
+  Partial<
+    Record<'topic' | 'queue' | 'schedule' | 'webhook' | 'key', string> & Record<'partition' | 'broker', number | null>
+  >
+>
+type Settings = Readonly<Record<string, unknown>>
 
 interface Snapshot {
-  readonly settings: Readonly<Record<string, unknown>>
+  readonly settings: Settings
   /** The values that are compared but never shown. */
-  readonly secrets?: Readonly<Record<string, unknown>>
-  /** An object that a change replaces. It reveals a change that a concurrent request has undone. */
-  readonly version?: object
+  readonly secrets?: Settings
 }
 
 /** Null if the resource does not exist. */
 type Reading = Snapshot | null | 'unavailable'
 
 /** Until it is disposed, other changes to the resource wait. */
-export type ChangeWatch = (() => Promise<AuditDetails | null>) & Disposable
+export interface ChangeWatch extends Disposable {
+  /**
+   * States the values that this request has set. Other differences then count as the work of concurrent requests. It is
+   * needed for the resources that any broker can change.
+   */
+  claim(settings: Settings): void
+  /** Call it after the operation. Resolves to the details of the audit entry, or to null if there is none. */
+  finish(): Promise<AuditDetails | null>
+}
 
 /** The end of the latest watch of each resource. */
 const TURNS = new WeakMap<Broker, Map<string, Promise<void>>>()
+const UNCHANGED: AuditDetails = { unchanged: true }
 const TURN_WAIT_MS = 2_000
 /** How long a change waits for the latest metadata, so that a missing controller does not double its timeout. */
 const CATCH_UP_WAIT_MS = 2_000
@@ -33,7 +51,7 @@ const CATCH_UP_WAIT_MS = 2_000
 const READERS: Record<AuditedResource, (broker: Broker, names: Names) => Reading | Promise<Reading>> = {
   topic({ image }, { topic: name = '' }) {
     const topic = image.topicNamed(name)
-    return topic && { settings: settingsOfTopic(topic), version: topic.config }
+    return topic && { settings: settingsOfTopic(topic) }
   },
   async queue({ queues, image }, { topic = '', queue = '' }) {
     const record = await queues.recordOf({ topic, queue })
@@ -44,35 +62,47 @@ const READERS: Record<AuditedResource, (broker: Broker, names: Names) => Reading
     return {
       settings: { ...settings, ...prefixed('push', { ...shown, origin: url && pushOrigin(url) }) },
       secrets: { 'push.url': url, 'push.credentials': record.pushCredentials },
-      version: record,
     }
   },
   async schedule({ schedules }, { schedule = '' }) {
     const found = await schedules.crons.get(schedule)
     if (!('cron' in found)) return found.kind === 'unknown-cron' ? null : 'unavailable'
     const { topic, rule, missed, isPaused: paused, batch } = found.cron
-    return { settings: { topic, ...rule, missed, paused }, secrets: { record: batch }, version: rule }
+    return { settings: { topic, ...rule, missed, paused }, secrets: { record: batch } }
   },
   webhook({ image }, { topic: name = '', webhook = '' }) {
     const topic = image.topicNamed(name)
     const found = topic && image.webhooks.named(topic.id, webhook)
-    if (found === null) return null
-    const { verify, ...settings } = found.settings
-    return {
-      settings: { ...settings, 'verify.scheme': verify?.scheme },
-      secrets: { 'verify.secret': verify?.secret },
-    }
+    return (
+      found && {
+        settings: settingsOfWebhook(found.settings),
+        secrets: { 'verify.secret': found.settings.verify?.secret },
+      }
+    )
   },
   key({ image }, { key = '' }) {
     const found = image.access.keys.get(key)
     if (found === undefined) return null
     const { name, grants, expiresAt, quota } = found
-    return { settings: { name, grants, expiresAt, quota }, version: found }
+    return { settings: { name, grants, expiresAt, quota } }
   },
   access: ({ image: { access } }) => ({
     settings: { mode: access.mode, anonymous: access.anonymous },
-    version: access,
   }),
+  partition({ image }, { topic: name = '', partition }) {
+    const topic = image.topicNamed(name)
+    const found = topic && findPartition(topic, partition!)
+    return found ? { settings: settingsOfPartition(found) } : null
+  },
+  broker: ({ image }, { broker }) => ({ settings: { drains: image.broker(broker!)?.drains } }),
+}
+
+function settingsOfPartition({ leader, replicas, removing }: PartitionImage): Settings {
+  return { leader, replicas: replicas.filter((nodeId) => !removing.includes(nodeId)) }
+}
+
+export function settingsOfWebhook({ verify, ...settings }: WebhookSettings): Settings {
+  return { ...settings, 'verify.scheme': verify?.scheme }
 }
 
 function settingsOfTopic({
@@ -82,10 +112,11 @@ function settingsOfTopic({
   sqs,
   partitioner,
   kafkaSettings,
-}: TopicImage): Snapshot['settings'] {
+  sealing,
+}: TopicImage): Settings {
   const retiring = partitions.flatMap(({ partition, retirement }) => (retirement ? { partition, ...retirement } : []))
   return {
-    partitions: partitions.filter(({ state }) => state === 'active').length,
+    partitions: sealing?.count ?? partitions.filter(({ state }) => state === 'active').length,
     replicationFactor,
     ...config,
     ...(partitioner && { partitioner }),
@@ -95,24 +126,51 @@ function settingsOfTopic({
   }
 }
 
-function prefixed(prefix: string, settings: object): Snapshot['settings'] {
+function prefixed(prefix: string, settings: object): Settings {
   return Object.fromEntries(Object.entries(settings).map(([name, value]) => [`${prefix}.${name}`, value]))
 }
 
 /**
- * Call it before an operation, on the broker that performs it. Call the result afterwards: it resolves to the details
- * of the audit entry, or to null if the operation needs none.
+ * Returns the settings that a command has set. The controller's `result` includes concurrent changes, whereas `preview`
+ * is the effect of the command alone on `before`.
  */
+export function settingsSetBy(
+  command: PreviewableTopicCommand,
+  before: TopicImage | null,
+  preview: TopicImage | null,
+  result: TopicImage,
+): Settings {
+  const settings = settingsOfTopic(result)
+  if (before === null || preview === null) return settings
+  const { changes } = describeChanges(settingsOfTopic(before), settingsOfTopic(preview))
+  const names = Object.keys({ ...changes, ...('config' in command && command.config) })
+  return Object.fromEntries(names.map((name) => [name, settings[name] ?? null]))
+}
+
+/** Call it before an operation, on the broker that performs it. */
 export async function watchChanges(broker: Broker, { audit }: OperationRule, names: Names): Promise<ChangeWatch> {
-  if (audit === undefined || audit === 'reported' || audit === 'request' || audit === 'name') {
-    const details = audit === 'request' || audit === 'name' ? {} : null
-    return Object.assign(() => Promise.resolve(details), { [Symbol.dispose]() {} })
+  if (audit === undefined || audit === 'reported' || audit === 'request' || audit === 'inspection') {
+    const details = audit === 'inspection' ? UNCHANGED : audit === 'request' ? {} : null
+    return { claim() {}, finish: () => Promise.resolve(details), [Symbol.dispose]() {} }
   }
   const release = await takeTurn(broker, `${audit}/${names.topic}/${audit === 'access' ? '' : names[audit]}`)
   const isInMetadata = audit !== 'queue' && audit !== 'schedule'
   const isBehind = isInMetadata && (await Promise.race([broker.member.catchUp(), Bun.sleep(CATCH_UP_WAIT_MS)])) !== null
   const before = isBehind ? 'unavailable' : await READERS[audit](broker, names)
-  return Object.assign(async () => compare(before, await READERS[audit](broker, names)), { [Symbol.dispose]: release })
+  let claimed: Settings | null = null
+  return {
+    claim: (settings) => void (claimed = { ...claimed, ...settings }),
+    async finish() {
+      const after = await READERS[audit](broker, names)
+      if (before === 'unavailable' || after === 'unavailable') return claimed === null ? {} : { parameters: claimed }
+      if (claimed === null) return before === null && after === null ? {} : compare(before, after)
+      // A request replaces all settings of a webhook.
+      const kept = audit === 'webhook' ? {} : before?.settings
+      const details = compare(before, { ...after, settings: { ...kept, ...claimed } })
+      return details.unchanged && Object.keys(claimed).length > 0 ? { ...details, parameters: claimed } : details
+    },
+    [Symbol.dispose]: release,
+  }
 }
 
 /** Waits for this broker's earlier changes to a resource, which would otherwise appear in the entry of this one. */
@@ -128,8 +186,11 @@ async function takeTurn(broker: Broker, resource: string): Promise<() => void> {
   }
 }
 
-function compare(before: Reading, after: Reading): AuditDetails | null {
-  if (before === 'unavailable' || after === 'unavailable') return {}
+export function describeChanges(before: Settings, after: Settings): AuditDetails {
+  return compare({ settings: before }, { settings: after })
+}
+
+function compare(before: Snapshot | null, after: Snapshot | null): AuditDetails {
   const changes: Record<string, { from: unknown; to: unknown }> = {}
   for (const part of ['settings', 'secrets'] as const) {
     const show = (value: unknown): unknown => (part === 'secrets' && value !== null ? '(hidden)' : value)
@@ -138,25 +199,31 @@ function compare(before: Reading, after: Reading): AuditDetails | null {
       if (!Bun.deepEquals(from, to)) changes[name] = { from: show(from), to: show(to) }
     }
   }
-  const isUnchanged = before !== null && before.version === after?.version && Object.keys(changes).length === 0
-  return isUnchanged ? null : { changes }
+  return Object.keys(changes).length === 0 ? UNCHANGED : { changes }
 }
 
 /** The details of a write or another request that has created its topic. */
 export function describeCreation(broker: Broker, topic: string): AuditDetails {
   const image = broker.image.topicNamed(topic)
-  return { ...compare(null, image && { settings: settingsOfTopic(image) }), result: { topicCreated: true } }
+  return { ...(image && describeChanges({}, settingsOfTopic(image))), result: { topicCreated: true } }
+}
+
+interface GivenOffset {
+  readonly topicId: TopicId
+  readonly partition: number
+  readonly nextOffset: number
 }
 
 /**
- * Call it before offsets are committed from outside a group. Resolves to the details of those for which `isAudited`
- * holds, or to null if there are none. An offset that this broker cannot read counts as -1.
+ * Call it before offsets are committed. Resolves to the details of those for which `select` returns further fields, or to
+ * null if there are none. `previous` is undefined if the group has no offset, or this broker cannot read it.
  */
 export async function describeOffsets(
   { image, groups }: Broker,
   group: string,
-  given: readonly { topicId: TopicId; partition: number; nextOffset: number }[],
-  isAudited = (from: number, to: number): boolean => from !== to,
+  given: readonly GivenOffset[],
+  select = ({ nextOffset }: GivenOffset, previous: number | undefined): object | null =>
+    previous === nextOffset ? null : {},
 ): Promise<AuditDetails | null> {
   const reply = await groups.read(group)
   const stored = new Map(
@@ -164,9 +231,12 @@ export async function describeOffsets(
   )
   const offsets = given.flatMap(({ topicId, partition, nextOffset }) => {
     const previous = stored.get(`${topicId}/${partition}`)
-    return isAudited(previous ?? -1, nextOffset)
-      ? { topic: image.topicById(topicId)?.name, partition, previous, nextOffset }
-      : []
+    const fields = select({ topicId, partition, nextOffset }, previous)
+    return fields === null ? [] : { topic: image.topicById(topicId)?.name, partition, previous, nextOffset, ...fields }
   })
-  return offsets.length === 0 ? null : { parameters: { offsets } }
+  if (offsets.length === 0) return null
+  return {
+    parameters: { offsets },
+    ...(offsets.every(({ previous, nextOffset }) => previous === nextOffset) && UNCHANGED),
+  }
 }

@@ -5,6 +5,7 @@ import type { Counter, EventLogger, Histogram, Meter } from '../../../core/found
 import type { AuditEntry, AuditLog } from '../../auth/index.ts'
 import type { Broker } from '../broker.ts'
 import type { OperationRule, RouteLabel } from './rule.ts'
+import { describeCreation } from './audited-changes.ts'
 
 export type Transport = 'http' | 'websocket' | 'sqs' | 'kafka'
 
@@ -79,6 +80,22 @@ export class OperationRecorder {
   audit(entry: AuditEntry): void {
     if (isDenial(entry.status)) this.#deps.audit?.logRejection(entry)
     else this.#deps.audit?.logChange(entry)
+  }
+
+  /** Audits a topic that the operation `action` has created as a side effect. */
+  auditCreation(
+    { principal, address, action }: Pick<AuditEntry, 'principal' | 'address' | 'action'>,
+    topic: string,
+  ): void {
+    const details = describeCreation(this.#deps.broker, topic)
+    this.audit({
+      principal,
+      address,
+      action: 'autoCreateTopic',
+      resource: { topic, via: action },
+      status: 201,
+      ...details,
+    })
   }
 
   #addRoute(route: RouteLabel): RouteSeries {

@@ -41,7 +41,7 @@ export type RouteLabel =
   | 'control'
 
 /** A resource whose settings the audit log compares before and after an operation. */
-export type AuditedResource = 'topic' | 'queue' | 'schedule' | 'webhook' | 'key' | 'access'
+export type AuditedResource = 'topic' | 'queue' | 'schedule' | 'webhook' | 'key' | 'access' | 'partition' | 'broker'
 
 export interface OperationRule {
   readonly needs: RoutePermissions
@@ -56,10 +56,19 @@ export interface OperationRule {
   /**
    * What the audit log shows, apart from denials.
    *
-   * - A resource: the settings that differ afterwards.
-   * - `request`: the parameters, which must not be able to contain a secret or a record.
-   * - `name`: only that the operation has run.
+   * - A resource: the parameters, and the settings that differ afterwards.
+   * - `request`: the parameters and the result.
+   * - `inspection`: the parameters of an operation that never changes anything.
    * - `reported`: what the handler reports, because only some requests are administrative.
    */
-  readonly audit?: AuditedResource | 'request' | 'name' | 'reported'
+  readonly audit?: AuditedResource | 'request' | 'inspection' | 'reported'
+  /** The parameters that the audit log omits, because they can contain a secret or a record. */
+  readonly hides?: readonly string[]
+}
+
+const ADMINISTRATIVE_ACTIONS: ReadonlySet<string> = new Set(['create', 'alter', 'delete', 'operate', 'access', 'push'])
+
+/** An audited operation that needs an administrative grant has an entry even if it has changed nothing. */
+export function isAdministrative({ needs }: OperationRule): boolean {
+  return typeof needs !== 'string' && needs.some(([action]) => ADMINISTRATIVE_ACTIONS.has(action))
 }

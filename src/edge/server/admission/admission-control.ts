@@ -31,6 +31,7 @@ import {
   OperationRecorder,
   type OperationRule,
   OPERATIONS,
+  isAdministrative,
 } from '../../operations/index.ts'
 import { REQUEST_ID_HEADER } from '../request-log.ts'
 import type { RouteMatch } from '../route.ts'
@@ -76,14 +77,14 @@ export class AdmissionController {
   readonly #deps: Required<Omit<AdmissionDeps, 'audit' | 'meter' | 'events'>>
   readonly #http: OperationRecorder
   readonly #sqs: OperationRecorder
-  readonly #isStandalone: boolean
+  readonly #broker: Broker
 
   constructor(broker: Broker, deps: AdmissionDeps) {
     const { gate, quotas = null, strangers = null, proxies = null } = deps
     this.#deps = { gate, quotas, strangers, proxies }
     this.#http = new OperationRecorder('http', { ...deps, broker })
     this.#sqs = new OperationRecorder('sqs', { ...deps, broker })
-    this.#isStandalone = broker.isStandalone
+    this.#broker = broker
   }
 
   admitSync(found: RouteMatch | null, requestInfo: AuthRequestInfo): AdmissionResult {
@@ -98,7 +99,7 @@ export class AdmissionController {
   async admitAsync(found: RouteMatch | null, requestInfo: AuthRequestInfo): Promise<AdmissionResult> {
     const { gate } = this.#deps
     const key = requestInfo.headers[FORWARDED_HEADER] === undefined ? extractCredential(requestInfo.headers) : undefined
-    const admission = await authorizeAfterRefresh(gate, found, requestInfo, this.#isStandalone)
+    const admission = await authorizeAfterRefresh(gate, found, requestInfo, this.#broker.isStandalone)
     const isInvalid = typeof key === 'string' && admission.denied?.code === 'token-invalid'
     const throttled = isInvalid ? this.throttleFailure(requestInfo, key) : null
     if (throttled !== null) return { caller: gate.unauthorizedCaller, denied: throttled }
@@ -121,6 +122,18 @@ export class AdmissionController {
     return this.#charge({ caller: call.caller, denied: null }, call, rule, false)
   }
 
+  /** Arranges an entry for each topic that an admitted request creates as a side effect. */
+  auditCreations(route: RouteMatch['route'], topic: string, call: HttpRequestContext): void {
+    const mayCreate =
+      route.audit !== undefined || (route.quota !== undefined && this.#broker.image.topicNamed(topic) === null)
+    if (!mayCreate || route.needs === 'open') return
+    const { principal } = call.caller
+    const action = route.operation?.id ?? route.path
+    call.caller = call.caller.withCreationListener((created) =>
+      this.#http.auditCreation({ principal, address: this.#clientAddressOf(call), action }, created),
+    )
+  }
+
   /** Counts a completed request, and writes its audit entry if it needs one. `seconds` is NaN for long polls and streams. */
   finish(found: RouteMatch | null, call: HttpRequestContext, response: Response, seconds: number): void {
     // An SQS request is never forwarded, and nothing has verified such a header on it or on any other open route.
@@ -138,6 +151,8 @@ export class AdmissionController {
     const settings = rule.audit !== undefined || isSqs ? takeAuditedSettings(response) : null
     if (!recorder.isAuditing) return
     const details = isDenial(response.status) ? {} : changeDetailsOf(rule, response, problem)
+    // Applications declare their queues and schedules at every start.
+    if (details?.unchanged && settings === null && !isAdministrative(rule)) return
     if (details !== null) recorder.audit({ ...this.#describe(found, call, response, settings), ...details })
   }
 
@@ -209,7 +224,7 @@ export function isLongRunningRequest(found: RouteMatch | null, queryText: string
   return found?.route.isStream === true || (queryText !== '' && LONG_RUNNING_QUERY_PATTERN.test(queryText))
 }
 
-/** Returns null if the request has changed nothing that is audited. */
+/** Returns null if the request needs no entry. */
 function changeDetailsOf({ audit }: OperationRule, response: Response, problem: Problem | null): AuditDetails | null {
   const details = auditDetailsOf(response)
   if (details !== undefined) return details

@@ -289,15 +289,16 @@ function createTicket(
   return jsonResponse({ ticket, expiresAt, url: `/v1/records/stream?topics=${topics.join()}&ticket=${ticket}` }, 201)
 }
 
-async function putAccess(path: ControlPathDeps, { caller, body }: ControlRequestContext): Promise<Response> {
+async function putAccess(path: ControlPathDeps, { caller, body, watch }: ControlRequestContext): Promise<Response> {
   const { broker } = path
   const given = parseJsonWithSchema(SetAccessPolicyRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { mode, anonymous } = given
   const grants = anonymous && parseGrants(anonymous.grants, '/anonymous/grants')
   if (grants instanceof Problem) return problemResponse(grants)
-  const command = { kind: 'set-access', by: caller.principal, ...omitUndefined({ mode, anonymous: grants }) } as const
-  const reply = await broker.member.changeAccess(command)
+  const changes = omitUndefined({ mode, anonymous: grants })
+  watch?.claim(changes)
+  const reply = await broker.member.changeAccess({ kind: 'set-access', by: caller.principal, ...changes })
   if (reply.kind !== 'access') return accessErrorResponse(reply)
   return (await awaitAccessPropagation(path, caller)) ?? jsonResponse(accessView(reply.mode, reply.anonymous))
 }
@@ -335,7 +336,10 @@ async function createKey(path: ControlPathDeps, { caller, body }: ControlRequest
   )
 }
 
-async function alterKey(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
+async function alterKey(
+  path: ControlPathDeps,
+  { address, caller, body, watch }: ControlRequestContext,
+): Promise<Response> {
   const given = parseJsonWithSchema(AlterApiKeyRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const grants = given.grants && parseGrants(given.grants, '/grants')
@@ -346,6 +350,7 @@ async function alterKey(path: ControlPathDeps, { address, caller, body }: Contro
     grants,
     quota: given.quota && omitUndefined(given.quota),
   })
+  watch?.claim(changes)
   return submitKeyCommand(path, caller, { kind: 'alter-key', by: caller.principal, id: address.key, ...changes })
 }
 

@@ -39,7 +39,7 @@ import {
   type ChangeRequestContext,
   defineChangeHandler,
 } from '../../../http/index.ts'
-import { trimPartition, listUses, planFor } from '../../../operations/index.ts'
+import { trimPartition, listUses, planFor, describeChanges } from '../../../operations/index.ts'
 
 export const topicOperations: readonly ControlOperation[] = [
   {
@@ -263,12 +263,15 @@ async function trimTopic(path: ControlPathDeps, call: ChangeRequestContext): Pro
   const { partition, beforeOffset } = given
   const plan = planFields(await planFor(path.broker, call, { kind: 'trim', partition, beforeOffset }), call.isDryRun)
   if (call.isDryRun) return previewTrim(path, call.topic, given, plan)
-  const route = path.broker.routeOf(call.topic)
-  const startOffset = 'kind' in route ? undefined : route.replica(partition)?.startOffset
+  const audited = call.watch && path.broker.image.topicNamed(call.topic)
+  const startOffset = audited && (await path.broker.statuses(audited)).get(partition)?.startOffset
   const trimmed = await trimPartition(path.broker, call.topic, partition, beforeOffset)
   if ('kind' in trimmed) return problemResponse(refusalToProblem(trimmed))
   const response = jsonResponse({ topic: call.topic, partition, logStartOffset: trimmed.logStartOffset, ...plan })
-  return trimmed.logStartOffset === startOffset ? withAuditDetails(response, null) : response
+  return withAuditDetails(
+    response,
+    describeChanges({ logStartOffset: startOffset }, { logStartOffset: trimmed.logStartOffset }),
+  )
 }
 
 /** The offset is checked only if this broker leads the partition. */

@@ -36,6 +36,8 @@ import {
   type QueryValues,
   defineQueryParamHandler,
   withAuditDetails,
+  forwardControlRequest,
+  isForwardedRequest,
 } from '../../../http/index.ts'
 import { groupErrorResponse } from './groups.ts'
 
@@ -145,6 +147,9 @@ async function putOffsets(
   // The permission on an unknown topic has not been checked.
   if (mayBeBehind && offsets.some(({ topicId }) => path.broker.image.topicById(topicId) === null)) return retry()
   const { member = null, generation = null } = given
+  // Only the coordinator knows the previous offsets, which the audit entry shows.
+  const coordinator = member === null && call.watch && path.broker.groups.remoteCoordinator(group)?.leader
+  if (coordinator && !isForwardedRequest(call)) return forwardControlRequest(path, call, coordinator.address)
   const overwritten = member === null ? await describeOffsets(path.broker, group, offsets) : null
   const reply = await path.groups.commit({
     group,

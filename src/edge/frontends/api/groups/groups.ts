@@ -43,6 +43,7 @@ import {
   type QueryParams,
   type QueryValues,
   defineQueryParamHandler,
+  withAuditDetails,
 } from '../../../http/index.ts'
 
 const HEARTBEAT_QUERY = {
@@ -281,7 +282,9 @@ async function leaveGroup(
   const { generation } = query
   const of = generation === undefined ? {} : { generation }
   const reply = await path.groups.leave(group, member, { ...of, ...principalField(path, caller) })
-  if (reply.kind === 'left') return jsonResponse({ group, member })
+  // A member that leaves by itself knows its generation.
+  const isRemoval = generation === undefined && caller.mayOnGroup('alter', group)
+  if (reply.kind === 'left') return withAuditDetails(jsonResponse({ group, member }), isRemoval ? {} : null)
   return problemResponse(memberRefusalToProblem(reply, member, path.broker.image))
 }
 

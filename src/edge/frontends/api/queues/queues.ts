@@ -53,6 +53,7 @@ import {
   timeParameter,
   type ChangeRequestContext,
   defineChangeHandler,
+  withAuditDetails,
 } from '../../../http/index.ts'
 import { putQueue } from './put-queue.ts'
 import { cancelJob, CancelJobRequestSchema, JobCancellationSchema } from './cancel-job.ts'
@@ -421,10 +422,18 @@ async function setOrder({ broker }: ControlPathDeps, call: ChangeRequestContext)
 async function purgeQueue({ broker }: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
   const { address, caller, topic, isDryRun } = call
   const effects = await planFor(broker, call, { kind: 'purge', queue: address.queue })
+  const before = call.watch && (await broker.queues.describe(address))
   const reply = await (isDryRun ? broker.queues.preview(address) : broker.queues.purge(address))
   if ('kind' in reply) return queueErrorResponse(reply, topic)
   const view = buildQueueView(broker, caller, topic, 'before' in reply ? reply.queue : reply)
-  return jsonResponse({ ...view, ...planFields(effects, isDryRun) })
+  const response = jsonResponse({ ...view, ...planFields(effects, isDryRun) })
+  if (before === undefined || 'kind' in before) return response
+  const { backlog, ready, waiting, leased, dead } = buildQueueView(broker, caller, topic, before)
+  const purged = { backlog, ready, waiting, leased, dead: dead - view.dead }
+  return withAuditDetails(
+    response,
+    Object.values(purged).every((count) => count === 0) ? { unchanged: true } : { result: { purged } },
+  )
 }
 
 async function deleteQueue({ broker }: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {

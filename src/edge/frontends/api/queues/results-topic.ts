@@ -12,7 +12,7 @@ import { type ChangeRequest, changeTopic, type Effect } from '../../../operation
 export async function prepareResultsTopic(
   path: ControlPathDeps,
   name: string,
-  request: ChangeRequest,
+  { caller, isDryRun }: ChangeRequest,
 ): Promise<Response | Effect[]> {
   const { broker } = path
   // The queue service rejects the setting.
@@ -22,11 +22,12 @@ export async function prepareResultsTopic(
   const topic = broker.image.topicNamed(name)
   if (topic === null) {
     const create = (config: Record<string, string>): ReturnType<typeof changeTopic> =>
-      changeTopic(broker, { ...request, topic: name }, { kind: 'create-topic', name, config })
+      changeTopic(broker, { caller, isDryRun, topic: name }, { kind: 'create-topic', name, config })
     const first = await create({ keyIndex: 'on' })
     // The controller's defaults may archive topics, which an indexed topic does not allow.
     const { reply, effects } =
       first.reply.kind === 'invalid-topic' ? await create({ keyIndex: 'on', archive: 'off' }) : first
+    if (reply.kind === 'created' && !isDryRun) caller.onTopicCreated?.(name)
     const harmful = effects.filter(({ kind, subject }) => kind !== 'note' && subject.kind !== 'topic')
     return reply.kind === 'created' || reply.kind === 'exists' ? harmful : topicCommandReplyToResponse(path, reply)
   }

@@ -8,6 +8,7 @@ import {
   problemResponse,
   topicCommandReplyToResponse,
   type ChangeRequestContext,
+  forwardControlRequest,
 } from '../../../http/index.ts'
 import { refusalToProblem, queueRefusalToProblem } from '../../../wire/index.ts'
 import { ensureTopic, checkAutoCreation } from '../../../operations/index.ts'
@@ -19,7 +20,7 @@ import { ensureTopic, checkAutoCreation } from '../../../operations/index.ts'
  */
 export async function createTopicOfQueue(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response | null> {
   const { broker } = path
-  const { address, caller, request, body } = call
+  const { address, caller } = call
   const { topic, queue } = address
   if (call.isDryRun) {
     const refusal = broker.image.topicNamed(topic) === null ? checkAutoCreation(broker, caller, topic) : null
@@ -39,14 +40,5 @@ export async function createTopicOfQueue(path: ControlPathDeps, call: ChangeRequ
   // The coordinator depends on the topic's id, so the request could not be forwarded before the topic existed.
   const leader = broker.queues.remoteCoordinator(address)?.leader ?? null
   if (leader === null || isForwardedRequest(call)) return null
-  const headers = new Headers(request.headers)
-  headers.delete('content-encoding')
-  headers.delete('transfer-encoding')
-  headers.set('content-length', String(body.length))
-  const copy = new Request(request.url, {
-    method: request.method,
-    headers,
-    body: body.length === 0 ? null : body.slice(),
-  })
-  return path.forwardToBroker(copy, caller, leader.address)
+  return forwardControlRequest(path, call, leader.address)
 }

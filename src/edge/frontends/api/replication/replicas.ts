@@ -209,9 +209,13 @@ function commandTarget({ topic, partition }: ControlRequestContext['address']): 
   return { name: topic, partition: partition! }
 }
 
-function reassign(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> | Response {
+function reassign(
+  path: ControlPathDeps,
+  { address, body, watch }: ControlRequestContext,
+): Promise<Response> | Response {
   const given = parseJsonWithSchema(ReassignRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
+  watch?.claim({ replicas: given.replicas })
   return submitPartitionCommand(
     path,
     { kind: 'reassign-partition', ...commandTarget(address), replicas: given.replicas },
@@ -219,9 +223,13 @@ function reassign(path: ControlPathDeps, { address, body }: ControlRequestContex
   )
 }
 
-function moveLeader(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> | Response {
+function moveLeader(
+  path: ControlPathDeps,
+  { address, body, watch }: ControlRequestContext,
+): Promise<Response> | Response {
   const given = parseJsonWithSchema(MoveLeaderRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
+  watch?.claim({ leader: given.broker })
   return submitPartitionCommand(path, { kind: 'move-leader', ...commandTarget(address), nodeId: given.broker }, 200)
 }
 
@@ -313,10 +321,12 @@ async function balance({ broker }: ControlPathDeps, { body }: ControlRequestCont
   return jsonResponse(view)
 }
 
-function drain(path: ControlPathDeps, { address, body }: ControlRequestContext): Promise<Response> | Response {
+function drain(path: ControlPathDeps, { address, body, watch }: ControlRequestContext): Promise<Response> | Response {
   const given = body.length === 0 ? {} : parseJsonWithSchema(DrainBrokerRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  return setDrain(path, address.broker, given.replicas === true ? 'replicas' : 'leaders', 202)
+  const drains = given.replicas === true ? 'replicas' : 'leaders'
+  watch?.claim({ drains })
+  return setDrain(path, address.broker, drains, 202)
 }
 
 async function setDrain(path: ControlPathDeps, nodeId: number, drains: DrainMode, status: number): Promise<Response> {

@@ -41,6 +41,7 @@ import {
   integerParameter,
   type QueryValues,
   defineQueryParamHandler,
+  withAuditDetails,
 } from '../../../http/index.ts'
 
 /**
@@ -217,7 +218,8 @@ async function endTransaction(
     state: ended.isCommitted ? 'committed' : 'aborted',
     visible: ended.isVisible,
   }
-  return jsonResponse(view)
+  // An operator's id contains no token.
+  return by === 'operator' ? withAuditDetails(jsonResponse(view), { result: view }) : jsonResponse(view)
 }
 
 /**

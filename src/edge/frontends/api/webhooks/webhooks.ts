@@ -40,6 +40,7 @@ import {
 } from './schemas.ts'
 import { decodeStandardWebhooksSecret } from './signatures.ts'
 import { generateUrlSecret, hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
+import { settingsOfWebhook } from '../../../operations/index.ts'
 
 const PATH = '/v1/topics/{topic}/webhooks/{webhook}'
 const CHANGE_PROBLEMS = ['invalid', 'unknown-topic', 'operation-conflict', 'outcome-unknown'] as const
@@ -124,7 +125,10 @@ export const webhookOperations: readonly ControlOperation[] = [
   },
 ]
 
-async function putWebhook(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
+async function putWebhook(
+  path: ControlPathDeps,
+  { address, caller, body, watch }: ControlRequestContext,
+): Promise<Response> {
   const given = body.length === 0 ? {} : parseJsonWithSchema(PutWebhookRequestSchema, body)
   const settings = given instanceof Problem ? given : parseWebhookSettings(given)
   if (settings instanceof Problem) return problemResponse(settings)
@@ -136,6 +140,7 @@ async function putWebhook(path: ControlPathDeps, { address, caller, body }: Cont
   const hash = hashUrlSecret(secret)
   const webhook = await submit(path, { kind: 'put-webhook', topic, name, by: caller.principal, hash, settings })
   if (webhook instanceof Response) return webhook
+  watch?.claim(settingsOfWebhook(webhook.settings))
   const view = toView(topic, webhook, path.broker.nowMs())
   if (webhook.urls[0].hash === hash) return jsonResponse({ ...view, url: WEBHOOK_PATH_PREFIX + secret }, 201)
   return (await awaitAccessPropagation(path, caller)) ?? jsonResponse(view)

@@ -10,6 +10,7 @@ import {
   type OperationOn,
   OPERATIONS,
   watchChanges,
+  submitTopicChange,
 } from '../../../operations/index.ts'
 import { type ErrorName, Failure } from '../protocol/errors.ts'
 import type { RequestHeader } from '../protocol/frames.ts'
@@ -17,7 +18,7 @@ import { ProtocolError } from '../protocol/message-reader.ts'
 import type { HandlerContext } from './context.ts'
 import type { KafkaFetchSession } from './fetch-session.ts'
 import type { RefusedSequences } from './refused-sequences.ts'
-import { ruleOf } from './operations.ts'
+import type { PreviewableTopicCommand } from '../../../../core/cluster/metadata/index.ts'
 
 /** The state of a connection that outlasts its requests. */
 export interface ClientSession {
@@ -35,8 +36,6 @@ export interface ClientSession {
   /** The group that has rejected this client's membership, until the client joins it again. */
   expulsion: { readonly group: string; readonly atMs: number } | null
   readonly refusedSequences: RefusedSequences
-  /** The latest commit from outside a group. Tracked only for the audit log. */
-  lastCommit?: { readonly group: string; readonly atMs: number }
 }
 
 export class Call {
@@ -114,16 +113,24 @@ export class Call {
     this.context.recorder.audit({ ...this.#auditFields, resource, status: 200, ...details })
   }
 
-  /** Call it before a change to a topic. The result audits what has changed since. */
-  async watchTopic(topic: string): Promise<(() => Promise<void>) & Disposable> {
-    const findChanges = this.context.recorder.isAuditing
-      ? await watchChanges(this.broker, ruleOf(this.header.api), { topic })
-      : null
-    const audit = async (): Promise<void> => {
-      const details = await findChanges?.()
-      if (details) this.auditChange({ topic }, details)
+  auditCreation(topic: string): void {
+    this.context.recorder.auditCreation(this.#auditFields, topic)
+  }
+
+  /** Submits a change to a topic, and audits it unless it is refused. */
+  async submitTopicChange(command: PreviewableTopicCommand): ReturnType<typeof submitTopicChange> {
+    const { broker, context } = this
+    const resource = { topic: command.name }
+    using watch = context.recorder.isAuditing ? await watchChanges(broker, OPERATIONS.alterTopic, resource) : null
+    const reply = await submitTopicChange(broker, command, watch)
+    if (watch === null) return reply
+    if (reply.kind === 'unknown-outcome')
+      context.recorder.audit({ ...this.#auditFields, resource, status: 504, code: reply.kind, parameters: command })
+    else if (['created', 'altered', 'grown', 'deleted'].includes(reply.kind)) {
+      const placed = 'assignments' in command && { parameters: { assignments: command.assignments } }
+      this.auditChange(resource, { ...(await watch.finish()), ...placed })
     }
-    return Object.assign(audit, { [Symbol.dispose]: () => findChanges?.[Symbol.dispose]() })
+    return reply
   }
 
   /** Brings the metadata up to date if it lacks one of the topics, which another broker may have just created. */

@@ -12,6 +12,7 @@ import { OutboundBatchWriter } from '../records/outbound-batch.ts'
 import type { TimestampRange } from '../records/timestamp-search.ts'
 import type { KnownGaps } from './known-gaps.ts'
 import { TopicPatterns } from './topic-patterns.ts'
+import { CommitAudit } from './commit-audit.ts'
 
 export interface HandlerDeps {
   readonly broker: Broker
@@ -30,6 +31,8 @@ export interface HandlerDeps {
 
 export interface HandlerContext extends HandlerDeps {
   readonly recorder: OperationRecorder
+  /** Null without an audit log. */
+  readonly commitAudit: CommitAudit | null
   readonly inbound: InboundConverterPool
   readonly outbound: OutboundBatchWriter
   readonly converted: ConvertedRanges
@@ -59,6 +62,7 @@ export function createHandlerContext(deps: HandlerDeps): HandlerContext {
   return {
     ...deps,
     recorder: new OperationRecorder('kafka', deps),
+    commitAudit: deps.audit && new CommitAudit(),
     inbound: new InboundConverterPool(deps.broker.codec),
     outbound: new OutboundBatchWriter(deps.broker.codec),
     converted: new ConvertedRanges(deps.clock),

@@ -90,6 +90,7 @@ export async function joinGroup(request: KafkaRequest<'JoinGroup'>, call: Call):
     return fail(new Failure('COORDINATOR_LOAD_IN_PROGRESS'))
   if ('kind' in joined) return fail(groupFailure(joined, 'UNKNOWN_MEMBER_ID'))
 
+  if (command.isNew) call.context.commitAudit?.noteJoin(call, sender.group)
   const { group, replacedLeader } = joined
   // A restarted static leader must not assign. Before version 9, it can only be told that another member leads.
   const leader = (version < 9 ? replacedLeader : null) ?? group.leader ?? ''
@@ -195,11 +196,16 @@ export async function leaveGroup(
   const denial = call.groupDenial(isOperator ? 'resetGroupOffsets' : 'actAsMember', escapeName(groupId))
   if (denial !== null) return denial
   const isBatched = call.header.version >= 3
-  const leaving: Omit<MemberFields, 'groupId'>[] = isBatched ? request.members : [{ memberId, groupInstanceId: null }]
+  const leaving: (Omit<MemberFields, 'groupId'> & { reason?: string | null })[] = isBatched
+    ? request.members
+    : [{ memberId, groupInstanceId: null }]
   const members = await call.mapConcurrently(leaving, async (member) => {
     const { by, ...sender } = senderOf({ groupId, ...member }, call)
     const owner = isOperator || by === undefined ? null : { by }
     const refusal = await call.broker.groups.classic.submit({ kind: 'classic-leave', ...sender, ...owner })
+    // An administrative client names a static member by its instance alone, and gives this reason for any other.
+    if (refusal === null && (member.memberId === '' || member.reason === 'member was removed by an admin'))
+      call.auditChange({ group: sender.group, member: sender.instance ?? sender.member })
     return { ...member, errorCode: refusal === null ? 0 : groupFailure(refusal, 'UNKNOWN_MEMBER_ID').errorCode }
   })
   return members.find(({ errorCode }) => !isBatched || errorCode === ErrorCode.NOT_COORDINATOR) ?? { members }

@@ -4,8 +4,6 @@
 import { limits, setStartOf, type TopicId } from '../../../../core/foundation/base/index.ts'
 import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
 import type { ClassicOffset } from '../../../../core/services/groups/index.ts'
-import { describeOffsets } from '../../../operations/index.ts'
-import type { AuditDetails } from '../../../auth/index.ts'
 import { CONSUMER_PROTOCOL_TYPE } from '../protocol/consumer-protocol.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
@@ -24,8 +22,6 @@ type GroupQuery = Pick<KafkaRequest<'OffsetFetch'>, 'groupId' | 'topics'> & {
 }
 type GroupOffsets = NonNullable<KafkaResponse<'OffsetFetch'>['groups']>[number]
 
-/** A connection that commits for a group again within this time counts as a consumer. */
-const CONSUMING_MS = 5 * 60_000
 const DENIAL_LOG_INTERVAL_MS = 1_000
 
 /** A valid offset, and its entry in the response. */
@@ -47,31 +43,11 @@ export async function offsetCommit(
     (generation < 0 && isExpelled(call, sender.group) ? new Failure('UNKNOWN_MEMBER_ID') : null)
   const ifUnknown = call.header.version >= 9 ? 'GROUP_ID_NOT_FOUND' : 'ILLEGAL_GENERATION'
   return commitValidOffsets(request, call, denial ?? (isOperator ? 'getTopic' : 'fetch'), async (offsets) => {
-    const overwritten = await findOverwritten(call, sender.group, offsets, isOperator)
+    const overwritten = await call.context.commitAudit?.describe(call, sender.group, offsets, isOperator)
     const refusal = await call.broker.groups.classic.submit({ kind: 'classic-commit', ...sender, generation, offsets })
-    if (refusal === null && overwritten !== null) call.auditChange({ group: sender.group }, overwritten)
+    if (refusal === null && overwritten) call.auditChange({ group: sender.group }, overwritten)
     return refusal && noteExpulsion(call, sender, groupFailure(refusal, ifUnknown))
   })
-}
-
-/**
- * Returns the offsets to audit in a commit. Some tools reset them as a member.
- * An operator's request looks like that of a consumer
- * that assigns its own partitions, but such a consumer keeps committing on its connection, and only moves forward.
- */
-async function findOverwritten(
-  call: Call,
-  group: string,
-  offsets: ClassicOffset[],
-  isOperator: boolean,
-): Promise<AuditDetails | null> {
-  const { broker, session } = call
-  if (!call.context.recorder.isAuditing) return null
-  const atMs = broker.monotonicMs()
-  const isConsuming =
-    !isOperator || (session.lastCommit?.group === group && atMs - session.lastCommit.atMs < CONSUMING_MS)
-  session.lastCommit = { group, atMs }
-  return describeOffsets(broker, group, offsets, (from, to) => (isConsuming ? to < from : to !== from))
 }
 
 export function txnOffsetCommit(

@@ -3,7 +3,7 @@
 import { firstReusedOffset } from '../../../../core/foundation/base/index.ts'
 import { FetchSession } from '../../../../core/data/fetch/index.ts'
 import { Replica } from '../../../../core/data/replicas/index.ts'
-import { trimPartition } from '../../../operations/index.ts'
+import { trimPartition, describeChanges } from '../../../operations/index.ts'
 import { Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { partitionFailure } from '../protocol/refusals.ts'
@@ -148,7 +148,9 @@ async function trim(call: Call, topic: string, partition: number, offset: number
   const from = leader.startOffset
   const trimmed = await trimPartition(broker, topic, partition, offset === -1 ? leader.highWatermark : offset)
   if ('kind' in trimmed) return partitionFailure(trimmed)
-  if (trimmed.logStartOffset > from)
-    call.auditChange({ topic, partition }, { changes: { logStartOffset: { from, to: trimmed.logStartOffset } } })
+  call.auditChange(
+    { topic, partition },
+    describeChanges({ logStartOffset: from }, { logStartOffset: trimmed.logStartOffset }),
+  )
   return trimmed.logStartOffset
 }

@@ -2,7 +2,7 @@
 
 import { isValidResourceName } from '../../../../core/foundation/base/index.ts'
 import { type TopicImage, isReservedName } from '../../../../core/cluster/metadata/index.ts'
-import { describeCreation, ensureTopic } from '../../../operations/index.ts'
+import { ensureTopic } from '../../../operations/index.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import { NO_UUID } from '../protocol/field.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
@@ -68,7 +68,7 @@ async function findOrCreateTopic(call: Call, name: string, mayCreate: boolean): 
     ...defaultPartitioner(call),
   })
   if (reply.kind === 'may-not-create') return found
-  if (reply.kind === 'created') call.auditChange({ topic: name }, describeCreation(broker, name))
+  if (reply.kind === 'created') call.auditCreation(name)
   if (reply.kind === 'created' || reply.kind === 'exists') return reply.topic
   const failure = topicFailure(reply)
   return failure.errorCode === ErrorCode.POLICY_VIOLATION ? failure : UNKNOWN_PARTITION

@@ -82,7 +82,7 @@ const REFUSALS: ReadonlyMap<unknown, Refusal> = new Map(
     .map((code) => [ErrorCode[code], { code, status: UNAVAILABLE.includes(code) ? 503 : 400 }]),
 )
 
-export function ruleOf(api: ApiName): OperationRule {
+function ruleOf(api: ApiName): OperationRule {
   return OPERATIONS[OPERATION_OF[api]]
 }
 

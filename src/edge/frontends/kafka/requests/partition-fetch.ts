@@ -96,6 +96,7 @@ export class PartitionFetch {
     this.#response = response
     this.#offset = requested.fetchOffset
     this.#recordsEnd = requested.fetchOffset
+    call.context.commitAudit?.noteFetch(call, replica, this.#offset, this.#offset)
   }
 
   /** The size of the marker that would end the response now, or 0. */
@@ -114,7 +115,8 @@ export class PartitionFetch {
 
   async finish(): Promise<FetchedPartition> {
     const { replica } = this
-    const { partition } = this.#requested
+    const { partition, fetchOffset } = this.#requested
+    this.#call.context.commitAudit?.noteFetch(this.#call, replica, fetchOffset, this.#offset)
     // The permission may have been removed during the wait. Any other error recurs after the records that precede it.
     const failure = this.#call.topicDenial('fetch', this.#topic.name) ?? (this.#bytes > 0 ? null : this.failure)
     if (failure !== null) return failedPartition(partition, failure)

@@ -15,7 +15,7 @@ import { Replica, type TopicRoutingTable } from '../../../../core/data/replicas/
 import type { KafkaSequenceRule } from '../../../../core/storage/partition/index.ts'
 import { includesPartition, type SessionTransaction } from '../../../../core/services/transactions/index.ts'
 import { BatchAttribute } from '../../../../core/storage/record/index.ts'
-import { writeBatches, submitTopicChange } from '../../../operations/index.ts'
+import { writeBatches } from '../../../operations/index.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
@@ -302,9 +302,11 @@ function mayLackBatches(replica: Replica, producerId: number): boolean {
 }
 
 /** Turns on the topic's `kafkaProducers` setting. Resolves to false if that has failed, or a resize came first. */
-async function markTopic({ broker, context: { topicMarks } }: Call, { id, name }: TopicImage): Promise<boolean> {
+async function markTopic(call: Call, { id, name }: TopicImage): Promise<boolean> {
+  const { broker } = call
+  const { topicMarks } = call.context
   if (!topicMarks.has(id)) {
-    const submitted = submitTopicChange(broker, { kind: 'alter-topic', name, config: { kafkaProducers: 'on' } })
+    const submitted = call.submitTopicChange({ kind: 'alter-topic', name, config: { kafkaProducers: 'on' } })
     topicMarks.set(
       id,
       submitted.finally(() => topicMarks.delete(id)),

@@ -5,7 +5,6 @@ import {
   previewTopicCommand,
   type TopicImage,
 } from '../../../../core/cluster/metadata/index.ts'
-import { submitTopicChange } from '../../../operations/index.ts'
 import type { Failure } from '../protocol/errors.ts'
 import { topicFailure } from '../protocol/refusals.ts'
 import type { Call } from './call.ts'
@@ -21,11 +20,9 @@ export async function changeTopic(
   const preview = previewTopicCommand(broker.image, command, broker.nowMs(), topicDefaults)
   // The controller would take a command with an invalid name or count for a corrupt message.
   const isInvalid = preview.kind === 'invalid-name' || preview.kind === 'invalid-topic'
-  using audit = await call.watchTopic(command.name)
-  const reply = validateOnly || isInvalid ? preview : await submitTopicChange(broker, command)
+  const reply = validateOnly || isInvalid ? preview : await call.submitTopicChange(command)
   if (reply.kind !== 'created' && reply.kind !== 'altered' && reply.kind !== 'grown') return topicFailure(reply)
   if (validateOnly) return reply.topic
-  await audit()
   if (adjustments.length > 0)
     events.warn('kafka-settings-adjusted', { topic: command.name, why: adjustments.join('; ') })
   return reply.topic

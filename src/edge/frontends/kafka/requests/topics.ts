@@ -2,7 +2,6 @@
 
 import type { Partitioner } from '../../../../core/foundation/base/index.ts'
 import { type TopicImage, hasFeature, type TopicDefaults } from '../../../../core/cluster/metadata/index.ts'
-import { submitTopicChange } from '../../../operations/index.ts'
 import { Failure, SUCCESS } from '../protocol/errors.ts'
 import { NO_UUID } from '../protocol/field.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
@@ -133,10 +132,8 @@ export async function deleteTopics(
         ? findTopicByUuid(call, 'deleteTopic', given.topicId)
         : findTopic(call, 'deleteTopic', given.name)
     if (topic instanceof Failure) return { ...given, ...topic }
-    using audit = await call.watchTopic(topic.name)
-    const reply = await submitTopicChange(call.broker, { kind: 'delete-topic', name: topic.name, id: topic.id })
+    const reply = await call.submitTopicChange({ kind: 'delete-topic', name: topic.name, id: topic.id })
     if (reply.kind !== 'deleted') return { ...given, ...topicFailure(reply) }
-    await audit()
     return { name: topic.name, topicId: uuidOfTopic(topic.id) }
   })
   return { responses }

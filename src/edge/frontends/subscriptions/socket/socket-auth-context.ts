@@ -2,10 +2,10 @@
 // credential with a newer one for the same principal without reconnecting.
 
 import { limits } from '../../../../core/foundation/base/index.ts'
-import type { AuthenticatedCaller, AuditEntry } from '../../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import type { JoinCommand } from '../../../../core/services/groups/index.ts'
 import { Problem } from '../../../wire/index.ts'
-import { describeCreation, isDenial } from '../../../operations/index.ts'
+import { isDenial } from '../../../operations/index.ts'
 import type { SubscribeOp, ClientOp, InvalidClientOp } from '../schemas/push-ops.ts'
 import type { PushContext } from '../context.ts'
 import { encodeWelcomeMessage } from '../messages.ts'
@@ -28,7 +28,7 @@ export class SocketAuthContext {
     this.#throttle = new PushQuotaThrottle(caller.allowance, context, onAccessChanged)
     this.#context = context
     this.#onAccessChanged = onAccessChanged
-    this.#current = caller
+    this.#current = this.#audited(caller)
     this.#unwatch = context.gate.watch(caller, onAccessChanged)
   }
 
@@ -42,20 +42,17 @@ export class SocketAuthContext {
     recorder.count(ruleOf(op), (monotonicMs() - startedMs) / 1_000, problem, op.op === 'produce' ? op.topic : '')
     if (problem === null || !isDenial(problem.status)) return
     const { resource = {} } = problem.numbers as { resource?: Readonly<Record<string, string>> }
-    this.#audit(op.op, { resource, status: problem.status, code: problem.code })
+    recorder.audit({ ...this.#auditFields(op.op), resource, status: problem.status, code: problem.code })
   }
 
-  auditCreation(topic: string): void {
-    this.#audit('produce', { resource: { topic }, status: 200, ...describeCreation(this.#context.broker, topic) })
+  #audited(caller: AuthenticatedCaller): AuthenticatedCaller {
+    const { recorder } = this.#context
+    if (!recorder.isAuditing) return caller
+    return caller.withCreationListener((topic) => recorder.auditCreation(this.#auditFields('produce'), topic))
   }
 
-  #audit(op: string, entry: Omit<AuditEntry, 'principal' | 'address' | 'action'>): void {
-    this.#context.recorder.audit({
-      principal: this.#current.principal,
-      address: this.#address,
-      action: `socket ${op}`,
-      ...entry,
-    })
+  #auditFields(op: string): { principal: string; address: string; action: string } {
+    return { principal: this.#current.principal, address: this.#address, action: `socket ${op}` }
   }
 
   /** Builds a join command for a member that this caller will own. */
@@ -97,7 +94,7 @@ export class SocketAuthContext {
     }
     if (!this.#isEnded) {
       this.#unwatch()
-      this.#current = caller.withQuota(this.#current.allowance)
+      this.#current = this.#audited(caller.withQuota(this.#current.allowance))
       this.#unwatch = gate.watch(this.#current, this.#onAccessChanged)
       this.#onAccessChanged()
     }

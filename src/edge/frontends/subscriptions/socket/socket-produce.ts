@@ -37,7 +37,6 @@ const JSON_BODY_FINGERPRINT = JSON.stringify(['json', 'none', null, null, null])
 export interface ProduceResponder {
   /** Sends the response to an operation whose frame had `frameBytes` bytes. Called once for each operation. */
   respondToProduce(op: ProduceOp, result: string | Problem, frameBytes: number, startedMs?: number): void
-  onTopicCreated(topic: string): void
 }
 
 /**
@@ -120,7 +119,6 @@ class SocketProduce {
   }
 
   #commit(session: ProduceSession): void | Promise<void> {
-    if (session.created) this.#socket.onTopicCreated(this.#op.topic)
     const taken = this.#op.acks === '0' ? session.recordCount : null
     session.finish().then(
       (outcome) => this.#respond(encodeProduceOutcome(this.#context.broker, this.#op.id, outcome, taken)),

@@ -319,10 +319,6 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#send(encodeErrorMessage({ id: op.id ?? null }, problem))
   }
 
-  onTopicCreated(topic: string): void {
-    this.#caller.auditCreation(topic)
-  }
-
   respondToProduce(op: ProduceOp, result: string | Problem, frameBytes: number, startedMs?: number): void {
     this.#respond(op, result, startedMs)
     this.#endOperation(frameBytes)

@@ -8,8 +8,8 @@ import {
   partialProduceProblem,
   refusalToProblem,
 } from '../../../../wire/index.ts'
-import { jsonTextResponse, problemResponse, withAuditDetails } from '../../../../http/index.ts'
-import { type Broker, describeCreation } from '../../../../operations/index.ts'
+import { jsonTextResponse, problemResponse } from '../../../../http/index.ts'
+import type { Broker } from '../../../../operations/index.ts'
 
 export type ProduceBodyFormat = 'raw' | 'json' | 'records'
 
@@ -29,16 +29,10 @@ export function produceSuccessResponse(
   if (unacknowledged !== null) {
     const created = outcome.created ? ',"created":true' : ''
     const text = `{"topic":"${outcome.topic.name}","count":${unacknowledged},"as":"${as}"${created}${formatReportFields(report)}}`
-    return withCreation(broker, outcome, jsonTextResponse(text, 202))
+    return jsonTextResponse(text, 202)
   }
   const text = formatProduceResultJson(broker, outcome, as, report)
-  return outcome.replayed
-    ? jsonTextResponse(text, 200, IDEMPOTENCY_REPLAYED_HEADERS)
-    : withCreation(broker, outcome, jsonTextResponse(text))
-}
-
-function withCreation(broker: Broker, { created, topic }: ProduceOutcome, response: Response): Response {
-  return created ? withAuditDetails(response, describeCreation(broker, topic.name)) : response
+  return outcome.replayed ? jsonTextResponse(text, 200, IDEMPOTENCY_REPLAYED_HEADERS) : jsonTextResponse(text)
 }
 
 /**

@@ -1,0 +1,20 @@
+// Forwards a control request whose body has already been read.
+
+import type { ControlPathDeps, ControlRequestContext } from './table.ts'
+
+export function forwardControlRequest(
+  path: ControlPathDeps,
+  { caller, request, body }: ControlRequestContext,
+  address: string,
+): Promise<Response> {
+  const headers = new Headers(request.headers)
+  headers.delete('content-encoding')
+  headers.delete('transfer-encoding')
+  headers.set('content-length', String(body.length))
+  const copy = new Request(request.url, {
+    method: request.method,
+    headers,
+    body: body.length === 0 ? null : body.slice(),
+  })
+  return path.forwardToBroker(copy, caller, address)
+}
