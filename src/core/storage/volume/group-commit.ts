@@ -33,8 +33,11 @@ export interface GroupCommitMember {
   readonly opensFiles: boolean
   /** Whether `beginSync` would add a file or folder that the disk must sync separately. */
   readonly needsOwnSync: boolean
-  /** Writes pending batches to the page cache. `gather` is a scratch buffer for coalescing small batches. */
-  write(gather: Uint8Array): void
+  /**
+   * Writes pending batches to the page cache. `gather` is a scratch buffer for coalescing small batches. With `mayDefer`,
+   * the member may leave some for the next tick, and then adds itself again.
+   */
+  write(gather: Uint8Array, mayDefer: boolean): void
   /** Adds the files and folders with unsynced writes to `round`. Returns false if there is nothing to sync. */
   beginSync(round: GroupCommitRound): boolean
   /** Called when the round's sync has succeeded, so that the member can acknowledge its batches. */
@@ -205,9 +208,9 @@ export class GroupCommit {
   }
 
   /** Writes a member's pending batches without waiting for the next tick, for example to serve a read. */
-  writeNow(member: GroupCommitMember): boolean {
+  writeNow(member: GroupCommitMember, mayDefer = false): boolean {
     try {
-      member.write(this.#gather)
+      member.write(this.#gather, mayDefer)
       return true
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
@@ -266,7 +269,7 @@ export class GroupCommit {
     this.#dirty = this.#spare
     this.#spare = arrived
     for (const member of arrived) {
-      if (!this.writeNow(member)) return false
+      if (!this.writeNow(member, true)) return false
       this.#written.add(member)
     }
     arrived.clear()

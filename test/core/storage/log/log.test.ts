@@ -379,3 +379,29 @@ test('a scan with a slow visitor yields within its time slice, and visits every 
   const stepsMs = [...visitsAtYields.slice(1), visited.length].map((visits, i) => visits - visitsAtYields[i])
   expect(Math.max(...stepsMs)).toBeLessThanOrEqual(10)
 })
+
+function appendMegabytes(rig: LogRig, count: number): void {
+  for (let i = 0; i < count; i++) rig.append(`${i}`.padEnd(1_000_000))
+}
+
+test('a large append is written over several ticks, but only a bounded part of it waits', () => {
+  const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentBytes: 1 << 30, flush: 'os' })
+  const acknowledged = spyOn(rig, 'onDurable')
+  appendMegabytes(rig, 12)
+  rig.settle()
+  expect(acknowledged.mock.calls.flat()).toEqual([4, 6, 8, 10, 12])
+})
+
+test.each([4_096, 1 << 30])(
+  'a disk that fills up rejects the deferred batches too, with segments of %d bytes',
+  (segmentBytes) => {
+    const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentBytes }, { totalBytes: 2_500_000 })
+    appendMegabytes(rig, 8)
+    rig.settle()
+    expect([rig.refusedFrom, rig.durableEnd, rig.log.endOffset]).toEqual([[2], 2, 2])
+    rig.disk.totalBytes = 20_000_000
+    appendMegabytes(rig, 10)
+    rig.settle()
+    expect([rig.durableEnd, rig.next().open().log.endOffset]).toEqual([12, 12])
+  },
+)

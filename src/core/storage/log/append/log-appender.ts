@@ -9,6 +9,7 @@
 // truncation is durable, all unwritten batches are rejected (`onRefused`), so a rejected batch cannot reappear after a
 // crash.
 
+import { limits, totalByteLength } from '../../../foundation/base/index.ts'
 import { DiskError, type DiskFile } from '../../../foundation/ports/index.ts'
 import { appendedAtOf, lastOffsetOf, leaderEpochOf } from '../../record/index.ts'
 import type { GroupCommitMember, GroupCommitRound } from '../../volume/index.ts'
@@ -21,6 +22,11 @@ import type { RecoveredLogState } from '../recover/recovery.ts'
 import type { SegmentSet } from '../segment-set.ts'
 import { SegmentWriter } from './segment-writer.ts'
 import { SyncWaiters } from './sync-waiters.ts'
+
+/** Writing this much to the page cache holds the event loop for a few milliseconds. */
+const TICK_BYTES = limits.BATCH_BYTES_MAX
+/** A tick leaves at most this much unwritten, so that appends cannot outrun the writes. */
+const DEFERRED_BYTES_MAX = limits.KAFKA_BATCH_BYTES_MAX
 
 /** The log that owns this tail. */
 interface TailOwner {
@@ -160,10 +166,10 @@ export class LogAppender implements GroupCommitMember {
 
   // --- Group commit callbacks ---
 
-  write(gather: Uint8Array): void {
+  write(gather: Uint8Array, mayDefer: boolean): void {
     if (this.#pending.length === 0 || this.#refusal !== 'none') return
     const batches = this.#pending
-    this.#pending = []
+    this.#pending = mayDefer ? batches.splice(countForOneTick(batches)) : []
     const { config } = this.#owner
     try {
       this.writer.write(batches, gather, config)
@@ -172,6 +178,7 @@ export class LogAppender implements GroupCommitMember {
       this.#truncatePartialBatch()
     }
     this.#release(batches)
+    if (this.#pending.length > 0) this.#context.commits.add(this)
     if (config.flush === 'os') this.#acknowledge(this.writer.written.end)
   }
 
@@ -255,4 +262,13 @@ export class LogAppender implements GroupCommitMember {
     this.#isCheckpointDue = false
     this.#owner.writeCheckpoint()
   }
+}
+
+/** Returns how many of the batches one tick writes, which is at least one. */
+function countForOneTick(batches: readonly Uint8Array[]): number {
+  const bytesMin = totalByteLength(batches) - DEFERRED_BYTES_MAX
+  let count = 1
+  for (let bytes = batches[0].length; count < batches.length; bytes += batches[count++].length)
+    if (bytes >= bytesMin && bytes + batches[count].length > TICK_BYTES) break
+  return count
 }
