@@ -1,11 +1,22 @@
 // Tests the parts of the conversion that only large batches reach: the folded checksum, reused buffers and steps.
 
 import { expect, test } from 'bun:test'
-import { readVarint, TimeSlicer, varintEnd } from '../../../../src/core/foundation/base/index.ts'
+import { limits, readVarint, TimeSlicer, varintEnd } from '../../../../src/core/foundation/base/index.ts'
+import { isJson, RecordAttribute } from '../../../../src/core/storage/record/index.ts'
 import { checksumOf } from '../../../../src/edge/frontends/kafka/records/batch-format.ts'
+import { isLongJson } from '../../../../src/edge/frontends/kafka/records/long-json.ts'
+import { LONG_VALUE, RecordParser } from '../../../../src/edge/frontends/kafka/records/record-parser.ts'
+import { bunCodec } from '../../../../src/edge/host/codec.ts'
 import { decodeSnappyElements } from '../../../../src/edge/frontends/kafka/records/long-snappy-block.ts'
 import { SimRandom } from '../../../sim/random.ts'
-import { CODECS, decodeBatches, type KafkaRecord, reseal } from '../../../support/kafka/batches.ts'
+import {
+  BATCH_HEADER_BYTES,
+  CODECS,
+  decodeBatches,
+  encodeBatch,
+  type KafkaRecord,
+  reseal,
+} from '../../../support/kafka/batches.ts'
 import { KafkaRig } from './kafka-rig.ts'
 
 const random = new SimRandom(1, 'conversion')
@@ -38,11 +49,46 @@ test('a snappy block is decoded in steps, and a damaged one stays within its out
   expect(room.at(-1)).toBe(0)
 })
 
+test('validating JSON in steps agrees with the scanner after every single edit', async () => {
+  const slices = new TimeSlicer({ monotonic: () => 0, yieldToEventLoop: setImmediate })
+  const valid = '{"a":[1, {},[ ],{"b" : null,"c":[["\\"é"]]}],"d":-1.5e3} '
+  const texts = [limits.JSON_DEPTH_MAX, limits.JSON_DEPTH_MAX + 1].map((depth) => '['.repeat(depth) + ']'.repeat(depth))
+  for (let at = 0; at <= valid.length; at++)
+    for (const edit of ['', ...'{}[],:" 1\n\r'.split('')])
+      for (const removed of [0, 1, valid.length]) texts.push(valid.slice(0, at) + edit + valid.slice(at + removed))
+  for (const text of texts) {
+    const bytes = Buffer.from(text)
+    expect([text, await isLongJson(bytes, slices)]).toEqual([
+      text,
+      isJson(bytes, 0, bytes.length) && !/[\n\r]/.test(text),
+    ])
+  }
+  expect(await isLongJson(Buffer.from('["\xff"]', 'latin1'), slices)).toBe(false)
+})
+
+const LONG_JSON = JSON.stringify(repeat(50_000, () => [1, 2]))
+
+test('the type of each long value is found in many steps', async () => {
+  let [nowMs, yields] = [0, 0]
+  const slices = new TimeSlicer({
+    monotonic: () => (nowMs += 10),
+    yieldToEventLoop: (run) => (yields++, setImmediate(run)),
+  })
+  const parser = new RecordParser(encodeBatch([LONG_JSON, `${LONG_JSON}]`]).subarray(BATCH_HEADER_BYTES), 0, bunCodec)
+  for (const attributes of [RecordAttribute.json, 0]) {
+    expect(parser.next()).toBe(LONG_VALUE)
+    await parser.scanLongValue(slices)
+    expect([parser.next(), parser.record.attributes]).toEqual([null, attributes])
+  }
+  expect(yields).toBeGreaterThan(50)
+})
+
 const SHAPES: Record<string, Partial<KafkaRecord>[]> = {
   'many records': repeat(12_000, (i) => ({ value: textOf(i) })),
   'records larger than a chunk': repeat(5, (i) => ({
     value: repeat(i % 2 === 0 ? 3_300 : 1, (j) => textOf(i + j)).join(),
   })),
+  'long JSON values': [LONG_JSON, '[]', `${LONG_JSON}]`].map((value) => ({ value, headers: [['h', '\xff']] })),
   'escaped headers': repeat(30, (i) => ({ value: textOf(i), headers: repeat(100, (j) => [`h${j}`, null] as const) })),
 }
 

@@ -33,7 +33,7 @@ import {
   viewOf,
 } from './batch-format.ts'
 import { Decompressor } from './decompression.ts'
-import { RecordParser } from './record-parser.ts'
+import { LONG_VALUE, RecordParser } from './record-parser.ts'
 
 /** Each conversion in progress holds buffers of several times `KAFKA_BATCH_BYTES_MAX`. */
 const CONCURRENT_CONVERSIONS_MAX = 3
@@ -185,8 +185,9 @@ class InboundConverter {
     // The checksum or the decompression may have used up the slice.
     if (records.length > COPY_STEP_BYTES) await slices.pause()
     for (;;) {
-      const failure = this.#convertSome(conversion)
-      if (failure !== null) return failure
+      const obstacle = this.#convertSome(conversion)
+      if (obstacle === LONG_VALUE) await parser.scanLongValue(slices)
+      else if (obstacle !== null) return obstacle
       if (conversion.index === batch.recordCount) break
       await slices.pause()
     }
@@ -201,10 +202,12 @@ class InboundConverter {
       parts[i] = await this.#compress(parts[i], compression)
     }
     const stored = parts.length === 1 ? parts[0] : await joinParts(parts, slices)
+    // All parts are appended in one step, which should not start at the end of a slice.
+    if (stored.length > COPY_STEP_BYTES) await slices.pause()
     return { stored, isKeyed: parser.record.keyStart >= 0, isMisplaced: isMisplaced(config, parser.record) }
   }
 
-  #convertSome(conversion: Conversion): Failure | null {
+  #convertSome(conversion: Conversion): Failure | typeof LONG_VALUE | null {
     const { batch, parser, config, faults } = conversion
     const { record } = parser
     for (
@@ -214,6 +217,7 @@ class InboundConverter {
     ) {
       const { index } = conversion
       const text = parser.next()
+      if (text === LONG_VALUE) return text
       if (text !== null) return new RecordFailure([...faults, { error: 'INVALID_RECORD', index, text }])
       const unfit = findRecordFault(config, record)
       const fault = unfit === 'key-required' ? KEY_REQUIRED : findKafkaFault(config, record)

@@ -42,15 +42,27 @@ export function escapeHeader(name: string, value: Uint8Array | null): [name: str
   return value === null ? [`${name};null`, ''] : [`${name};base64`, value.toBase64()]
 }
 
-/** Reverses `escapeHeader`. A header that it cannot have produced stays as it is, so none becomes `naru-writer`. */
+let scratch = Buffer.alloc(0)
+
+/** Returns a view that is valid until the next call. A buffer for each header would cause long garbage collections. */
+function bytesOf(text: string, encoding: 'base64' | 'utf8'): Uint8Array {
+  const bytesMax = Buffer.byteLength(text)
+  if (bytesMax > scratch.length) scratch = Buffer.alloc(bytesMax)
+  return scratch.subarray(0, scratch.write(text, encoding))
+}
+
+/**
+ * Reverses `escapeHeader`. A header that it cannot have produced stays as it is, so none becomes `naru-writer`. The
+ * value is valid until the next call.
+ */
 export function unescapeHeader(name: string, value: string): [name: string, value: Uint8Array | null] {
   const [, original, encoding] = ESCAPED_NAME.exec(name) ?? []
   if (original !== undefined) {
-    const bytes = encoding === 'null' ? null : Buffer.from(value, 'base64')
+    const bytes = encoding === 'null' ? null : bytesOf(value, 'base64')
     const escaped = escapeHeader(original, bytes)
     if (escaped?.[0] === name && escaped[1] === value) return [original, bytes]
   }
-  return [name, Buffer.from(value)]
+  return [name, bytesOf(value, 'utf8')]
 }
 
 export function startsLikeContainer({ value, valueStart, valueEnd }: RecordFieldSpans): boolean {

@@ -1,9 +1,10 @@
 // Parses and validates the uncompressed records of a Kafka batch, and presents each as a record to store.
 
-import { limits, unzigzag, writeVarint } from '../../../../core/foundation/base/index.ts'
+import { limits, type TimeSlicer, unzigzag, writeVarint } from '../../../../core/foundation/base/index.ts'
 import type { Codec } from '../../../../core/foundation/ports/index.ts'
 import { ClientRecordValidator, RecordAttribute, RecordFieldSpans } from '../../../../core/storage/record/index.ts'
 import { copyBytes } from './batch-format.ts'
+import { isLongJson } from './long-json.ts'
 import {
   escapeHeader,
   isJsonString,
@@ -15,6 +16,10 @@ import {
   writeText,
 } from './record-mapping.ts'
 
+/** The result of `next` if it has not advanced, because `scanLongValue` must be called first. */
+export const LONG_VALUE = Symbol('long value')
+/** The densest JSON of this size takes about four milliseconds to validate. */
+const ONE_STEP_JSON_BYTES_MAX = 256 * 1024
 const MALFORMED = 'is truncated or malformed'
 /** The stored headers of the current record. Escaping adds a third to the values, and a few bytes to each name. */
 const storedHeaders = new Uint8Array(2 * limits.KAFKA_HEADERS_BYTES_MAX)
@@ -28,6 +33,8 @@ export class RecordParser {
   readonly #firstTimestamp: number
   readonly #codec: Codec
   readonly #validator: ClientRecordValidator
+  /** The latest result of `scanLongValue`. */
+  #scanned = { valueStart: -1, isJson: false }
 
   constructor(bytes: Uint8Array, firstTimestamp: number, codec: Codec) {
     this.#bytes = bytes
@@ -39,9 +46,9 @@ export class RecordParser {
     this.record.headers = storedHeaders
   }
 
-  /** Reads the next record. Returns null, or the end of an error message that starts with "Record N". */
-  next(): string | null {
-    const { record } = this
+  /** Reads the next record. Returns null, `LONG_VALUE`, or the end of an error message that starts with "Record N". */
+  next(): string | typeof LONG_VALUE | null {
+    const { record, at: start } = this
     const end = this.#varint() + this.at
     // Skip the attributes, which are unused.
     this.at++
@@ -60,6 +67,14 @@ export class RecordParser {
     if (headerCount > limits.KAFKA_HEADERS_MAX) return `has more than ${limits.KAFKA_HEADERS_MAX} headers`
     if (end - this.at > limits.KAFKA_HEADERS_BYTES_MAX)
       return `has more than ${limits.KAFKA_HEADERS_BYTES_MAX} bytes of headers`
+    if (
+      valueBytes > ONE_STEP_JSON_BYTES_MAX &&
+      startsLikeContainer(record) &&
+      this.#scanned.valueStart !== record.valueStart
+    ) {
+      this.at = start
+      return LONG_VALUE
+    }
 
     record.attributes = startsLikeContainer(record) && this.#isJson() ? RecordAttribute.json : 0
     record.headerCount = 0
@@ -71,6 +86,12 @@ export class RecordParser {
     if (valueBytes < 0 && keyBytes < 0) this.#addHeader([NULL_VALUE_HEADER, ''])
     else if (valueBytes < 0) record.attributes = RecordAttribute.tombstone
     return this.at === end ? null : MALFORMED
+  }
+
+  async scanLongValue(slices: TimeSlicer): Promise<void> {
+    const { valueStart, valueEnd } = this.record
+    const value = this.#bytes.subarray(valueStart, valueEnd)
+    this.#scanned = { valueStart, isJson: value.length <= limits.RECORD_BYTES_MAX && (await isLongJson(value, slices)) }
   }
 
   #readHeader(end: number): string | null {
@@ -112,6 +133,7 @@ export class RecordParser {
 
   #isJson(): boolean {
     const { record } = this
+    if (this.#scanned.valueStart === record.valueStart) return this.#scanned.isJson
     return (
       record.valueEnd - record.valueStart <= limits.RECORD_BYTES_MAX && this.#validator.validateJson(record) === null
     )
