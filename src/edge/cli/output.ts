@@ -31,8 +31,6 @@ export async function print(output: string | Uint8Array): Promise<void> {
 
 /** Writes to standard output. Returns false if the reader has closed the pipe. */
 export async function tryPrint(output: string | Uint8Array): Promise<boolean> {
-  // If standard output is a file, Bun would truncate it on an empty write.
-  if (output.length === 0) return true
   return tryWrite(() => Bun.write(Bun.stdout, output))
 }
 
