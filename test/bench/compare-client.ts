@@ -1,5 +1,6 @@
-// Runs the workloads of `scripts/compare` that use a JavaScript client: Naru's own, or BullMQ. Its arguments are a
-// LoadSpec as JSON and the npm prefix that contains BullMQ. Its output has the format of the Go load generator.
+// Runs the workloads of `scripts/compare` that use a JavaScript client: Naru's own, or BullMQ. Its argument is the npm
+// prefix that contains BullMQ. Each line of its input is a LoadSpec as JSON, and its output has the format of the Go load
+// generator.
 
 import type * as Client from '../../src/client/index.ts'
 import type { LoadSpec } from './runner/load.ts'
@@ -10,12 +11,12 @@ type Phase = (deadline: number, limit: number) => Promise<number>
 
 /** The parts of BullMQ that this script uses. The package is not a dependency of the project. */
 interface BullMq {
-  Queue: new (name: string, options: object) => { addBulk(jobs: object[]): Promise<unknown> }
+  Queue: new (name: string, options: object) => { addBulk(jobs: object[]): Promise<unknown>; close(): Promise<void> }
   Worker: new (
     name: string,
     processor: () => Promise<void>,
     options: object,
-  ) => { on(event: string, listener: (argument: unknown) => void): void }
+  ) => { on(event: string, listener: (argument: unknown) => void): void; close(): Promise<void> }
 }
 
 const RECORDS_PER_CLOCK_CHECK = 100
@@ -23,24 +24,32 @@ const RECORDS_PER_CLOCK_CHECK = 100
 const COMPRESSED_VALUE_COUNT = 16_384
 const JOBS_PER_BULK = 1_000
 
-const spec = JSON.parse(process.argv[2]) as LoadSpec
-const { topic, concurrency } = spec
-const { Admin, Consumer, Producer, Worker } = (await import(
-  spec.client ?? '../../src/client/index.ts'
-)) as typeof Client
-const brokers = `http://${HOST}:${spec.targets[0].port}`
+/** One measurement. */
+interface Round extends LoadSpec {
+  readonly naru: typeof Client
+  readonly brokers: string
+  readonly value: Uint8Array
+  readonly job: object
+  /** Closes the clients at the end of the round. */
+  readonly cleanup: AsyncDisposableStack
+}
+
 const randomLetter = (): number => 'a'.charCodeAt(0) + Math.random() * 26
-const value = Uint8Array.from({ length: spec.recordBytes }, randomLetter)
-const job = { text: new TextDecoder().decode(value.subarray('{"text":""}'.length)) }
 
 function fail(error: unknown): never {
   console.error(error)
   process.exit(1)
 }
 
-function prepareProducer(): Phase {
-  const { batchBytes, isCompressed } = spec
-  const producer = new Producer({ brokers, batchBytes, onError: fail, ...(isCompressed && { compression: 'zstd' }) })
+function prepareProducer(spec: Round): Phase {
+  const { naru, brokers, topic, value, batchBytes, isCompressed } = spec
+  const producer = new naru.Producer({
+    brokers,
+    batchBytes,
+    onError: fail,
+    ...(isCompressed && { compression: 'zstd' }),
+  })
+  spec.cleanup.defer(() => producer.close())
   const values = Array.from({ length: isCompressed ? COMPRESSED_VALUE_COUNT : 1 }, () =>
     value.map((letter, i) => (i < value.length / 5 ? randomLetter() : letter)),
   )
@@ -61,11 +70,12 @@ function prepareProducer(): Phase {
 }
 
 /** Reads the topic from its start, and starts again with a new consumer whenever it reaches the end. */
-async function consume(deadline: number): Promise<number> {
+async function consume(spec: Round, deadline: number): Promise<number> {
+  const { naru, brokers, topic } = spec
   let records = 0
   while (performance.now() < deadline) {
     const end = records + spec.records
-    const consumer = new Consumer<Uint8Array | string>({
+    const consumer = new naru.Consumer<Uint8Array | string>({
       brokers,
       topics: topic,
       prefetchRecords: 10_000,
@@ -86,17 +96,20 @@ async function consume(deadline: number): Promise<number> {
   return records
 }
 
-async function startNaruWorker(onCompleted: () => void): Promise<void> {
-  const queue = 'jobs'
-  await new Admin({ brokers }).putQueue(topic, queue, {})
-  const producer = new Producer({ brokers, onError: fail })
+async function startNaruWorker(spec: Round, onCompleted: () => void): Promise<void> {
+  const { naru, brokers, topic, queue, job, concurrency } = spec
+  await new naru.Admin({ brokers }).putQueue(topic, queue, {})
+  const producer = new naru.Producer({ brokers, onError: fail })
   for (let added = 0; added < spec.records; added++) await producer.add(topic, { value: job })
   await producer.close()
-  new Worker({ brokers, topic, queue, concurrency, onCompleted, onFailed: fail }).run(async () => {}).catch(fail)
+  const worker = new naru.Worker({ brokers, topic, queue, concurrency, onCompleted, onFailed: fail })
+  worker.run(async () => {}).catch(fail)
+  spec.cleanup.defer(() => worker.close())
 }
 
-async function startBullMqWorker(onCompleted: () => void): Promise<void> {
-  const bullMq = (await import(Bun.resolveSync('bullmq', process.argv[3]))) as BullMq
+async function startBullMqWorker(spec: Round, onCompleted: () => void): Promise<void> {
+  const { topic, job, concurrency } = spec
+  const bullMq = (await import(Bun.resolveSync('bullmq', process.argv[2]))) as BullMq
   const connection = { host: HOST, port: spec.targets[0].port }
   const queue = new bullMq.Queue(topic, { connection })
   const bulk = Array.from({ length: JOBS_PER_BULK }, () => ({
@@ -105,15 +118,17 @@ async function startBullMqWorker(onCompleted: () => void): Promise<void> {
     opts: { removeOnComplete: true },
   }))
   for (let added = 0; added < spec.records; added += JOBS_PER_BULK) await queue.addBulk(bulk)
+  await queue.close()
   const worker = new bullMq.Worker(topic, async () => {}, { connection, concurrency })
   worker.on('completed', onCompleted)
   worker.on('error', fail)
+  spec.cleanup.defer(() => worker.close())
 }
 
 /** Fills a queue and starts a worker. A job counts when the server has confirmed its completion. */
-async function prepareWorker(): Promise<Phase> {
+async function prepareWorker(spec: Round): Promise<Phase> {
   let completed = 0
-  await (spec.system === 'naru' ? startNaruWorker : startBullMqWorker)(() => void completed++)
+  await (spec.system === 'naru' ? startNaruWorker : startBullMqWorker)(spec, () => void completed++)
   while (completed === 0) await Bun.sleep(2)
   return async (deadline, limit) => {
     const before = completed
@@ -122,11 +137,23 @@ async function prepareWorker(): Promise<Phase> {
   }
 }
 
-const phase =
-  spec.workload === 'jobs' ? await prepareWorker() : spec.workload === 'batches' ? prepareProducer() : consume
-await phase(performance.now() + spec.warmupSeconds * 1_000, spec.records / 2)
-console.log('measuring')
-const startedAt = performance.now()
-const records = await phase(startedAt + spec.seconds * 1_000, spec.records)
-console.log(JSON.stringify({ records, seconds: (performance.now() - startedAt) / 1_000 }))
-process.exit(0)
+function prepare(round: Round): Phase | Promise<Phase> {
+  if (round.workload === 'consume') return (deadline) => consume(round, deadline)
+  return round.workload === 'jobs' ? prepareWorker(round) : prepareProducer(round)
+}
+
+async function measure(spec: LoadSpec): Promise<{ records: number; seconds: number }> {
+  await using cleanup = new AsyncDisposableStack()
+  const naru = (await import(spec.client ?? '../../src/client/index.ts')) as typeof Client
+  const value = Uint8Array.from({ length: spec.recordBytes }, randomLetter)
+  const job = { text: new TextDecoder().decode(value.subarray('{"text":""}'.length)) }
+  const phase = await prepare({ ...spec, naru, brokers: `http://${HOST}:${spec.targets[0].port}`, value, job, cleanup })
+  await phase(performance.now() + spec.warmupSeconds * 1_000, spec.records / 2)
+  console.log('measuring')
+  const startedAt = performance.now()
+  const records = await phase(startedAt + spec.seconds * 1_000, spec.records)
+  return { records, seconds: (performance.now() - startedAt) / 1_000 }
+}
+
+for await (const line of console)
+  if (line !== '') console.log(JSON.stringify(await measure(JSON.parse(line) as LoadSpec)))

@@ -19,9 +19,10 @@ import {
 } from './scenarios/http.ts'
 import { buildLoadGenerator, installTools, type Peer } from './runner/install.ts'
 import { compareFailover, compareManyPartitions, compareStartup } from './scenarios/lifecycle.ts'
+import { stopClients } from './runner/load.ts'
 import { killChildren } from './runner/processes.ts'
-import { type Results, withoutBeside } from './runner/results.ts'
-import { ComparisonRun } from './runner/run.ts'
+import { mergeResults, type Results, withoutBeside } from './runner/results.ts'
+import { ComparisonRun, type RunOptions } from './runner/run.ts'
 import { defineNaru, definePeer } from './runner/systems.ts'
 import { formatConditions, formatSummary, formatTables } from './runner/tables.ts'
 import { formatTargets } from './runner/targets.ts'
@@ -34,18 +35,18 @@ import {
   compareConsumers,
   compareLatency,
   compareReplicatedSingles,
-  compareReplicatedWorkers,
   compareReplication,
   compareSingleRecords,
   compareSlowSyncLatency,
-  compareWorkers,
 } from './scenarios/throughput.ts'
+import { compareReplicatedSingleJobs, compareReplicatedWorkers, compareWorkers } from './scenarios/jobs.ts'
 import { compareIndexedWrites, measureIndexRestart } from './scenarios/key-index.ts'
 import {
   compareKafkaConsumers,
   compareKafkaListener,
   compareReplicatedKafkaListener,
 } from './scenarios/kafka-listener.ts'
+import { measureKafkaSteps } from './scenarios/kafka-steps.ts'
 import { compareSqs } from './scenarios/sqs.ts'
 import { measurePrivateFeeds } from './scenarios/private-feeds.ts'
 import { compareDiskFaults } from './scenarios/disk-faults.ts'
@@ -60,6 +61,7 @@ const FEATURE_SCENARIOS: Scenarios = {
   'key-index': compareIndexedWrites,
   'key-restart': measureIndexRestart,
   'record-keys': compareRecordKeys,
+  'kafka-steps': measureKafkaSteps,
   sqs: compareSqs,
   memory: measureObjectMemory,
   'many-scheduled': measureDelayedRecordMemory,
@@ -78,6 +80,8 @@ const SCENARIO_GROUPS: Scenarios[] = [
     jobs: compareWorkers,
     keys: compareKeys,
     sustained: compareSustainedBatches,
+    'kafka-port': compareKafkaListener,
+    'kafka-consumers': compareKafkaConsumers,
   },
   { 'slow-syncs': compareSlowSyncLatency },
   { feeds: compareFeeds },
@@ -86,15 +90,14 @@ const SCENARIO_GROUPS: Scenarios[] = [
   {
     replication: compareReplication,
     'replicated-singles': compareReplicatedSingles,
+    'replicated-single-jobs': compareReplicatedSingleJobs,
     'replicated-jobs': compareReplicatedWorkers,
+    'kafka-replicas': compareReplicatedKafkaListener,
     failover: compareFailover,
   },
   { start: compareStartup },
   { brokers: compareBrokerCounts },
   { partitions: compareManyPartitions },
-  { 'kafka-port': compareKafkaListener },
-  { 'kafka-consumers': compareKafkaConsumers },
-  { 'kafka-replicas': compareReplicatedKafkaListener },
   FEATURE_SCENARIOS,
 ]
 const SCENARIOS = SCENARIO_GROUPS.flatMap((group) => Object.keys(group))
@@ -111,24 +114,13 @@ const IN_PROCESS_SCENARIOS = [
 ]
 /** The scenarios that mean something only beside another version of Naru. */
 const VERSION_SCENARIOS = ['small-reads', 'polls', 'compression']
-const OPTIONAL_SCENARIOS = [
-  ...VERSION_SCENARIOS,
-  'keyed-batches',
-  'kafka-port',
-  'kafka-consumers',
-  'kafka-replicas',
-  ...Object.keys(FEATURE_SCENARIOS),
-]
+const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, 'keyed-batches', ...Object.keys(FEATURE_SCENARIOS)]
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
-/** The defaults with `--targets`. Many short rounds give steadier ratios than a few long ones. */
 const TARGET_DEFAULTS = {
-  only: [...VERSION_SCENARIOS, 'pages'],
-  warmup: 7,
+  only: ['single', 'jobs', 'kafka-consumers', 'balanced', 'replicated-jobs', 'start'],
   peers: [],
-  rounds: 5,
-  seconds: 1,
 }
-const SHORT_DEFAULTS = { only: ['small-reads', 'polls', 'record-keys', 'sqs'], peers: [], warmup: 3, seconds: 0.25 }
+const SHORT_DEFAULTS = { only: ['small-reads', 'polls', 'record-keys', 'sqs'], peers: [], warmup: 1.5, seconds: 0.25 }
 const SOURCE_CLIENT = join(import.meta.dir, '../../src/client/index.ts')
 const PAGE_SECTION = /(?<=<!-- comparison -->\n)[^]*(?=<!-- \/comparison -->)/
 const PAGE_SUMMARY = /(?<=<!-- summary -->\n)[^]*(?=<!-- \/summary -->)/
@@ -144,8 +136,10 @@ interface Options {
   longRounds: number
   latencySamples: number
   sustainedSeconds: number
-  peerFailoverRounds?: number
   seconds: number
+  detailSeconds: number
+  timeout: number
+  resume?: true
   warmup: number
   cache: string
   data?: string
@@ -200,20 +194,30 @@ const program = new Command('scripts/compare')
   .addOption(new Option('--short', 'run a few scenarios briefly, without downloads').implies(SHORT_DEFAULTS))
   .addOption(
     new Option('--cluster', 'run the scenarios with three brokers').implies({
-      only: ['pages', 'balanced', 'replication', 'replicated-singles', 'replicated-jobs', 'failover'],
+      only: [
+        'pages',
+        'balanced',
+        'replication',
+        'replicated-singles',
+        'replicated-single-jobs',
+        'replicated-jobs',
+        'failover',
+      ],
     }),
   )
   .option('--strict', 'with --targets, exit with code 1 if a target is missed')
   .option('--rounds <count>', 'number of measurements of each system in each row', parseCount, 3)
-  .option('--long-rounds <count>', 'number of measurements in the latency and sustained rows', parseCount, 1)
-  .option('--latency-samples <count>', 'number of records in one latency measurement', parseCount, 20_000)
-  .option('--sustained-seconds <seconds>', 'duration of one sustained measurement', parsePositive, 60)
-  .option('--peer-failover-rounds <count>', 'use fewer rounds for the failover of Kafka and NATS', parseCount)
+  .option('--long-rounds <count>', 'number of measurements in the sustained and slow-sync rows', parseCount, 1)
+  .option('--latency-samples <count>', 'number of records in one latency measurement', parseCount, 4_000)
+  .option('--sustained-seconds <seconds>', 'duration of one sustained measurement', parsePositive, 15)
   .option('--seconds <seconds>', 'duration of one measurement', parsePositive, 3)
-  .option('--warmup <seconds>', "duration of Kafka's first warm-up; the others are proportional", parsePositive, 15)
+  .option('--detail-seconds <seconds>', 'limit on that duration outside the summary and the targets', parsePositive, 1)
+  .option('--warmup <seconds>', 'time limit of a warm-up in the summary; the others are proportional', parsePositive, 8)
+  .option('--timeout <seconds>', 'time after which a scenario fails, and the next one starts', parsePositive, 1_200)
   .option('--cache <folder>', 'folder in which the other systems are installed', '.tools/compare')
   .option('--data <folder>', 'parent of the data folders, on the disk to measure (default: the cache folder)')
   .option('--json <file>', 'write the value of every round to this file')
+  .option('--resume', 'keep the results in the --json file, and skip the scenarios that it has finished')
   .option('--chart <file>', 'write an SVG chart to this file')
   .option('--page <files...>', 'replace the tables between the summary and comparison markers of these Markdown files')
   .option(
@@ -222,6 +226,9 @@ const program = new Command('scripts/compare')
   )
   .parse()
 const options = program.opts<Options>()
+/** The results that `--resume` continues. */
+const resumed =
+  options.resume && options.json !== undefined && existsSync(options.json) ? [readResults(options.json)] : []
 
 async function measure(): Promise<Results> {
   const executable = resolve(binaryPath())
@@ -232,7 +239,8 @@ async function measure(): Promise<Results> {
   const beside =
     options.beside === undefined ? null : defineNaru(`\`${basename(options.beside)}\``, options.beside, besideClient)
   const peers = options.peers.map((peer) => definePeer(peer, tools))
-  const { rounds, seconds, warmup: warmupSeconds, peerFailoverRounds = rounds } = options
+  const { rounds, seconds, warmup: warmupSeconds } = options
+  const detailSeconds = Math.min(seconds, options.detailSeconds)
   const dataParent = resolve(options.data ?? options.cache)
   mkdirSync(dataParent, { recursive: true })
   const dataFolder = mkdtempSync(join(dataParent, 'run-'))
@@ -242,10 +250,12 @@ async function measure(): Promise<Results> {
     syncMs: (1_000 * page.length) / measureSyncedWriteRate(dataFolder, page, 1, 0.5),
     rounds,
     seconds,
+    detailSeconds,
     systems: [naru, ...peers].map(({ name, durability }) => ({ name, ...durability })),
     beside: beside?.name ?? null,
     rows: [],
     failures: [],
+    finished: [],
   }
   const memoryFolder = mkdtempSync('/dev/shm/naru-compare-')
   // Removing the folders of 10,000 partitions is slow, so it happens after the results have been reported.
@@ -253,31 +263,43 @@ async function measure(): Promise<Results> {
     killChildren()
     for (const folder of [dataFolder, memoryFolder]) rmSync(folder, { recursive: true, force: true, maxRetries: 5 })
   })
-  const run = new ComparisonRun(
-    { ...options, tools, naru, beside, peers, dataFolder, memoryFolder, peerFailoverRounds, seconds, warmupSeconds },
-    results,
-  )
-  const interrupted = new Promise<void>((resolve) => {
-    for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => resolve())
-  }).then(() => Promise.reject(new Error('The run was interrupted')))
+  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
   // A load that has failed can leave requests and sockets behind, whose errors must not end the run.
   for (const event of ['uncaughtException', 'unhandledRejection'])
     process.on(event, (error: unknown) => results.failures.push(String(error)))
-  try {
-    await Promise.race([runScenarios(run), interrupted])
-  } catch (error) {
-    results.failures.push(String(error))
-  }
-  return results
+  await runScenarios(
+    { ...options, tools, naru, beside, peers, dataFolder, memoryFolder, detailSeconds, warmupSeconds },
+    results,
+  )
+  return mergeResults([...resumed, results])
 }
 
-async function runScenarios(run: ComparisonRun): Promise<void> {
+/** Saves the results after each scenario. After a failed one, the next starts with new servers. */
+async function runScenarios(runOptions: RunOptions, results: Results): Promise<void> {
+  const pending = options.only.filter((name) => !resumed.some(({ finished }) => finished.includes(name)))
+  const { failures, finished } = results
+  let run = new ComparisonRun(runOptions, results)
   for (const group of SCENARIO_GROUPS) {
-    for (const [name, scenario] of Object.entries(group).filter(([name]) => options.only.includes(name))) {
-      const startedAt = performance.now()
-      await scenario(run).catch((error: unknown) => run.results.failures.push(`${name}: ${String(error)}`))
+    for (const [name, scenario] of Object.entries(group).filter(([name]) => pending.includes(name))) {
+      const [startedAt, failuresBefore] = [performance.now(), failures.length]
+      const timeout = Promise.withResolvers<void>()
+      using _ = setTimeout(
+        () => timeout.reject(new Error(`Timed out after ${options.timeout} s`)),
+        1_000 * options.timeout,
+      )
+      await Promise.race([scenario(run), timeout.promise]).catch((error: unknown) => failures.push(String(error)))
+      const ownFailures = failures.splice(failuresBefore).map((text) => `${name}: ${text}`)
+      failures.push(...ownFailures)
+      if (ownFailures.length === 0) finished.push(name)
+      else {
+        console.error(ownFailures.join('\n'))
+        run.abandon()
+        stopClients()
+        killChildren()
+        run = new ComparisonRun(runOptions, results)
+      }
       console.error(`Finished ${name} in ${Math.round((performance.now() - startedAt) / 1_000)} s`)
-      saveResults(run.results)
+      saveResults(mergeResults([...resumed, results]))
     }
     await run.stopDeployments()
   }
@@ -287,11 +309,8 @@ function saveResults(results: Results): void {
   if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results, null, 2)}\n`)
 }
 
-/** Reads the results of earlier runs. The machine and the options are taken from the first file. */
-function readResults(files: readonly string[]): Results {
-  const runs = files.map((file) => JSON.parse(readFileSync(file, 'utf8')) as Results)
-  const rows = new Map(runs.flatMap(({ rows }) => rows).map((row) => [`${row.section} ${row.label} ${row.unit}`, row]))
-  return { ...runs[0], rows: [...rows.values()], failures: runs.at(-1)!.failures }
+function readResults(file: string): Results {
+  return JSON.parse(readFileSync(file, 'utf8')) as Results
 }
 
 /** Prints the table of targets. Returns false if one is missed. */
@@ -324,7 +343,7 @@ for (const path of options.page ?? []) {
 if (options.targets && options.beside === undefined && options.from === undefined) {
   program.error('error: --targets needs --beside or --from')
 }
-const results = options.from === undefined ? await measure() : readResults(options.from)
+const results = options.from === undefined ? await measure() : mergeResults(options.from.map(readResults))
 saveResults(results)
 if (!options.targets) report(results)
 const isMissed = options.targets && !reportTargets(results) && options.strict

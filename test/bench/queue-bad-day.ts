@@ -14,6 +14,7 @@ import { limits } from '../../src/core/foundation/base/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { FailoverCluster } from '../support/cluster.ts'
 import { measureBullMqFailures } from './bullmq-bad-day.ts'
+import { BrokerProbe } from './probe.ts'
 import { processCpuSeconds, rssBytes } from './servers.ts'
 import { isSegmentPath } from '../../src/core/storage/log/index.ts'
 
@@ -211,8 +212,11 @@ async function measureFailures(): Promise<void> {
   await create('failing', { backoffMs: [86_400_000] })
   await failJobs()
   await compareWithOtherBroker('failing', 'empty queue')
-  await measureRecovery('restart', () => BrokerProcess.start({ data: `${folder}/current`, readyMs: WAIT_MS_MAX }))
-  const heap = Number(/naru_memory_bytes\{.*"heap".*\} (\d+)/.exec(await readMetrics(broker))?.[1])
+  const probe = new BrokerProbe(folder, WAIT_MS_MAX)
+  await measureRecovery('restart', () =>
+    BrokerProcess.start({ data: `${folder}/current`, readyMs: WAIT_MS_MAX, environment: probe.environment }),
+  )
+  const heap = await probe.readHeapBytes()
   console.log(
     `memory of the whole broker: ${Math.round(heap / 1e6)} MB of heap (${Math.round(heap / 2 / JOBS)} bytes per job), ` +
       `${Math.round(rssBytes(broker.pid) / 1e6)} MB resident`,

@@ -1,12 +1,13 @@
 // Preloaded into a broker to measure the CPU time of its event loop, which other processes on the host do not inflate.
-// A request to the Unix socket `$GROWTH_SOCKET` returns the cost since the previous request.
+// It serves the requests of ../probe.ts.
 
-import { readFileSync } from 'node:fs'
+function readCpuMs(): number {
+  // This makes the kernel update the time of the running thread, which could otherwise be a scheduler tick behind.
+  process.cpuUsage()
+  const { user, system } = process.threadCpuUsage()
+  return (user + system) / 1_000
+}
 
-/** A hold can be overstated by this interval and by a tick of the kernel's scheduler. */
-const SAMPLE_INTERVAL_MS = 4
-
-const readCpuMs = (): number => Number.parseInt(readFileSync('/proc/thread-self/schedstat', 'latin1')) / 1e6
 let startMs = readCpuMs()
 let sampledMs = startMs
 let holdMs = 0
@@ -17,10 +18,14 @@ function sample(): void {
   sampledMs = nowMs
 }
 
-setInterval(sample, SAMPLE_INTERVAL_MS).unref()
+setInterval(sample, Number(process.env.PROBE_INTERVAL_MS)).unref()
 Bun.serve({
-  unix: process.env.GROWTH_SOCKET,
-  fetch() {
+  unix: process.env.PROBE_SOCKET,
+  fetch({ url }) {
+    if (url.endsWith('/heap')) {
+      Bun.gc(true)
+      return Response.json(process.memoryUsage().heapUsed)
+    }
     sample()
     const cost = { cpuMs: sampledMs - startMs, holdMs }
     startMs = sampledMs

@@ -3,6 +3,7 @@
 
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { BrokerProbe } from '../probe.ts'
 import { type Call, createFixtures, type Dimension, DIMENSIONS, type Operation, OPERATIONS } from './workloads.ts'
 
 const FACTOR = 10
@@ -30,7 +31,7 @@ class MeasuredBroker {
 
   constructor(
     readonly url: string,
-    readonly socket: string,
+    readonly probe: BrokerProbe,
   ) {}
 
   readonly call: Call = async (method, path, body) => {
@@ -67,7 +68,7 @@ class MeasuredBroker {
   async #takeCost(): Promise<Cost> {
     const bytes = this.#bytes
     this.#bytes = 0
-    return { ...(await (await fetch('http://localhost/', { unix: this.socket })).json()), bytes }
+    return { ...(await this.probe.takeCost()), bytes }
   }
 }
 
@@ -82,11 +83,10 @@ function judge({ isSurvey }: Operation, small: Cost, large: Cost): string {
 async function runDimension(name: string, dimension: Dimension): Promise<void> {
   const { size, operations = OPERATIONS } = dimension
   const scratch = createScratchFolder('growth')
-  const socket = join(scratch.folder, 'cost.sock')
-  const environment = { GROWTH_SOCKET: socket, BUN_OPTIONS: `--preload ${join(import.meta.dir, 'loop-preload.ts')}` }
-  const child = await BrokerProcess.start({ data: join(scratch.folder, 'data'), environment })
+  const probe = new BrokerProbe(scratch.folder)
+  const child = await BrokerProcess.start({ data: join(scratch.folder, 'data'), environment: probe.environment })
   try {
-    const broker = new MeasuredBroker(child.url, socket)
+    const broker = new MeasuredBroker(child.url, probe)
     await createFixtures(broker.call)
     await broker.fill(dimension, size)
     const before = new Map<Operation, Cost>()

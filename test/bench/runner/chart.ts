@@ -22,7 +22,10 @@ export function drawChart({ rows }: Results): string {
   for (const row of rows.filter(({ isCharted }) => isCharted)) {
     const bars = Object.keys(row.samples).flatMap((column) => {
       const comparison = compareColumns(row, column)
-      return comparison === null ? [] : [{ column, advantage: comparison.advantage }]
+      // A system that was still warming up would make Naru look too good.
+      return comparison === null || row.stillWarming?.includes(column)
+        ? []
+        : [{ column, advantage: comparison.advantage }]
     })
     if (bars.length === 0) continue
     elements.push(drawText(MARGIN, y, 'start', row.label))

@@ -8,7 +8,10 @@ import type { ToolPaths } from './install.ts'
 import { track } from './processes.ts'
 import type { Protocol } from './systems.ts'
 
-const LOAD_TIMEOUT_MS = 150_000
+/** A workload is killed if it exceeds its duration by this much. */
+const OVERRUN_SECONDS_MAX = 60
+/** Servers and clients are already warm, so a round only needs to open its connections. */
+const ROUND_WARMUP_SECONDS_MAX = 0.2
 const CLIENT_SCRIPT = join(import.meta.dir, '../compare-client.ts')
 
 export type Workload =
@@ -32,6 +35,8 @@ export interface LoadSpec {
   readonly system: Protocol
   readonly workload: Workload
   readonly topic: string
+  /** The name of Naru's queue. */
+  readonly queue: string
   /** The leader of each partition. For `failover`, the leader is followed by the other servers. */
   readonly targets: readonly { readonly port: number; readonly partition: number }[]
   readonly partitions: number
@@ -71,9 +76,29 @@ export interface LoadResult {
   readonly serverCpuSeconds: number
 }
 
+export type Timing = Pick<LoadSpec, 'seconds' | 'warmupSeconds'>
+
+export function timingOf(seconds: number): Timing {
+  return { seconds, warmupSeconds: Math.min(seconds / 4, ROUND_WARMUP_SECONDS_MAX) }
+}
+
+interface LoadProcess {
+  readonly child: Bun.Subprocess<'pipe', 'pipe', 'pipe'>
+  readonly lines: AsyncIterator<string, undefined>
+  readonly stderr: Promise<string>
+}
+
+/** The JavaScript clients that wait for their next round. They keep running, so that their code stays compiled. */
+const idleClients = new Map<string, LoadProcess>()
+
+export function stopClients(): void {
+  for (const { child } of idleClients.values()) child.kill('SIGKILL')
+  idleClients.clear()
+}
+
 /**
- * Runs a workload and returns its result. Calls `onMeasuring` when the warm-up ends, and then closes the child's
- * standard input.
+ * Runs a workload and returns its result. Calls `onMeasuring` when the warm-up ends, and then closes the standard input
+ * of the load generator.
  */
 export async function runLoad(
   tools: ToolPaths,
@@ -84,24 +109,51 @@ export async function runLoad(
   const usesJavaScript =
     (spec.workload === 'jobs' && spec.system !== 'nats') ||
     (spec.system === 'naru' && ['batches', 'consume'].includes(spec.workload))
-  const command = usesJavaScript
-    ? [process.execPath, CLIENT_SCRIPT, JSON.stringify(spec), tools.npmPrefix]
-    : [tools.loadGenerator, JSON.stringify(spec)]
-  const child = track(Bun.spawn(command, { stdin: 'pipe', stderr: 'pipe', timeout: LOAD_TIMEOUT_MS }))
-  const stderr = child.stderr.text()
-  try {
-    let cpuSecondsBefore = 0
-    for await (const line of createInterface({ input: Readable.from(child.stdout) })) {
-      if (line !== 'measuring') {
-        return { ...(JSON.parse(line) as LoadResult), serverCpuSeconds: deployment.cpuSeconds - cpuSecondsBefore }
-      }
-      await onMeasuring?.()
-      cpuSecondsBefore = deployment.cpuSeconds
-      await child.stdin.end()
-    }
-    throw new Error(`The ${spec.workload} workload ended without a result: ${(await stderr).slice(-1_000)}`)
-  } finally {
-    child.kill('SIGKILL')
-    await child.exited
+  if (usesJavaScript) {
+    const key = [deployment.system.name, spec.workload, spec.returnsBytes].join()
+    const client = idleClients.get(key) ?? spawnLoad([process.execPath, CLIENT_SCRIPT, tools.npmPrefix])
+    idleClients.delete(key)
+    await client.child.stdin.write(`${JSON.stringify(spec)}\n`)
+    const result = await readResult(client, deployment, spec, onMeasuring)
+    idleClients.set(key, client)
+    return result
   }
+  const generator = spawnLoad([tools.loadGenerator, JSON.stringify(spec)])
+  await using child = generator.child
+  return await readResult(generator, deployment, spec, async () => {
+    await onMeasuring?.()
+    await child.stdin.end()
+  })
+}
+
+function spawnLoad(command: string[]): LoadProcess {
+  const child = track(Bun.spawn(command, { stdin: 'pipe', stderr: 'pipe' }))
+  const lines = createInterface({ input: Readable.from(child.stdout) })[Symbol.asyncIterator]()
+  return { child, lines, stderr: child.stderr.text() }
+}
+
+async function readResult(
+  { child, lines, stderr }: LoadProcess,
+  deployment: Deployment,
+  { workload, seconds }: LoadSpec,
+  onMeasuring?: () => Promise<void> | void,
+): Promise<LoadResult> {
+  let failure = 'ended without a result'
+  using _ = setTimeout(
+    () => {
+      failure = 'timed out'
+      child.kill('SIGKILL')
+    },
+    1_000 * (seconds + OVERRUN_SECONDS_MAX),
+  )
+  const readLine = async (): Promise<string> => {
+    const { value } = await lines.next()
+    if (value === undefined) throw new Error(`The ${workload} workload ${failure}: ${(await stderr).slice(-1_000)}`)
+    return value
+  }
+  await readLine()
+  await onMeasuring?.()
+  const cpuSecondsBefore = deployment.cpuSeconds
+  const result = JSON.parse(await readLine()) as LoadResult
+  return { ...result, serverCpuSeconds: deployment.cpuSeconds - cpuSecondsBefore }
 }

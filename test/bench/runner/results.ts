@@ -13,6 +13,8 @@ export interface Metric {
 export interface Row extends Metric {
   /** The value of each round, by column title. The first column is the reference for the ratios. */
   readonly samples: Record<string, number[]>
+  /** The columns whose warm-up reached its time limit. */
+  readonly stillWarming?: readonly string[]
 }
 
 export interface Results {
@@ -21,12 +23,26 @@ export interface Results {
   readonly syncMs: number
   readonly rounds: number
   readonly seconds: number
+  readonly detailSeconds: number
   /** The durability settings of each system. */
   readonly systems: readonly { readonly name: string; readonly synced: string; readonly unsynced: string }[]
   /** The title of the column for the second Naru executable. */
   readonly beside: string | null
   readonly rows: Row[]
+  /** Each starts with the name of its scenario and a colon. */
   readonly failures: string[]
+  /** The scenarios that have ended without a failure. */
+  readonly finished: string[]
+}
+
+/** Combines several runs. A later one replaces rows and failures of an earlier one. The conditions are those of the first. */
+export function mergeResults(runs: readonly Results[]): Results {
+  const rows = new Map(runs.flatMap(({ rows }) => rows).map((row) => [`${row.section} ${row.label} ${row.unit}`, row]))
+  const failures = runs.reduce<string[]>(
+    (earlier, run) => [...earlier.filter((text) => !run.finished.includes(text.split(':')[0])), ...run.failures],
+    [],
+  )
+  return { ...runs[0], rows: [...rows.values()], failures, finished: runs.flatMap(({ finished }) => finished) }
 }
 
 /** Returns the results without the column of the second Naru executable. */
@@ -35,7 +51,8 @@ export function withoutBeside(results: Results): Results {
     const columns = Object.entries(row.samples).filter(([title]) => title !== results.beside)
     return { ...row, samples: Object.fromEntries(columns) }
   })
-  return { ...results, beside: null, rows }
+  const failures = results.failures.filter((text) => results.beside === null || !text.includes(results.beside))
+  return { ...results, beside: null, rows, failures }
 }
 
 export function rateAndCpuMetrics(section: string, label: string, item: string): Metric[] {

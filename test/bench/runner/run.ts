@@ -2,9 +2,13 @@
 
 import { Deployment } from './deployment.ts'
 import type { ToolPaths } from './install.ts'
+import { stopClients, type Timing, timingOf } from './load.ts'
 import type { Metric, Results } from './results.ts'
 import type { Durability, Protocol, System } from './systems.ts'
+import { SUMMARY_LABELS } from './tables.ts'
+import { TARGETS } from './targets.ts'
 import { BenchTopic } from './topic.ts'
+import { warmUntilLevel } from './warm-up.ts'
 
 export interface RunOptions {
   readonly tools: ToolPaths
@@ -15,12 +19,15 @@ export interface RunOptions {
   /** A folder on tmpfs, for the scenario that must exclude disk waits. */
   readonly memoryFolder: string
   readonly rounds: number
-  /** The number of rounds of the latency and sustained rows, which take much longer than the others. */
+  /** The number of rounds of the sustained row and the rows with slow syncs, which take much longer than the others. */
   readonly longRounds: number
   readonly latencySamples: number
   readonly sustainedSeconds: number
-  readonly peerFailoverRounds: number
+  /** The duration of a round in the rows that are in the summary or have a target. */
   readonly seconds: number
+  /** The duration of a round in all other rows. */
+  readonly detailSeconds: number
+  /** The time limit of the warm-up for a row with full rounds. */
   readonly warmupSeconds: number
 }
 
@@ -29,18 +36,34 @@ export interface Contender {
   readonly name: string
   /** Overrides the number of rounds. */
   readonly rounds?: number
+  readonly deployment?: Deployment
+  /** Whether it compiles code at run time. By default, that depends on the deployment's system. */
+  readonly needsWarmUp?: boolean
+  /** Set if it appears only in rows with short rounds, although others in its measurement have full ones. */
+  readonly isDetail?: boolean
 }
 
 /** The values that each contender returned in each round. */
 export type Samples<Item> = ReadonlyMap<Item, readonly (readonly number[])[]>
 
-/** The warm-up time of each runtime relative to `--warmup`. NATS and Redis are compiled ahead of time. */
-const WARMUP_SHARES: Record<Protocol, number> = { kafka: 1, naru: 0.2, nats: 0, redis: 0 }
+/** The time limit of the warm-up for a row with short rounds, relative to `--warmup`. */
+const DETAIL_WARMUP_SHARE = 0.4
+/** The factors by which the first warm-up of new servers may exceed `--warmup`. */
+const FIRST_WARMUP_FACTORS = { jvm: 3, cluster: 2 }
+
+/** NATS and Redis are compiled ahead of time. */
+function compilesAtRunTime({ system: { protocol } }: Deployment): boolean {
+  return protocol === 'naru' || protocol === 'kafka'
+}
 
 export class ComparisonRun {
   readonly options: RunOptions
   readonly results: Results
   readonly #deployments = new Map<string, Promise<Deployment>>()
+  readonly #warmDeployments = new WeakSet<Deployment>()
+  /** The contenders whose latest warm-up has reached its time limit. */
+  readonly #stillWarming = new WeakSet<Contender>()
+  #isAbandoned = false
 
   constructor(options: RunOptions, results: Results) {
     this.options = options
@@ -56,7 +79,8 @@ export class ComparisonRun {
 
   /** Returns a deployment of `size` servers. It is started on first use, and runs until {@link stopDeployments}. */
   deploy(system: System, size: number, durability: Durability, folder = this.options.dataFolder): Promise<Deployment> {
-    const key = `${system.name} ${size} ${system.hasTopicDurability || durability}`
+    this.#throwIfAbandoned()
+    const key = [system.name, system.variant, size, system.hasTopicDurability || durability].join()
     if (!this.#deployments.has(key)) {
       this.#deployments.set(key, Deployment.launch(system, size, durability, folder))
     }
@@ -67,12 +91,70 @@ export class ComparisonRun {
     return BenchTopic.create(this.options, await this.deploy(system, size, durability), { durability })
   }
 
-  /** Runs `load` once for each system that has a just-in-time compiler, with the time that it should take. */
-  async warmUp(systems: readonly System[], load: (system: System, seconds: number) => Promise<unknown>): Promise<void> {
-    for (const system of systems) {
-      const seconds = this.options.warmupSeconds * WARMUP_SHARES[system.protocol]
-      if (seconds > 0) await this.#reportFailure(`${system.name}, warm-up`, () => load(system, seconds))
+  /**
+   * Like {@link deploy}, but first warms up the request path of new servers. Compilers count calls, so the load has no
+   * syncs. Every server leads a partition, because each compiles its own code.
+   */
+  async deployWarm(system: System, size: number, durability: Durability): Promise<Deployment> {
+    const deployment = await this.deploy(system, size, durability)
+    if (!compilesAtRunTime(deployment) || this.#warmDeployments.has(deployment)) return deployment
+    this.#warmDeployments.add(deployment)
+    const { jvm, cluster } = FIRST_WARMUP_FACTORS
+    const secondsMax =
+      this.options.warmupSeconds * (deployment.executable === 'java' ? jvm : 1) * (size > 1 ? cluster : 1)
+    const subject = `${system.name}, first warm-up`
+    await this.#reportFailure(subject, async () => {
+      await using topic = await BenchTopic.create(this.options, deployment, {
+        durability: 'unsynced',
+        partitions: size,
+      })
+      await warmUntilLevel(subject, deployment, secondsMax, async (seconds) => {
+        const result = await topic.run('single', { concurrency: 32, seconds, warmupSeconds: 0 })
+        return result.records / result.seconds
+      })
+    })
+    return deployment
+  }
+
+  /** Warms up the contenders for the row `label`. The first value that `load` returns must be a rate. */
+  async warmUp<Item extends Contender>(
+    label: string,
+    contenders: readonly Item[],
+    load: (contender: Item, timing: Timing) => Promise<number[]>,
+  ): Promise<void> {
+    for (const contender of contenders) {
+      const { name, deployment, needsWarmUp = deployment === undefined || compilesAtRunTime(deployment) } = contender
+      if (!needsWarmUp) continue
+      const subject = `${label}, ${name}, warm-up`
+      const secondsMax = this.options.warmupSeconds * (hasFullRounds(label, contender) ? 1 : DETAIL_WARMUP_SHARE)
+      const step = async (seconds: number): Promise<number> => (await load(contender, { seconds, warmupSeconds: 0 }))[0]
+      await this.#reportFailure(subject, async () => {
+        if (await warmUntilLevel(subject, deployment, secondsMax, step)) this.#stillWarming.delete(contender)
+        else this.#stillWarming.add(contender)
+      })
     }
+  }
+
+  /** Calls {@link warmUp} and then {@link sample} with the same load. */
+  async sampleRates<Item extends Contender>(
+    label: string,
+    contenders: readonly Item[],
+    measure: (contender: Item, timing: Timing) => Promise<number[]>,
+  ): Promise<Samples<Item>> {
+    await this.warmUp(label, contenders, measure)
+    const { seconds, detailSeconds } = this.options
+    return this.sample(label, contenders, (one) =>
+      measure(one, timingOf(hasFullRounds(label, one) ? seconds : detailSeconds)),
+    )
+  }
+
+  /** Measures the contenders with {@link sampleRates}, and adds one row for each metric. */
+  async interleaveRates<Item extends Contender>(
+    metrics: readonly Metric[],
+    contenders: readonly Item[],
+    measure: (contender: Item, timing: Timing) => Promise<number[]>,
+  ): Promise<void> {
+    this.addRows(metrics, await this.sampleRates(metrics[0].label, contenders, measure), contenders, ({ name }) => name)
   }
 
   /** Measures the contenders with {@link sample}, and adds one row for each metric. */
@@ -111,15 +193,16 @@ export class ComparisonRun {
   }
 
   /** Adds one row for each metric, with a column for each of `contenders`. The metrics are in the order of the values. */
-  addRows<Item>(
+  addRows<Item extends Contender>(
     metrics: readonly Metric[],
     samples: Samples<Item>,
     contenders: readonly Item[],
     titleOf: (contender: Item) => string,
   ): void {
+    const stillWarming = contenders.filter((one) => this.#stillWarming.has(one)).map(titleOf)
     for (const [index, metric] of metrics.entries()) {
       const columns = contenders.map((one) => [titleOf(one), samples.get(one)!.map((values) => values[index])] as const)
-      this.results.rows.push({ ...metric, samples: Object.fromEntries(columns) })
+      this.results.rows.push({ ...metric, samples: Object.fromEntries(columns), stillWarming })
     }
   }
 
@@ -131,10 +214,20 @@ export class ComparisonRun {
     }
   }
 
+  /** Makes a scenario that is still running fail at its next step, so that it cannot disturb later ones. */
+  abandon(): void {
+    this.#isAbandoned = true
+  }
+
   async stopDeployments(): Promise<void> {
+    stopClients()
     const deployments = await Promise.allSettled(this.#deployments.values())
     this.#deployments.clear()
     for (const result of deployments) if (result.status === 'fulfilled') await result.value.stop('SIGKILL')
+  }
+
+  #throwIfAbandoned(): void {
+    if (this.#isAbandoned) throw new Error('The scenario has been abandoned')
   }
 
   /** Runs `action`, and adds its error to the results. */
@@ -142,8 +235,13 @@ export class ComparisonRun {
     try {
       await action()
     } catch (error) {
+      this.#throwIfAbandoned()
       this.results.failures.push(`${subject}: ${String(error)}`)
       console.error(`${subject} failed: ${String(error)}`)
     }
   }
+}
+
+function hasFullRounds(label: string, { isDetail }: Contender): boolean {
+  return !isDetail && (SUMMARY_LABELS.includes(label) || label in TARGETS)
 }

@@ -24,6 +24,8 @@ export interface ServerNode {
 
 export interface System {
   readonly name: string
+  /** Distinguishes configurations that have the same name. */
+  readonly variant?: string
   readonly protocol: Protocol
   /** The entry file of Naru's client. */
   readonly client?: string
@@ -88,6 +90,9 @@ function defineKafka({ kafkaLibraries }: ToolPaths): System {
         'controller.listener.names': 'CONTROLLER',
         'controller.quorum.voters': cluster.map((node) => `${node.id}@${HOST}:${node.clusterPort}`).join(','),
         'min.insync.replicas': Math.min(2, cluster.length),
+        // With the default of three, no group could form on one broker.
+        'offsets.topic.replication.factor': cluster.length,
+        'group.initial.rebalance.delay.ms': 0,
         'auto.create.topics.enable': false,
         'num.network.threads': Math.max(2, Math.floor(availableParallelism() / 2)),
         'replica.fetch.max.bytes': 8 * 1024 * 1024,

@@ -6,7 +6,7 @@ export const NUMBER_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificant
 const RATIO_FORMAT = new Intl.NumberFormat('en-US', { minimumSignificantDigits: 2, maximumSignificantDigits: 2 })
 
 /** The labels of the rows in the summary. */
-const SUMMARY_LABELS = [
+export const SUMMARY_LABELS = [
   'Single records, synced, 32 connections',
   'Single records, unsynced, 32 connections',
   '1 KB batches, unsynced',
@@ -14,7 +14,10 @@ const SUMMARY_LABELS = [
   'Consume 1 KB records',
   'Three replicas, 1 KB batches, synced',
   'Three replicas, single records, synced, one partition',
-  'Three replicas, single jobs, synced, one partition',
+  'Three replicas, single jobs, coordinator on the leader',
+  'Three replicas, single jobs, coordinator elsewhere',
+  'Three replicas, one worker, coordinator on the leader',
+  'Three replicas, one worker, coordinator elsewhere',
   'One worker, 100 jobs at a time, synced',
   'End-to-end p99 at 1,000 records/s, synced',
   'Write pause after the leader is killed',
@@ -25,8 +28,8 @@ export function formatRatio(ratio: number): string {
   return `${RATIO_FORMAT.format(ratio)}×`
 }
 
-export function formatConditions({ machine, rounds, seconds, syncMs }: Results): string {
-  return `Measured on ${machine}, with ${rounds} rounds and \`--seconds ${seconds}\`. A synced append of 4 KiB took ${syncMs.toFixed(2)} ms.`
+export function formatConditions({ machine, rounds, seconds, detailSeconds, syncMs }: Results): string {
+  return `Measured on ${machine}, with ${rounds} rounds and \`--seconds ${seconds} --detail-seconds ${detailSeconds}\`. A synced append of 4 KiB took ${syncMs.toFixed(2)} ms.`
 }
 
 /** Formats the medians of the main rows. A median is bold if it beats the first column. */
@@ -35,7 +38,7 @@ export function formatSummary(results: Results): string {
   const columns = [...new Set(rows.flatMap(({ samples }) => Object.keys(samples)))]
   const formatMedian = (row: Row, column: string): string => {
     const text = row.samples[column]?.length > 0 ? NUMBER_FORMAT.format(median(row.samples[column])) : ''
-    return (compareColumns(row, column)?.advantage ?? 1) < 1 ? `**${text}**` : text
+    return ((compareColumns(row, column)?.advantage ?? 1) < 1 ? `**${text}**` : text) + warmUpMark(row, column)
   }
   const cells = rows.map((row) => [`${row.label} (${row.unit})`, ...columns.map((column) => formatMedian(row, column))])
   return formatTable(['Measurement', ...columns], cells)
@@ -73,11 +76,16 @@ function formatCell(row: Row, column: string, rounds: number): string {
     NUMBER_FORMAT.format(value),
   )
   const count = samples.length === rounds ? '' : `; ${samples.length} of ${rounds} rounds`
-  const summary = samples.length === 1 ? `${middle} (one round)` : `${middle} (${lowest}–${highest}${count})`
+  const range = samples.length === 1 ? 'one round' : `${lowest}–${highest}${count}`
+  const summary = `${middle}${warmUpMark(row, column)} (${range})`
   const comparison = compareColumns(row, column)
   if (comparison === null) return summary
   const ratio = formatRatio(comparison.ratio)
   return `${summary}, ${comparison.advantage < 1 ? `**${ratio}**` : ratio}`
+}
+
+function warmUpMark({ stillWarming }: Row, column: string): string {
+  return stillWarming?.includes(column) ? '†' : ''
 }
 
 export function formatTable(header: readonly string[], rows: readonly string[][]): string {

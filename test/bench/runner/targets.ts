@@ -1,42 +1,64 @@
-// The performance targets of this version, relative to version 0.3.0, and their table for `scripts/bench --targets`.
+// The performance targets of this version, relative to version 0.5.0, and their table for `scripts/bench --targets`.
 
 import { median, type Results, type Row } from './results.ts'
 import { formatTable, NUMBER_FORMAT } from './tables.ts'
 
-/** The minimum ratio of the rates, by the label of the row. */
-const TARGETS: Readonly<Record<string, number>> = {
-  'Pages of 100 records, three brokers': 3,
-  'Pages of 1,000 records, three brokers': 2.2,
-  'Fetches of 100 records with gzip': 1.8,
-  'Fetches of 100 records with zstd': 1.8,
-  'Posts of 100 records with gzip': 1.4,
-  'Key reads': 1.4,
-  'Key reads of older records': 1.4,
-  'Fetches of one older record': 2,
+/** A bound on the ratio to the earlier version, or on the value itself. The row says whether higher is better. */
+type Target = { readonly ratio: number } | { readonly value: number }
+
+const CPU = 'server CPU µs per record'
+const CLUSTER_WORKER = { 'jobs/s': { ratio: 1.5 }, 'syncs per 1,000 jobs': { ratio: 0.5 } }
+
+/** The targets by the label and the unit of the row. Every other row must not be worse. */
+export const TARGETS: Readonly<Record<string, Readonly<Record<string, Target>>>> = {
+  'Three replicas, one worker, coordinator on the leader': CLUSTER_WORKER,
+  'Three replicas, one worker, coordinator elsewhere': CLUSTER_WORKER,
+  'A trickle to 500 partitions': { [CPU]: { ratio: 0.5 }, 'consumer bytes per record': { value: 1_000 } },
+  'Four groups': { [CPU]: { ratio: 0.6 } },
+  'Four groups, zstd': { [CPU]: { ratio: 0.6 } },
+  'Single records, synced, 32 connections': { 'records/s': { ratio: 1.15 } },
+  'Single records, unsynced, 32 connections': { 'records/s': { ratio: 1.15 } },
+  'Single jobs, one broker': { 'operations/s': { ratio: 1.15 } },
+  'One worker, 10 jobs at a time, synced': { 'jobs/s': { ratio: 1.15 } },
+  'One worker, 100 jobs at a time, synced': { 'jobs/s': { ratio: 1.15 } },
+  'Idle memory': { 'MiB resident': { ratio: 1 } },
 }
+
+/** A row without a target is worse if every round is worse by more than this share. */
+const NOISE = 0.05
+const MET = 'Met'
 
 /**
- * Returns a Markdown table of the rows that have values for both executables. A ratio is the median of the ratios of the
- * rounds, with their range.
+ * Returns a Markdown table of the rows that have a column for both executables. A ratio is the median of the ratios of
+ * the rounds, with their range.
  */
 export function formatTargets({ rows, beside }: Results): { table: string; isMet: boolean } {
-  const compare = ({ label, unit, better, samples }: Row): string[] => {
-    const [own, other] = [Object.values(samples)[0], samples[beside!]]
-    const ratios = own.slice(0, other.length).map((value, round) => value / other[round])
-    const ratio = median(ratios)
-    const target = better === 'higher' ? TARGETS[label] : undefined
-    return [
-      `${label} (${unit})`,
-      ...[own, other].map((values) => NUMBER_FORMAT.format(median(values))),
-      `${ratio.toFixed(2)} (${Math.min(...ratios).toFixed(2)}–${Math.max(...ratios).toFixed(2)})`,
-      ...(target === undefined ? ['None', ''] : [`≥ ${target}`, verdict(ratio >= target)]),
-    ]
-  }
-  const lines = rows.filter(({ samples }) => beside! in samples).map(compare)
+  const lines = rows.filter(({ samples }) => beside! in samples).map((row) => judgeRow(row, row.samples[beside!]))
   const table = formatTable(['Measurement', 'Naru', beside!, 'Ratio', 'Target', 'Result'], lines)
-  return { table, isMet: lines.every((cells) => cells.at(-1) !== verdict(false)) }
+  return { table, isMet: lines.every((cells) => cells.at(-1) === MET) }
 }
 
-function verdict(isMet: boolean): string {
-  return isMet ? 'Met' : '**Missed**'
+function judgeRow({ section, label, unit, better, samples }: Row, other: readonly number[]): string[] {
+  const title = `${section}: ${label} (${unit})`
+  const [own] = Object.values(samples)
+  const ratios = own.slice(0, other.length).map((value, round) => value / other[round])
+  if (ratios.length === 0) return [title, '', '', '', '', '**Failed**']
+  const ratio = median(ratios).toFixed(2)
+  const cells = (goal: string, isMet: boolean): string[] => [
+    title,
+    ...[own, other].map((values) => NUMBER_FORMAT.format(median(values))),
+    `${ratio} (${Math.min(...ratios).toFixed(2)}–${Math.max(...ratios).toFixed(2)})`,
+    goal,
+    isMet ? MET : '**Missed**',
+  ]
+  const [sign, direction] = better === 'higher' ? ['≥', 1] : ['≤', -1]
+  const target = TARGETS[label]?.[unit]
+  if (target === undefined)
+    return cells(
+      'Not worse',
+      ratios.some((one) => direction * (one - 1) >= -NOISE),
+    )
+  return 'ratio' in target
+    ? cells(`${sign} ${target.ratio}×`, direction * (Number(ratio) - target.ratio) >= 0)
+    : cells(`${sign} ${target.value}`, direction * (median(own) - target.value) >= 0)
 }

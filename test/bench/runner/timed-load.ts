@@ -67,9 +67,8 @@ export async function compareVariants(
     },
   }
   const variants = Object.entries(loads).map(([name, load]) => ({ name, load }))
-  for (const { load } of variants) await run.warmUp([run.options.naru], (_, seconds) => load(seconds))
-  await run.interleave(rateAndCpuMetrics(section, label, 'record'), variants, async ({ load }) => {
+  await run.interleaveRates(rateAndCpuMetrics(section, label, 'record'), variants, async ({ load }, { seconds }) => {
     await beforeRound?.()
-    return measureLoad(broker, load, run.options.seconds)
+    return measureLoad(broker, load, seconds)
   })
 }

@@ -2,9 +2,9 @@
 
 import type { Deployment } from './deployment.ts'
 import type { ToolPaths } from './install.ts'
-import { type LoadResult, type LoadSpec, runLoad, type Workload } from './load.ts'
+import { type LoadResult, type LoadSpec, runLoad, timingOf, type Workload } from './load.ts'
 import { runCommand, waitFor } from './processes.ts'
-import type { Durability, ServerNode } from './systems.ts'
+import { type Durability, HOST, type ServerNode } from './systems.ts'
 
 export interface TopicOptions {
   readonly durability: Durability
@@ -23,8 +23,6 @@ export interface LoadContext {
 }
 
 const FLUSH_MODES: Record<Durability, string> = { synced: 'group', unsynced: 'os' }
-/** The servers are already warm, so a round only needs to open its connections. */
-const ROUND_WARMUP_SECONDS_MAX = 0.3
 
 /** Only a client that retries uses more partitions than this. */
 const FIRST_WRITES_MAX = 64
@@ -38,6 +36,7 @@ export class BenchTopic {
   leaders: readonly ServerNode[]
   readonly #context: LoadContext
   readonly #options: Required<TopicOptions>
+  #queue = 'jobs'
 
   private constructor(context: LoadContext, deployment: Deployment, options: TopicOptions) {
     this.deployment = deployment
@@ -69,6 +68,7 @@ export class BenchTopic {
       system: this.deployment.system.protocol,
       workload,
       topic: this.name,
+      queue: this.#queue,
       targets: this.leaders.map(({ port }, partition) => ({ port, partition })),
       partitions,
       replicas,
@@ -79,14 +79,29 @@ export class BenchTopic {
       isCompressed: false,
       batchBytes: 1_000_000,
       client: this.deployment.system.client,
-      seconds,
-      warmupSeconds: Math.min(seconds / 4, ROUND_WARMUP_SECONDS_MAX),
+      ...timingOf(seconds),
       recordBytes: 100,
       records: 0,
       concurrency: 1,
       ratePerS: 0,
     }
     return runLoad(tools, this.deployment, { ...defaults, ...spec }, onMeasuring)
+  }
+
+  /** Creates Naru's queue. Its name decides whether the leader of the first partition is also its coordinator. */
+  async placeQueue(isOnLeader: boolean): Promise<void> {
+    let attempt = 0
+    this.#queue = await waitFor(`a queue of ${this.name}`, async () => {
+      const name = `jobs-${attempt}`
+      const url = `http://${HOST}:${this.leaders[0].port}/v1/topics/${this.name}/queues/${name}`
+      await fetch(url, { method: 'PUT', headers: { 'content-type': 'application/json' }, body: '{}' })
+      const { ok, headers } = await fetch(url)
+      if (!ok) return null
+      // A broker names the coordinator only if that is another broker.
+      if (headers.has('naru-leader') !== isOnLeader) return name
+      if ((await fetch(url, { method: 'DELETE' })).ok) attempt++
+      return null
+    })
   }
 
   /** Deletes the topic. */

@@ -80,7 +80,7 @@ export async function compareFeeds(run: ComparisonRun): Promise<void> {
     using sockets = new DisposableStack()
     const contenders: { name: string; deployment: Deployment; load: TimedLoad }[] = []
     const hasNats = run.select('nats').length > 1
-    const feeds = [await openNaruFeed(run, run.options.naru, isPrivate)]
+    const feeds = await Array.fromAsync(run.select('beside'), (system) => openNaruFeed(run, system, isPrivate))
     if (hasNats) feeds.push(await openNatsFeed(run, isPrivate))
     if (hasNats && isPrivate) feeds.push(await openJetStreamFeed(run))
     for (const { deployment, deliveries, publish } of feeds) {
@@ -96,14 +96,13 @@ export async function compareFeeds(run: ComparisonRun): Promise<void> {
         if (isPrivate) await deliveries.reach(sent)
         return count
       }
-      await run.warmUp([deployment.system], (_, seconds) => load(seconds))
       contenders.push({ name: deployment.system.name, deployment, load })
     }
     const label = `${isPrivate ? 'Private feeds' : 'Broadcast'}, ${SUBSCRIBERS.toLocaleString('en-US')} subscribers`
-    await run.interleave(
+    await run.interleaveRates(
       rateAndCpuMetrics('WebSocket subscribers', label, 'record'),
       contenders,
-      ({ deployment, load }) => measureLoad(deployment, load, run.options.seconds),
+      ({ deployment, load }, { seconds }) => measureLoad(deployment, load, seconds),
     )
   }
 }

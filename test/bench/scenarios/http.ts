@@ -94,11 +94,12 @@ async function compareLoad(
   for (const topic of topics) {
     const { deployment } = topic
     const load = await prepare(topic)
-    await run.warmUp([deployment.system], (_, seconds) => load(seconds * deployment.nodes.length))
     contenders.push({ name: deployment.system.name, deployment, load })
   }
-  await run.interleave(rateAndCpuMetrics('Plain HTTP', label, 'operation'), contenders, ({ deployment, load }) =>
-    measureLoad(deployment, load, run.options.seconds),
+  await run.interleaveRates(
+    rateAndCpuMetrics('Plain HTTP', label, 'operation'),
+    contenders,
+    ({ deployment, load }, { seconds }) => measureLoad(deployment, load, seconds),
   )
 }
 

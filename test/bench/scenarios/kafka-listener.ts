@@ -1,11 +1,12 @@
 // Runs the same franz-go program against Naru's Kafka listener and against Kafka. Naru's own API is measured beside them.
 
-import type { LoadSpec, Workload } from '../runner/load.ts'
+import type { LoadSpec, Timing, Workload } from '../runner/load.ts'
 import { waitFor } from '../runner/processes.ts'
+import { rateAndCpuMetrics } from '../runner/results.ts'
 import type { ComparisonRun } from '../runner/run.ts'
 import { type Durability, HOST, type ServerNode, type System } from '../runner/systems.ts'
 import { BenchTopic } from '../runner/topic.ts'
-import { cpuMetric, rateAndCpu, rateMetric, warmUpClusters } from './throughput.ts'
+import { cpuMetric, rateAndCpu, rateMetric } from './throughput.ts'
 
 const SECTION = 'Kafka listener'
 const CONSUMER_SECTION = 'Kafka consumers'
@@ -39,14 +40,14 @@ export async function compareKafkaListener(run: ComparisonRun): Promise<void> {
 
 export async function compareReplicatedKafkaListener(run: ComparisonRun): Promise<void> {
   // A topic that is created before all brokers have joined would get fewer replicas.
-  for (const { clusterPort } of (await run.deploy(withListener(run.options.naru), 3, 'synced')).nodes)
+  const clusters = await Array.fromAsync(run.select('beside'), (naru) => run.deploy(withListener(naru), 3, 'synced'))
+  for (const { clusterPort } of clusters.flatMap(({ nodes }) => nodes))
     await waitFor('a broker', () =>
       fetch(`http://${HOST}:${clusterPort}/readyz`).then(
         ({ ok }) => ok || null,
         () => null,
       ),
     )
-  await warmUpClusters(run, [withListener(run.options.naru), ...run.select('kafka')])
   await measureRow(run, 3, { ...BATCHES, label: 'Three replicas, 1 KB batches' })
 }
 
@@ -55,13 +56,10 @@ export async function compareKafkaConsumers(run: ComparisonRun): Promise<void> {
   for (const compression of ['none', 'zstd']) {
     // Kafka returns batches as they were written, so it takes part only once.
     const systems = (compression === 'none' ? run.select('beside', 'kafka') : run.select('beside')).map((system) =>
-      system.protocol === 'naru'
-        ? withListener(system, system.name, `--kafka-fetch-compression=${compression}`)
-        : system,
+      system.protocol === 'naru' ? withListener(system, compression) : system,
     )
     await measureGroups(run, systems, compression === 'none' ? 'Four groups' : 'Four groups, zstd')
     if (compression === 'none') await measureTrickle(run, systems)
-    await run.stopDeployments()
   }
 }
 
@@ -69,12 +67,12 @@ async function measureGroups(run: ComparisonRun, systems: readonly System[], lab
   const contenders = await Array.fromAsync(systems, async (system) => {
     const topic = await run.createTopic(system, 1, 'synced')
     const { records } = await topic.run('batches', { ...SMALL, records: GROUP_RECORDS, seconds: 60, warmupSeconds: 0 })
-    const read = (seconds: number) => topic.run('groups', { records, concurrency: 4, seconds })
-    await read(run.options.warmupSeconds)
-    return { name: system.name, read }
+    return { name: system.name, deployment: topic.deployment, topic, records }
   })
   const metrics = [{ ...rateMetric(CONSUMER_SECTION, label), isCharted: false }, cpuMetric(CONSUMER_SECTION, label)]
-  await run.interleave(metrics, contenders, async ({ read }) => rateAndCpu(await read(run.options.seconds)))
+  await run.interleaveRates(metrics, contenders, async ({ topic, records }, timing) =>
+    rateAndCpu(await topic.run('groups', { records, concurrency: 4, ...timing })),
+  )
 }
 
 async function measureTrickle(run: ComparisonRun, systems: readonly System[]): Promise<void> {
@@ -83,48 +81,56 @@ async function measureTrickle(run: ComparisonRun, systems: readonly System[]): P
       durability: 'synced',
       partitions: 500,
     })
-    await topic.run('trickle', { seconds: run.options.warmupSeconds })
-    return { name: system.name, topic }
+    return { name: system.name, deployment: topic.deployment, topic }
   })
-  const cpu = cpuMetric(CONSUMER_SECTION, 'A trickle to 500 partitions')
-  await run.interleave([cpu, { ...cpu, unit: 'consumer bytes per record' }], contenders, async ({ topic }) => {
-    const result = await topic.run('trickle', { warmupSeconds: 1 })
-    return [rateAndCpu(result)[1], result.consumerBytes / result.records]
+  const metrics = rateAndCpuMetrics(CONSUMER_SECTION, 'A trickle to 500 partitions', 'record')
+  metrics.push({ ...metrics[1], unit: 'consumer bytes per record' })
+  await run.interleaveRates(metrics, contenders, async ({ topic }, { seconds }) => {
+    // A new consumer must first open its session and read the earlier records.
+    const result = await topic.run('trickle', { seconds, warmupSeconds: seconds / 4 })
+    return [...rateAndCpu(result), result.consumerBytes / result.records]
   })
 }
 
 /** Serves Kafka clients on a node's main port, and HTTP on its other one. Naru always syncs in this scenario. */
-function withListener(naru: System, name = LISTENER, ...flags: string[]): System {
+function withListener(naru: System, compression = 'none'): System {
   const onOtherPort = (node: ServerNode): ServerNode => ({ ...node, port: node.clusterPort })
   return {
     ...naru,
-    name,
+    variant: `listener, ${compression}`,
     protocol: 'kafka',
     configure: async (node, cluster, durability) => [
       ...(await naru.configure(onOtherPort(node), cluster.map(onOtherPort), durability)),
       `--kafka-port=${node.port}`,
-      ...flags,
+      `--kafka-fetch-compression=${compression}`,
     ],
   }
 }
 
 async function measureRow(run: ComparisonRun, size: number, { label, workload, spec }: Row): Promise<void> {
-  const { seconds, warmupSeconds } = run.options
+  const { beside } = run.options
   const [naru, ...kafka] = run.select('kafka')
   const durabilities: Durability[] = workload === 'consume' ? ['synced'] : ['unsynced', 'synced']
-  const contenders = [
+  const columns = [
     { name: LISTENER, system: withListener(naru), durability: 'synced' as const },
+    ...(beside === null ? [] : [{ name: beside.name, system: withListener(beside), durability: 'synced' as const }]),
     ...kafka.flatMap((system) =>
       durabilities.map((durability) => ({ name: `${system.name}, ${durability}`, system, durability })),
     ),
     { name: 'Naru, HTTP', system: naru, durability: 'synced' as const },
   ]
+  const contenders = await Array.fromAsync(columns, async (column) => {
+    // Some labels are also those of rows in the summary.
+    return { ...column, isDetail: true, deployment: await run.deployWarm(column.system, size, column.durability) }
+  })
   await using topics = new AsyncDisposableStack()
   const filled = new Map<System, { topic: BenchTopic; records: number }>()
-  const measure = async ({ system, durability }: (typeof contenders)[number], seconds: number): Promise<number[]> => {
+  const measure = async ({ system, durability }: (typeof contenders)[number], timing: Timing): Promise<number[]> => {
     if (workload !== 'consume') {
       await using topic = await run.createTopic(system, size, durability)
-      return rateAndCpu(await topic.run(workload, { ...spec, seconds, records: PRODUCED_BYTES_MAX / spec.recordBytes }))
+      return rateAndCpu(
+        await topic.run(workload, { ...spec, ...timing, records: PRODUCED_BYTES_MAX / spec.recordBytes }),
+      )
     }
     if (!filled.has(system)) {
       const topic = topics.use(await run.createTopic(system, size, durability))
@@ -132,12 +138,8 @@ async function measureRow(run: ComparisonRun, size: number, { label, workload, s
       filled.set(system, { topic, records: (await topic.run('batches', fill)).records })
     }
     const { topic, records } = filled.get(system)!
-    return rateAndCpu(await topic.run(workload, { ...spec, seconds, records, returnsBytes: true }))
+    return rateAndCpu(await topic.run(workload, { ...spec, ...timing, records, returnsBytes: true }))
   }
-  // The JVM compiles its request path during the first load, and does so sooner without syncs.
-  const isFirstLoad = workload === 'single'
-  for (const one of contenders)
-    await measure(one, isFirstLoad && one.durability === 'unsynced' ? warmupSeconds : seconds)
   const metrics = [{ ...rateMetric(SECTION, label), isCharted: false }, cpuMetric(SECTION, label)]
-  await run.interleave(metrics, contenders, (one) => measure(one, seconds))
+  await run.interleaveRates(metrics, contenders, measure)
 }

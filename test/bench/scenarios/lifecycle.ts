@@ -4,7 +4,7 @@ import { Admin, Producer } from '../../../src/client/index.ts'
 import type { Deployment } from '../runner/deployment.ts'
 import { readMemoryMiB, runCommand } from '../runner/processes.ts'
 import type { Metric } from '../runner/results.ts'
-import type { ComparisonRun } from '../runner/run.ts'
+import type { ComparisonRun, Samples } from '../runner/run.ts'
 import type { System } from '../runner/systems.ts'
 import type { BenchTopic } from '../runner/topic.ts'
 
@@ -20,12 +20,8 @@ function costMetric(section: string, label: string, unit: string, isCharted = fa
 }
 
 export async function compareFailover(run: ComparisonRun): Promise<void> {
-  const contenders = run.select('kafka', 'nats').map((system) => {
-    const rounds = system.protocol === 'naru' ? run.options.rounds : run.options.peerFailoverRounds
-    return { name: system.name, system, rounds }
-  })
   const metric = costMetric('Replication', 'Write pause after the leader is killed', 'ms', true)
-  await run.interleave([metric], contenders, async ({ system }) => {
+  await run.interleave([metric], run.select('beside', 'kafka', 'nats'), async (system) => {
     // A new topic has all three replicas in sync only after the server killed in the previous round has rejoined.
     const topic = await run.createTopic(system, 3, 'synced')
     const { deployment, leaders } = topic
@@ -105,7 +101,6 @@ export async function compareManyPartitions(run: ComparisonRun): Promise<void> {
   const metrics = [
     costMetric(SECTION, 'Restart with 10,000 partitions', 'ms'),
     costMetric(SECTION, 'Restart until all 10,000 partitions are open', 'ms'),
-    costMetric(SECTION, 'Idle CPU with 10,000 partitions', '% of a core'),
   ]
   await run.interleave(metrics, systems, async (system) => {
     const deployment = await run.deploy(system, 1, 'synced')
@@ -116,17 +111,29 @@ export async function compareManyPartitions(run: ComparisonRun): Promise<void> {
     // The topic list waits for the topics that are still opening.
     await (await fetch(`${deployment.url}/v1/topics`)).bytes()
     const openMs = performance.now() - startedAt
-
-    const idleSeconds = Math.min(10 * run.options.seconds, IDLE_CPU_SECONDS_MAX)
-    // The first rounds after a restart open and close the files of every partition.
-    await Bun.sleep(3_000 * idleSeconds)
-    const cpuSecondsBefore = deployment.cpuSeconds
-    await Bun.sleep(1_000 * idleSeconds)
-    const idlePercent = (100 * (deployment.cpuSeconds - cpuSecondsBefore)) / idleSeconds
     // A broker that stayed up would take CPU time from the other executable's restart.
     await deployment.stop('SIGTERM')
-    return [restartMs, openMs, idlePercent]
+    return [restartMs, openMs]
   })
+  await measureIdleCpu(run, await Promise.all(systems.map((system) => run.deploy(system, 1, 'synced'))))
+}
+
+/** Idle brokers do not compete for the cores, so all are measured at the same time. */
+async function measureIdleCpu(run: ComparisonRun, deployments: readonly Deployment[]): Promise<void> {
+  await Promise.all(deployments.map((deployment) => deployment.start()))
+  for (const { url } of deployments) await (await fetch(`${url}/v1/topics`)).bytes()
+  const idleSeconds = Math.min(10 * run.options.seconds, IDLE_CPU_SECONDS_MAX)
+  // The first rounds after a restart open and close the files of every partition.
+  await Bun.sleep(3_000 * idleSeconds)
+  const metric = costMetric(SECTION, 'Idle CPU with 10,000 partitions', '% of a core')
+  const sampleOne = (deployment: Deployment): Promise<Samples<System>> =>
+    run.sample(metric.label, [deployment.system], async () => {
+      const cpuSecondsBefore = deployment.cpuSeconds
+      await Bun.sleep(1_000 * idleSeconds)
+      return [(100 * (deployment.cpuSeconds - cpuSecondsBefore)) / idleSeconds]
+    })
+  const samples = new Map((await Promise.all(deployments.map(sampleOne))).flatMap((one) => [...one]))
+  run.addRows([metric], samples, [...samples.keys()], ({ name }) => name)
 }
 
 /** Creates the wide topics, with one record in each partition. */

@@ -50,28 +50,32 @@ func consumeInGroups(driver) loadResult {
 	for i := range clients {
 		clients[i] = newKafkaClient(kgo.ConsumeTopics(spec.Topic), kgo.FetchMaxWait(50*time.Millisecond), kgo.ConsumerGroup(fmt.Sprint(time.Now().UnixNano(), "-", i)))
 	}
-	readOnce := func() {
+	// read returns when each group has read limit records, or at the deadline, because a pass can take many seconds.
+	read := func(limit int, deadline time.Time) int {
 		var readers sync.WaitGroup
+		var total atomic.Int64
 		for _, client := range clients {
-			readers.Add(1)
-			go func() {
-				defer readers.Done()
-				for records := 0; records < spec.Records; {
+			readers.Go(func() {
+				records := 0
+				for records < limit && time.Now().Before(deadline) {
 					fetches := client.PollFetches(context.Background())
 					check(fetches.Err())
 					records += fetches.NumRecords()
 				}
-			}()
+				total.Add(int64(records))
+			})
 		}
 		readers.Wait()
+		return int(total.Load())
 	}
-	readOnce()
+	// A member can seek only after it has its partition.
+	read(1, time.Now().Add(workloadTimeout))
 	start, records := startMeasuring(), 0
-	for ; time.Since(start) < duration(spec.Seconds); records += spec.Records * len(clients) {
+	for deadline := start.Add(duration(spec.Seconds)); time.Now().Before(deadline); {
 		for _, client := range clients {
 			client.SetOffsets(map[string]map[int32]kgo.EpochOffset{spec.Topic: {0: {Epoch: -1, Offset: 0}}})
 		}
-		readOnce()
+		records += read(spec.Records, deadline)
 	}
 	return loadResult{Records: records, Seconds: time.Since(start).Seconds()}
 }

@@ -27,6 +27,7 @@ func (t target) address() string {
 
 type loadSpec struct {
 	System, Workload, Topic string
+	Queue                   string
 	Targets                 []target
 	Concurrency             int
 	RecordBytes             int

@@ -54,9 +54,9 @@ func (naruDriver) connectToKeys(s *socket, to target) (func(int, []byte) error, 
 }
 
 func (naruDriver) connectWorker(s *socket, to target) func() error {
-	const request = "%s /v1/topics/%s/queues/jobs%s HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+	const request = "%s /v1/topics/%s/queues/%s%s HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
 	call := func(method, action, body string) error {
-		must(fmt.Fprintf(s, request, method, spec.Topic, action, to.address(), len(body), body))
+		must(fmt.Fprintf(s, request, method, spec.Topic, spec.Queue, action, to.address(), len(body), body))
 		return readHTTPResponse(s)
 	}
 	// The coordinator of a new cluster may still be loading.
