@@ -40,6 +40,8 @@ const CONCURRENT_CONVERSIONS_MAX = 3
 /** A response names at most this many invalid records of a batch. */
 const RECORD_FAULTS_MAX = 100
 const STEP_BYTES = 8 * 1024
+/** A header can take far longer than its few bytes suggest, so it counts as this many more. */
+const HEADER_COST_BYTES = 16
 const COPY_STEP_BYTES = 512 * 1024
 /** zstd compresses this much at level 1 in about three milliseconds. Larger parts use another thread. */
 const SYNC_COMPRESSION_BYTES_MAX = 1024 * 1024
@@ -211,7 +213,7 @@ class InboundConverter {
     const { batch, parser, config, faults } = conversion
     const { record } = parser
     for (
-      const end = parser.at + STEP_BYTES;
+      let end = parser.at + STEP_BYTES;
       parser.at < end && conversion.index < batch.recordCount;
       conversion.index++
     ) {
@@ -219,6 +221,7 @@ class InboundConverter {
       const text = parser.next()
       if (text === LONG_VALUE) return text
       if (text !== null) return new RecordFailure([...faults, { error: 'INVALID_RECORD', index, text }])
+      end -= HEADER_COST_BYTES * record.headerCount
       const unfit = findRecordFault(config, record)
       const fault = unfit === 'key-required' ? KEY_REQUIRED : findKafkaFault(config, record)
       if (fault !== null && faults.push({ ...fault, index }) === RECORD_FAULTS_MAX) return new RecordFailure(faults)

@@ -9,11 +9,12 @@ import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { uuidOfTopic } from '../protocol/identifiers.ts'
 import { topicFailure } from '../protocol/refusals.ts'
 import { clusterOperations, topicOperations } from './authorized-operations.ts'
-import { type Call, distinctBy } from './call.ts'
+import type { Call } from './call.ts'
 import { clusterIdentity, departingBrokers, isListed, type KafkaNode, reachableBrokers } from './cluster.ts'
 import { findTopic, findTopicByUuid, UNKNOWN_PARTITION } from './leaders.ts'
 import { defaultPartitioner } from './topics.ts'
 
+type NamedTopic = NonNullable<KafkaRequest<'Metadata'>['topics']>[number]
 type TopicMetadata = NonNullable<KafkaResponse<'Metadata'>['topics']>[number]
 
 export async function metadata(request: KafkaRequest<'Metadata'>, call: Call): Promise<KafkaResponse<'Metadata'>> {
@@ -29,7 +30,7 @@ export async function metadata(request: KafkaRequest<'Metadata'>, call: Call): P
       ? topicOperations(call.caller, topic.name)
       : undefined,
   })
-  const describeNamed = async ({ name, topicId }: { name: string | null; topicId: string }): Promise<TopicMetadata> => {
+  const describeNamed = async ({ name, topicId }: NamedTopic): Promise<TopicMetadata> => {
     const topic =
       topicId === NO_UUID
         ? await findOrCreateTopic(call, name ?? '', request.allowAutoTopicCreation)
@@ -42,10 +43,7 @@ export async function metadata(request: KafkaRequest<'Metadata'>, call: Call): P
           Iterator.from(call.broker.image.topics()).filter(({ name }) => isListed(call, name)),
           describe,
         )
-      : await call.map(
-          distinctBy(named, ({ name, topicId }) => (topicId === NO_UUID ? name : topicId)),
-          describeNamed,
-        )
+      : await call.map(await distinctTopics(named, call), describeNamed)
   return {
     ...clusterIdentity(call),
     brokers: [...brokers.values(), ...departing],
@@ -54,6 +52,13 @@ export async function metadata(request: KafkaRequest<'Metadata'>, call: Call): P
       ? clusterOperations(call.caller)
       : undefined,
   }
+}
+
+/** Like `distinctBy`, but in time slices, because a client can name every topic of a large cluster. */
+async function distinctTopics(named: readonly NamedTopic[], call: Call): Promise<Iterable<NamedTopic>> {
+  const topics = new Map<string | null, NamedTopic>()
+  await call.map(named, (one) => void topics.set(one.topicId === NO_UUID ? one.name : one.topicId, one))
+  return topics.values()
 }
 
 async function findOrCreateTopic(call: Call, name: string, mayCreate: boolean): Promise<TopicImage | Failure> {

@@ -103,7 +103,9 @@ function findRefusal(part: object, outerName: string): (Refusal & { name: string
   const { errorCode, name = outerName } = part as { errorCode?: number; name?: string }
   const refusal = REFUSALS.get(errorCode)
   if (refusal !== undefined) return { ...refusal, name }
-  for (const list of Object.values(part)) {
+  // A response can have tens of thousands of parts, so this allocates nothing for them.
+  for (const field in part) {
+    const list = (part as Record<string, unknown>)[field]
     if (!Array.isArray(list)) continue
     for (const entry of list as unknown[]) {
       if (typeof entry !== 'object' || entry === null || ArrayBuffer.isView(entry)) break
