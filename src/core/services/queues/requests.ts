@@ -237,6 +237,8 @@ export interface JobCancelResult {
   readonly isCancelled: boolean
   /** Set instead of `job` if the job is not due yet. */
   readonly delayed?: { readonly deliverAt: number }
+  /** Set if another job with the id is known to be delayed and not cancelled. */
+  readonly leavesDelayed?: true
   /** With `all`, the number of jobs that this request has cancelled. */
   readonly count?: number
   /** Set if the search for an id must continue. */

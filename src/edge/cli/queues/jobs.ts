@@ -73,7 +73,7 @@ export function addJobCommands(
 
   sub(
     'cancel <topic> <queue> [id]',
-    'cancel the newest job with this id, whether it is delayed, waiting, running, retrying or dead',
+    'cancel the newest waiting, running, retrying or dead job with this id, or else a delayed one',
   )
     .addOption(new Option('--all', 'cancel every job with this id').conflicts('record'))
     .option('--record <partition:offset>', 'select the job by its position instead', parseRecordLocation)
@@ -106,6 +106,7 @@ async function cancelJob(path: string, id: string | undefined, options: CancelOp
     throw new CommandError(
       pages.some(({ job }) => job !== null) ? 'the job has already finished' : 'the queue has no such job',
     )
+  if (result.leavesDelayed) warn('another job with this id is delayed and will run. To cancel it too, pass --all')
   const count = options.all === true ? pages.reduce((sum, page) => sum + page.count!, 0) : undefined
   if (options.json === true) return printJson({ ...result, count, before: undefined })
   if (count !== undefined) return print(`cancelled ${count} ${count === 1 ? 'job' : 'jobs'}\n`)

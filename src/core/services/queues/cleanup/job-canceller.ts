@@ -39,6 +39,8 @@ type Search = Target &
 
 const MOVED = { kind: 'moved' } as const
 const MOVING_WAIT_MS = 5_000
+/** How long the cancellation of a job in the topic waits for the coordinator of the delayed jobs. */
+const DELAYED_WAIT_MS = 200
 const NOT_FOUND: JobCancelResult = { job: null, isCancelled: false }
 const HIDDEN: QueueServiceRefusal = { kind: 'job-hidden' }
 const UNREADABLE: QueueServiceRefusal = { kind: 'unreadable', refusal: { kind: 'loading' } }
@@ -82,18 +84,27 @@ export class JobCanceller {
     return 'keyHash' in found ? this.#cancelRecord(target, found) : found
   }
 
-  /** Selects by the time at which a job was accepted, even if it is cancelled, so that a retry selects the same job. */
-  async #cancelNewest(search: Search): Promise<Outcome> {
+  /** Cancels the newest job in the topic. Only if there is none to cancel does it need the delayed jobs. */
+  async #cancelNewest(search: Search, knownJobs?: readonly DelayedJob[]): Promise<Outcome> {
     const { route, state, settings, before } = search
     const finder = new JobFinder(this.#context, route, settings, search, state)
-    const jobs = await finder.findDelayed()
-    if (jobs === null) return UNREADABLE
-    const delayed = jobs.at(0)
-    const record = await finder.findRecord(null, [], before, delayed?.scheduledAt)
-    if (delayed !== undefined) {
-      const isReplaced = record !== null && record.acceptedAt > delayed.scheduledAt && !hasRun(state, record)
-      if (!isReplaced) return this.#cancelDelayed(search, [delayed])
+    const lookup = knownJobs === undefined ? finder.findDelayed() : Promise.resolve(knownJobs)
+    const jobs = await this.#context.timers.within(DELAYED_WAIT_MS, lookup)
+    const delayed = jobs?.at(0)
+    const starts = new Map(state.view.places.map((place) => [place.partition, place.firstHeld ?? place.nextOffset]))
+    const offsetOf = (partition: number): number =>
+      Math.min(starts.get(partition) ?? 0, ...(state.partitions.get(partition)?.cancelled.lowest(1) ?? []))
+    const record = await finder.findRecord(null, [], before, delayed && { time: delayed.scheduledAt, offsetOf })
+    if (record !== null && precedesDelayed(state, record, delayed))
+      return withRemaining(await this.#cancelRecord(search, record), jobs ?? [])
+    const mayMissJob = finder.unsearched.entries().some(([partition, end]) => end > (starts.get(partition) ?? 0))
+    if (record === null && mayMissJob) return withContinuation(NOT_FOUND, finder)
+    if (!jobs) {
+      // A job may become due before a late reply, so the topic is searched again.
+      const late = await lookup
+      return late === null ? UNREADABLE : this.#cancelNewest(search, late)
     }
+    if (delayed !== undefined) return withRemaining(await this.#cancelDelayed(search, [delayed]), jobs.slice(1))
     if ((record === null || hasRun(state, record)) && (await finder.isHidden())) return HIDDEN
     return record === null ? withContinuation(NOT_FOUND, finder) : this.#cancelRecord(search, record)
   }
@@ -200,6 +211,19 @@ export class JobCanceller {
       ? NOT_FOUND
       : { partition, offset, keyHash: slice.keyHashes[0], batch: slice.batches[0] }
   }
+}
+
+/** Whether an id selects the record instead of a delayed job. It does if it is cancelled, so that a retry changes nothing. */
+function precedesDelayed(queue: QueueState, record: JobRecord, delayed: DelayedJob | undefined): boolean {
+  if (record.isCancelled) return delayed !== undefined && record.rankedAt > delayed.scheduledAt
+  const isCancelled = queue.partitions.get(record.partition)?.cancelled.has(record.offset) === true
+  return isCancelled || jobStateOf(queue, record, record.keyHash) !== 'finished'
+}
+
+function withRemaining(outcome: Outcome, others: readonly DelayedJob[]): Outcome {
+  return 'kind' in outcome || others.every(({ isCancelled }) => isCancelled)
+    ? outcome
+    : { ...outcome, leavesDelayed: true }
 }
 
 function withContinuation(result: JobCancelResult, { unsearched }: JobFinder): JobCancelResult {

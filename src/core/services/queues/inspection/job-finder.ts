@@ -41,8 +41,8 @@ export interface JobRecord extends JobPosition {
   /** The batch may include other records. */
   readonly batch: Uint8Array
   readonly keyHash: number | null
-  /** The time at which the job was sent, which precedes `appendedAt` if it was delayed. */
-  readonly acceptedAt: number
+  /** Equals `appendedAt`, but a job that was cancelled before it was due ranks by the time at which it was sent. */
+  readonly rankedAt: number
   readonly isExpired: boolean
   /** Whether the job was cancelled before it was due. */
   readonly isCancelled: boolean
@@ -140,13 +140,13 @@ export class JobFinder {
 
   /**
    * Returns the newest record with the id. `hint` is the position that its result names. `before` continues a search,
-   * which may stop at the append time `since`.
+   * which may stop once it has passed both the append time and the partition's offset in `floor`.
    */
   async findRecord(
     hint: RecordLocation | null,
     places: readonly QueuePartitionPosition[],
     before?: readonly RecordLocation[],
-    since = 0,
+    floor?: { readonly time: number; offsetOf(partition: number): number },
   ): Promise<JobRecord | null> {
     let ranges = await this.#fetchRanges(before)
     this.#deadlineMs = this.#context.fetchPath.monotonicMs() + DURATION_MS_MAX
@@ -170,8 +170,9 @@ export class JobFinder {
           for (const { partition, until } of ranges) this.unsearched.getOrInsert(partition, until)
           return newest
         }
-        // A job that was sent during the delay of another one precedes it in the log.
-        const time = from > (starts.get(range.partition) ?? 0) ? 'acceptedAt' : 'appendedAt'
+        const since = floor !== undefined && from <= floor.offsetOf(range.partition) ? floor.time : 0
+        // A job that was sent during the delay of a cancelled one precedes it in the log.
+        const time = from > (starts.get(range.partition) ?? 0) ? 'rankedAt' : 'appendedAt'
         const isRestOlder =
           (found !== null && found[time] === found.appendedAt) ||
           this.#searchedSince < Math.max(newest?.[time] ?? 0, since)
@@ -182,11 +183,15 @@ export class JobFinder {
     return newest
   }
 
-  /** Selects the job that was sent last, unless it has run and the other one became due after it. */
+  /** Selects the job that was appended last, unless it arrived cancelled and its successor has not run. */
   #newerOf(a: JobRecord | null, b: JobRecord): JobRecord {
     if (a === null) return b
-    const [first, last] = (a.appendedAt - b.appendedAt || a.offset - b.offset) > 0 ? [b, a] : [a, b]
-    return first.acceptedAt > last.acceptedAt && this.#queue !== null && !hasRun(this.#queue, first) ? first : last
+    const [first, last] = (a.partition === b.partition ? a.offset > b.offset : a.appendedAt > b.appendedAt)
+      ? [b, a]
+      : [a, b]
+    return last.isCancelled && first.rankedAt > last.rankedAt && this.#queue !== null && !hasRun(this.#queue, first)
+      ? first
+      : last
   }
 
   get #isAtLimit(): boolean {
@@ -246,7 +251,10 @@ export class JobFinder {
           const keyHash = slice.keyHashes[slice.offsets.indexOf(offset)]
           const isCancelled = cancellationTest({ topicId: this.#route.topic.id, queue: this.#request.queue })(record)
           const match = {
-            acceptedAt: Math.min(Number(readRecordHeader(record, SCHEDULED_AT_HEADER)) || appendedAt, appendedAt),
+            rankedAt: Math.min(
+              (isCancelled && Number(readRecordHeader(record, SCHEDULED_AT_HEADER))) || appendedAt,
+              appendedAt,
+            ),
             partition,
             offset,
             appendedAt,

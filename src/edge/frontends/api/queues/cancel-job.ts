@@ -21,7 +21,9 @@ export const CancelJobRequestSchema = z
           .string()
           .min(1)
           .max(limits.JOB_ID_CHARS_MAX)
-          .describe('Id of the job. It selects the newest job with that id.'),
+          .describe(
+            'Id of the job. It selects the newest job in the topic with that id, or a delayed one if that is absent or has run.',
+          ),
         all: z.boolean().optional().describe('If true, cancels every job with the id instead of the newest.'),
         before: SearchPositions.describe('Continues a search: the `before` value of the previous response.'),
       }),
@@ -44,6 +46,10 @@ export const JobCancellationSchema = z
       .object({ deliverAt: z.int().describe('Time when the job was to become due, in Unix milliseconds.') })
       .optional()
       .describe('Present if the job is not due yet. Other queues and consumers still get its record.'),
+    leavesDelayed: z
+      .boolean()
+      .optional()
+      .describe('True if another job with the id is known to be delayed. It runs unless you pass `all`.'),
     count: z.int().min(0).optional().describe('With `all`, the number of jobs that this request has cancelled.'),
     before: SearchPositions.describe(
       'Present if the search for the id is incomplete. Repeat the request with this value.',
