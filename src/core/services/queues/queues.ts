@@ -15,7 +15,14 @@ import {
 import { FEATURE_LEVELS, hasFeature, isArchived, QUEUES_TOPIC, type Feature } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { Clock, Codec, EventLogger, Random } from '../../foundation/ports/index.ts'
-import type { QueueCommand, QueueCommandKind, QueueId, QueueReply, QueueView } from './machine/commands.ts'
+import type {
+  PutQueueCommand,
+  QueueCommand,
+  QueueCommandKind,
+  QueueId,
+  QueueReply,
+  QueueView,
+} from './machine/commands.ts'
 import { skipReasonOf } from './machine/job-state.ts'
 import { QueueState } from './machine/queue.ts'
 import { PUSH_SETTINGS, pushOrigin } from './machine/push-settings.ts'
@@ -297,7 +304,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       mayChangePushQueue,
       deadLetterIfNew,
       isPausedIfNew,
-      starts,
+      ...starts,
       startsLate: request.from.kind !== 'earliest',
       compactedEnds: known.kind === 'described' ? undefined : await this.#compactedEndsOf(name),
     } as const
@@ -315,7 +322,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
           isPushNew,
           isPushChanged,
           readWithOldTags,
-          missesRecords: isNew && !put.startsLate && starts.length > 0,
+          missesRecords: isNew && !put.startsLate && put.starts.length > 0,
           queue: await this.#describer.describe(view),
         }
       }
@@ -847,22 +854,27 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async #startsOf(
     request: PutQueueRequest,
     mayBeNew: boolean,
-  ): Promise<{ partition: number; nextOffset: number }[] | QueueServiceRefusal> {
+  ): Promise<Pick<PutQueueCommand, 'starts' | 'unknownStarts'> | QueueServiceRefusal> {
     const isEarliest = request.from.kind === 'earliest'
-    if (isEarliest && !mayBeNew) return []
+    if (isEarliest && !mayBeNew) return { starts: [] }
     const offsets = await (isEarliest ? this.#firstJobOffsets(request) : this.#offsetsAt(request, request.from))
     if ('kind' in offsets) return offsets
-    const starts = Array.from(offsets, ([partition, nextOffset]) => ({ partition, nextOffset }))
-    return isEarliest ? starts.filter(({ nextOffset }) => nextOffset > 0) : starts
+    const starts = []
+    const unknownStarts = []
+    for (const [partition, nextOffset] of offsets) {
+      if (nextOffset === null) unknownStarts.push(partition)
+      else if (nextOffset > 0 || !isEarliest) starts.push({ partition, nextOffset })
+    }
+    return { starts, ...(unknownStarts.length > 0 && { unknownStarts }) }
   }
 
   /**
-   * Returns the offsets that follow the deleted records and the finished jobs that are still stored. A failed lookup
-   * stops the creation of a queue only if the queue could otherwise run the finished jobs of an archive again.
+   * Returns the offsets that follow the deleted records and the finished jobs that are still stored. An offset is null if
+   * its lookup has failed and must be repeated, because the queue could otherwise run the jobs of an archive again.
    */
-  async #firstJobOffsets(request: PutQueueRequest): Promise<Map<number, number> | QueueServiceRefusal> {
+  async #firstJobOffsets(request: PutQueueRequest): Promise<Map<number, number | null>> {
     const earliest = await this.#offsetsAt(request, request.from)
-    const offsets = 'kind' in earliest ? new Map<number, number>() : earliest
+    const offsets = new Map<number, number | null>('kind' in earliest ? [] : earliest)
     const route = this.#routes.dataRouteOf(request.topic)
     if (!(route instanceof TopicRoutingTable)) return offsets
     const deletesFinished = route.config.keep === 'unfinished' || request.settings.deleteDone === true
@@ -874,7 +886,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     for (const { partition } of route.topic.partitions) {
       const finishedEnd = statuses.get(partition)?.finishedEnd
       if (finishedEnd !== undefined) offsets.set(partition, finishedEnd)
-      else if (isRequired) return { kind: 'unreadable', refusal: { kind: 'loading' } }
+      else if (isRequired) offsets.set(partition, null)
     }
     return offsets
   }

@@ -156,6 +156,7 @@ export class QueueDispatcher {
     const source = this.#source
     // A recreated, reloaded or rewound queue may have different positions, so reopen the prefetcher.
     if (queue === null || source?.queue !== queue || source.rewinds !== queue.rewinds) return this.#reopen(queue)
+    if (source.needsStarts) return this.#storeStarts(source)
     const cut = source.findTruncation()
     if (cut !== null) return this.#rewind(queue, cut)
     const keys = lacksKeys(queue) ? await this.#completeKeys(queue) : 'complete'
@@ -168,6 +169,14 @@ export class QueueDispatcher {
     if (admission.kind === 'repeat') return null
     if (admission.kind === 'wait') return this.#park(admission.untilMs)
     return this.#serve(this.#select(source, keys, admission.allowance, nowMs), admission.allowance)
+  }
+
+  async #storeStarts(source: QueueRecordPrefetcher): Promise<QueueServiceRefusal | null> {
+    const starts = await source.findStarts(this.#context.fetchPath)
+    if (starts.length === 0 || this.#coordinator.queue(this.#name) !== source.queue) return null
+    const results = await Promise.all(starts.map((start) => this.#propose(source, start)))
+    this.close()
+    return results.find((result) => result !== null && 'kind' in result) ?? null
   }
 
   async #rewind(queue: QueueState, { partition, offset }: RecordLocation): Promise<QueueServiceRefusal | null> {

@@ -54,6 +54,7 @@ const SCAN_GROWTH_FACTOR = 8
 const SCAN_RECORDS_MAX = 1_000
 /** How long reading ahead waits for records that are on their way from another broker. */
 const REMOTE_READ_WAIT_MS = 50
+const STARTS_LOOKUP_INTERVAL_MS = 1_000
 
 export interface QueueRecordPrefetcherContext {
   readonly fetchPath: StatusSource
@@ -71,7 +72,7 @@ export class QueueRecordPrefetcher {
   readonly session: FetchSession
   /** The selected ready records that have not been proposed yet, most deserving first. */
   selected: readonly RecordLocation[] = []
-  /** Whether any of the selected records could not be read since the last call of `syncWithQueue`. */
+  /** Whether a start is unknown, or a selected record could not be read since the last call of `syncWithQueue`. */
   hasUnreadable = false
   /**
    * Whether unread records are only tracked, and are leased once their key has its turn. A fair queue starts doing so at
@@ -87,6 +88,9 @@ export class QueueRecordPrefetcher {
   readonly #readAhead: WeightedSemaphore
   readonly #gaps: GapClassifier
   readonly #readyReader: ReadyRecordReader
+  /** The partitions that must not be read, because the end of their finished jobs is unknown. */
+  readonly #unknownStarts: Set<number>
+  #startsLookupAtMs = -Infinity
   #tags: ReadonlySet<string> | null = null
   /** Minimum number of records per scan in a key-ordered queue. */
   #width = 1
@@ -100,6 +104,11 @@ export class QueueRecordPrefetcher {
   ) {
     this.queue = queue
     this.rewinds = queue.rewinds
+    this.#unknownStarts = new Set(
+      queue.record?.unknownStarts?.filter(
+        (one) => route.has(one) && (queue.partitions.get(one)?.nextOffset ?? 0) === 0,
+      ),
+    )
     this.#readAhead = context.readAhead
     this.#readyReader = new ReadyRecordReader(queue, context.fetchPath, context.readAhead)
     this.#gaps = new GapClassifier(queue, context.fetchPath)
@@ -121,13 +130,34 @@ export class QueueRecordPrefetcher {
     return null
   }
 
+  get needsStarts(): boolean {
+    return this.#unknownStarts.size > 0 && this.session.host.monotonicMs() >= this.#startsLookupAtMs
+  }
+
+  /** Returns the proposals that skip finished jobs. If there are any, the prefetcher must be reopened after them. */
+  async findStarts(host: StatusSource): Promise<LeaseCandidates[]> {
+    const route = host.route(this.queue.name.topicId)
+    const statuses = route && (await host.statuses(route.topic))
+    this.#startsLookupAtMs = host.monotonicMs() + STARTS_LOOKUP_INTERVAL_MS
+    return [...this.#unknownStarts].flatMap((partition) => {
+      const { finishedEnd, startOffset, localStartOffset } = statuses?.get(partition) ?? {}
+      // Only a partition with an archive has a local start offset.
+      const nextOffset = finishedEnd ?? (localStartOffset === undefined ? startOffset : undefined)
+      if (nextOffset === 0) this.#unknownStarts.delete(partition)
+      if (nextOffset === undefined || nextOffset === 0) return []
+      const next = { from: 0, nextOffset, offsets: [], keyHashes: [] }
+      const take = { partition, recordsMax: 0, redeliveries: [], gone: [], next, logStartOffset: 0 }
+      return { take, slice: emptySlice(), isAlone: false }
+    })
+  }
+
   /**
    * Updates this prefetcher from the queue's current state and settings. Call it only after the state machine has
    * processed all earlier lease proposals.
    */
   syncWithQueue(): void {
     const { tags, order, fair } = this.queue.record!.settings
-    this.hasUnreadable = false
+    this.hasUnreadable = this.#unknownStarts.size > 0
     this.readsAhead = fair && (this.readsAhead || this.queue.rotatesKeys || this.queue.totals?.hadKeys === true)
     this.session.keepsSetOrder = order === 'key'
     this.#tags = tags.length === 0 ? null : new Set(tags)
@@ -136,7 +166,7 @@ export class QueueRecordPrefetcher {
     for (const position of this.session.positions) {
       const isFull = this.queue.isFull(position.reader.partition)
       if (isFull) this.full.add(position.reader.partition)
-      position.untilOffset = isFull ? position.offset : Infinity
+      position.untilOffset = isFull || this.#unknownStarts.has(position.reader.partition) ? position.offset : Infinity
     }
   }
 
@@ -205,6 +235,7 @@ export class QueueRecordPrefetcher {
   takeSkipped(end = Infinity): LeaseCandidates | null {
     for (const position of this.session.positions) {
       if (position.reader.partition >= end) break
+      if (this.#unknownStarts.has(position.reader.partition)) continue
       if (position.offset > this.#expectedAt(position)) return this.#takeUnread(position, emptySlice(), 0)
     }
     return null

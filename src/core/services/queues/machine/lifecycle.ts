@@ -76,6 +76,7 @@ export function decidePutQueue(
     settings: { ...DEFAULT_QUEUE_SETTINGS, deadLetter, paused: put.isPausedIfNew === true },
     createdAt: now,
     ...(put.compactedEnds && { compactedEnds: put.compactedEnds }),
+    ...(put.unknownStarts && { unknownStarts: put.unknownStarts }),
     ...(put.startsLate === true && starts.some(({ nextOffset }) => nextOffset > 0) && skipped),
   }
   const created = update(defaults)

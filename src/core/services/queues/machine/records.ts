@@ -60,6 +60,7 @@ const QUEUE_SCHEMA = {
   isPurging: optional(oneOf(true)),
   isReordering: optional(oneOf(true)),
   compactedEnds: optional(isOffsetList),
+  unknownStarts: optional(listOf(isCount)),
   skippedBefore: optional(isCount),
   ratesSince: optional(isCount),
   pushCredentials: optional(strictObject(PUSH_CREDENTIALS_SCHEMA)),
@@ -75,6 +76,8 @@ export interface QueueSettingsRecord extends QueueId {
   readonly isReordering?: true
   /** How far the topic was compacted when the queue was created. Those gaps are no losses. Stored from feature level 9. */
   readonly compactedEnds?: PutQueueCommand['compactedEnds']
+  /** The partitions whose finished jobs were unknown when the queue was created. Stored from feature level 10. */
+  readonly unknownStarts?: PutQueueCommand['unknownStarts']
   /** Older records may have been skipped because of `from` or earlier tags. Stored from feature level 9. */
   readonly skippedBefore?: number
   /** Deliveries under a low rate before this time have no `ServedTimeRecord`. Stored from feature level 9. */
@@ -220,6 +223,7 @@ export const queueRecordCodec = {
         isPurging,
         isReordering,
         compactedEnds,
+        unknownStarts,
         skippedBefore,
         ratesSince,
         pushCredentials,
@@ -244,6 +248,7 @@ export const queueRecordCodec = {
         ...(isPurging && { isPurging }),
         ...(isReordering && { isReordering }),
         ...(compactedEnds && { compactedEnds }),
+        ...(unknownStarts && { unknownStarts }),
         ...(skippedBefore !== undefined && { skippedBefore }),
         ...(ratesSince !== undefined && { ratesSince }),
         ...(pushCredentials && { pushCredentials }),
@@ -348,6 +353,7 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
         isPurging,
         isReordering,
         compactedEnds,
+        unknownStarts,
         skippedBefore,
         ratesSince,
         pushCredentials,
@@ -359,6 +365,7 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
           isPurging,
           isReordering,
           compactedEnds,
+          unknownStarts,
           skippedBefore,
           ratesSince,
           pushCredentials,

@@ -106,11 +106,14 @@ test('a new queue reports the finished jobs that it skips, and gets those that r
   expect(offsetsOf(rig.receive())).toEqual([2, 3, 4, 5])
 })
 
-test('a queue is not created while the end of the archived finished jobs is unknown', () => {
+test.each([0, 3])('a new queue waits until the end of %d archived finished jobs is known', (count) => {
   const rig = startArchived()
+  if (count > 0) rig.add(count).receive(count, { isDone: true })
+  rig.add(1).pass(11_000)
   const loading = spyOn(rig.broker.archives, 'handleLocally').mockResolvedValue({ kind: 'coordinator-loading' })
   archivedLogOf(rig.leader)!.reload()
-  expect(putAgain(rig)).toMatchObject({ kind: 'unreadable' })
-  loading.mockRestore()
   expect(putAgain(rig)).toMatchObject({ isNew: true })
+  expect(rig.receive()).toEqual([])
+  loading.mockRestore()
+  expect([offsetsOf(rig.restart().receive()), rig.describe().totals!.lost]).toEqual([[count], 0])
 })
