@@ -4,7 +4,11 @@
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { MetricsRegistry } from '../../../src/edge/metrics/registry.ts'
-import { estimateHistogramQuantile } from '../../../src/edge/metrics/stats/broker-stats-sampler.ts'
+import {
+  BROKER_SERIES_NAMES,
+  BrokerStatsSampler,
+  estimateHistogramQuantile,
+} from '../../../src/edge/metrics/stats/broker-stats-sampler.ts'
 import { CounterHistory } from '../../../src/edge/metrics/stats/counter-history.ts'
 import { StatsHistory } from '../../../src/edge/metrics/stats/stats.ts'
 import { TimeSeriesRing, MultiResolutionTimeSeries } from '../../../src/edge/metrics/stats/time-series-ring.ts'
@@ -45,6 +49,15 @@ test('quantile interpolates within a bucket and uses only observations since the
   expect(estimateHistogramQuantile(0.5, buckets(100, 100, 100, 100), buckets(100, 110, 110, 110))).toBeCloseTo(0.3)
   expect(estimateHistogramQuantile(0.99, new Map(), buckets(0, 0, 0, 5))).toBe(1)
   expect(estimateHistogramQuantile(0.99, buckets(1, 1, 1, 1), buckets(1, 1, 1, 1))).toBeNaN()
+})
+
+test('requestsPerS counts only HTTP requests, and allRequestsPerS every transport', () => {
+  const registry = new MetricsRegistry()
+  const sampler = new BrokerStatsSampler(registry)
+  sampler.next(0)
+  registry.counter('naru_requests_total', { transport: 'kafka', route: 'produce', status: '2xx' }).add(5)
+  const values = sampler.next(1_000)
+  expect(['requestsPerS', 'allRequestsPerS'].map((name) => values[BROKER_SERIES_NAMES.indexOf(name)])).toEqual([0, 5])
 })
 
 function createHistory(activeMax = 10) {

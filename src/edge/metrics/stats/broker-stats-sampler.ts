@@ -20,10 +20,10 @@ const SOURCES = {
   inBytesPerS: { kind: 'rate', metric: 'naru_produce_bytes_total' },
   outRecordsPerS: { kind: 'rate', metric: 'naru_fetch_records_total' },
   outBytesPerS: { kind: 'rate', metric: 'naru_fetch_bytes_total' },
-  requestsPerS: { kind: 'rate', metric: 'naru_requests_total' },
-  refusalsPerS: { kind: 'rate', metric: 'naru_refusals_total' },
-  produceP99Ms: { kind: 'p99', metric: 'naru_request_seconds', times: 1_000, routes: /^produce/ },
-  fetchP99Ms: { kind: 'p99', metric: 'naru_request_seconds', times: 1_000, routes: /^fetch/ },
+  requestsPerS: { kind: 'rate', metric: 'naru_http_requests_total' },
+  refusalsPerS: { kind: 'rate', metric: 'naru_http_refusals_total' },
+  produceP99Ms: { kind: 'p99', metric: 'naru_http_request_seconds', times: 1_000, routes: /^produce/ },
+  fetchP99Ms: { kind: 'p99', metric: 'naru_http_request_seconds', times: 1_000, routes: /^fetch/ },
   syncP99Ms: { kind: 'p99', metric: 'naru_log_sync_seconds', times: 1_000 },
   loopLagP99Ms: { kind: 'p99', metric: 'naru_loop_lag_seconds', times: 1_000 },
   cpuCores: { kind: 'rate', metric: 'process_cpu_seconds_total' },
@@ -34,6 +34,11 @@ const SOURCES = {
   sockets: { kind: 'gauge', metric: 'naru_push_sockets' },
   streams: { kind: 'gauge', metric: 'naru_push_streams' },
   waitingReads: { kind: 'gauge', metric: 'naru_fetch_waiting' },
+  // These include WebSocket and Kafka requests, unlike the series above.
+  allRequestsPerS: { kind: 'rate', metric: 'naru_requests_total' },
+  allRefusalsPerS: { kind: 'rate', metric: 'naru_refusals_total' },
+  allProduceP99Ms: { kind: 'p99', metric: 'naru_request_seconds', times: 1_000, routes: /^produce/ },
+  allFetchP99Ms: { kind: 'p99', metric: 'naru_request_seconds', times: 1_000, routes: /^fetch/ },
 } as const satisfies Readonly<Record<string, Source>>
 
 export const BROKER_SERIES_NAMES = Object.keys(SOURCES)

@@ -132,11 +132,11 @@ function TrafficCharts({ stats, span, asTable }: { stats: Stats; span: StatsTime
       />
       <TimeSeriesChart
         {...{ title: 'Request latency (p99)', names: ['produce', 'fetch'], unit: 'ms', asTable }}
-        lines={lines(['produceP99Ms', 'fetchP99Ms'], 'max')}
+        lines={lines(['allProduceP99Ms', 'allFetchP99Ms'], 'max')}
       />
       <TimeSeriesChart
         {...{ title: 'Rejected requests/s', names: [''], unit: 'count', asTable }}
-        lines={lines(['refusalsPerS'])}
+        lines={lines(['allRefusalsPerS'])}
       />
     </div>
   )
