@@ -85,10 +85,11 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     { text: 'The timeout may be up to one hour.', seenAs: /^InitProducerId with a timeout of an hour/ },
     {
       text:
-        'Each API key or JWT subject has its own transactional ids. A principal with `operate` that starts a ' +
-        'session with an id ' +
-        'aborts the open transactions of others with that id, as `forceTerminateTransaction` needs.',
+        'Each API key or JWT subject has its own transactional ids. `forceTerminateTransaction` aborts the ' +
+        'transaction of another principal only with the `operate` permission and the default `client.id` of the Java ' +
+        'admin client. With another `client.id`, it succeeds but affects only the ids of its own principal.',
     },
+    { text: 'With KIP-890, a forgotten transactional id gets `UNKNOWN_PRODUCER_ID`, except in the Java client.' },
     { text: 'A topic with a key index rejects transactions with `POLICY_VIOLATION`.' },
     {
       text:

@@ -211,7 +211,9 @@ export const HEALTH_FINDING_CATALOGUE = {
     means:
       'Each API key or JWT subject has its own transactional ids. Producers with different keys therefore do not ' +
       'fence each other, and both can commit the same work.',
-    doNext: 'If one producer replaces the other, stop the older one. If they are unrelated, give them different ids.',
+    doNext:
+      'If one producer replaces the other, stop the older one. To end its transaction before the timeout, call ' +
+      '`forceTerminateTransaction` with the admin key and no `client.id`. If they are unrelated, give them different ids.',
     prevent: 'Change the secret of a producer with `naru key rotate ID`, instead of giving it a new key.',
   },
   'upgrade-unfinished': {

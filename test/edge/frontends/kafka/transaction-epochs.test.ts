@@ -14,6 +14,10 @@ let rig: KafkaRig
 beforeEach(() => void (rig = new KafkaRig().start().create('t')))
 
 const init = (): Session => ({ ...named, ...rig.send('InitProducerId', named) })
+function terminate() {
+  using _ = override(rig.actAs('admin', [...ALL_GRANTS]).client, { clientId: 'adminclient-1' })
+  return rig.errorFrom('InitProducerId', named)
+}
 const write = (session: Session, value: string, sequence = 0, topic = 't') =>
   rig.errorFrom('Produce', transactionalProduceRequest(session, topic, [value], { sequence }), EPOCH_VERSIONS.Produce)
 const end = (session: Session, committed: boolean) => ({
@@ -102,7 +106,7 @@ test('below feature level 10, the new versions keep the older protocol', () => {
 test('an operator terminates the transaction of another key, and then sees it as aborted', () => {
   for (let round = 0; round < 2; round++) {
     const open = rig.actAs('app', WRITER).transact('t', ['x'], 'leave open')
-    expect(rig.actAs('admin', [...ALL_GRANTS]).errorFrom('InitProducerId', named)).toBeNull()
+    expect(terminate()).toBeNull()
     expect(rig.send('DescribeTransactions', { transactionalIds: ['app'] }).transactionStates).toMatchObject([
       { producerId: open.producerId, transactionState: 'CompleteAbort' },
     ])
@@ -117,13 +121,28 @@ test('an id that two keys use gives a notice, and an operator who has used it ca
   const describeState = () =>
     rig.send('DescribeTransactions', { transactionalIds: ['app'] }).transactionStates[0].transactionState
   rig.actAs('admin', [...ALL_GRANTS])
-  expect([describeState(), rig.errorFrom('InitProducerId', named), describeState()]).toEqual([
-    'Ongoing',
-    null,
-    'CompleteAbort',
-  ])
+  expect([describeState(), terminate(), describeState()]).toEqual(['Ongoing', null, 'CompleteAbort'])
   expect(rig.actAs('app', WRITER).errorFrom('EndTxn', { ...open, committed: true })).toBe('PRODUCER_FENCED')
   expect(sharedIdFindings(rig.broker)).toMatchObject([{ code: 'kafka-id-shared' }])
   rig.restart(2 * 86_400_000).pass(1_000)
   expect(sharedIdFindings(rig.broker)).toEqual([])
+})
+
+test.each([
+  ['a producer with every permission', [...ALL_GRANTS], 'producer-app'],
+  ['an admin client without operate', WRITER, 'adminclient-1'],
+])('%s leaves the transaction of another key open', (_, grants, clientId) => {
+  const open = rig.actAs('app', WRITER).transact('t', ['a'], 'leave open')
+  rig.actAs('other', grants).client.clientId = clientId
+  rig.transact('t', ['b'], 'commit')
+  expect(rig.actAs('app', WRITER).errorFrom('EndTxn', { ...open, committed: true })).toBeNull()
+})
+
+test.each([
+  ['kgo', 'UNKNOWN_PRODUCER_ID'],
+  ['apache-kafka-java', 'INVALID_PRODUCER_ID_MAPPING'],
+] as const)('the client %s gets %s for a forgotten id', (clientSoftwareName, code) => {
+  rig.send('ApiVersions', { clientSoftwareName, clientSoftwareVersion: '1' })
+  const forgotten = { ...init(), transactionalId: 'forgotten' }
+  expect([write(forgotten, 'a'), errorOf(end(forgotten, false))]).toEqual([code, code])
 })

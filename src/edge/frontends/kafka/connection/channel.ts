@@ -45,11 +45,6 @@ export class Channel {
     return this.#backlogBytes > 0
   }
 
-  /** The number of bytes that the pending read still needs. */
-  get missingBytes(): number {
-    return this.#read === null ? 0 : this.#read.into.length - this.#read.at
-  }
-
   get hasOutput(): boolean {
     return this.#output.count > 0
   }

@@ -24,8 +24,6 @@ const SIZE_BYTES = 4
 const API_KEY_BYTES = 2
 const TLS_HANDSHAKE_PREFIX = 0x1603
 const QUOTA_RECHECK_MS = 1_000
-/** How long a large request may receive nothing while others wait for its memory. */
-const CONTENDED_STALL_MS = 5_000
 
 export interface ConnectionContext extends HandlerContext, SaslDeps {
   readonly quotas: QuotaRegistry
@@ -64,8 +62,6 @@ export class KafkaConnection {
   readonly #openedAtMs: number
   /** When the bytes that are being read must have arrived, and what it means if they have not. */
   #inputDeadline: { readonly atMs: number; readonly isIdle: boolean } | null = null
-  #inputProgress = { missingBytes: 0, atMs: 0 }
-  #isReadingLarge = false
   #outputProgress = { sentBytes: -1, atMs: 0 }
 
   constructor(context: ConnectionContext, transport: Transport, addresses: ConnectionAddresses) {
@@ -125,15 +121,12 @@ export class KafkaConnection {
 
   /** Closes the connection if the client has kept it waiting for too long. Called about once a second. */
   enforceDeadlines(nowMs: number): void {
-    const { hasOutput, sentBytes, missingBytes } = this.channel
-    if (!this.#isReadingLarge || missingBytes !== this.#inputProgress.missingBytes)
-      this.#inputProgress = { missingBytes, atMs: nowMs }
-    const blocksOthers = this.#context.largeRequests.hasWaiters && nowMs - this.#inputProgress.atMs > CONTENDED_STALL_MS
+    const { hasOutput, sentBytes } = this.channel
     if (!hasOutput || sentBytes !== this.#outputProgress.sentBytes) this.#outputProgress = { sentBytes, atMs: nowMs }
     if (nowMs - this.#outputProgress.atMs > limits.KAFKA_STALL_MS)
       this.abort(new ProtocolError('the client has stopped reading a response'))
     else if (nowMs - this.#openedAtMs > limits.KAFKA_STALL_MS && this.#context.handshaking.has(this)) this.abort()
-    else if (this.#inputDeadline === null || (nowMs < this.#inputDeadline.atMs && !blocksOthers)) return
+    else if (this.#inputDeadline === null || nowMs < this.#inputDeadline.atMs) return
     else if (this.#inputDeadline.isIdle) this.end()
     else this.abort(new ProtocolError('the client has not finished sending a request'))
   }
@@ -189,9 +182,7 @@ export class KafkaConnection {
   async #read(into: Uint8Array, at: number, isIdle: boolean): Promise<boolean> {
     const timeoutMs = isIdle ? limits.KAFKA_IDLE_MS : limits.KAFKA_STALL_MS
     this.#inputDeadline = { atMs: this.#context.clock.monotonic() + timeoutMs, isIdle }
-    this.#isReadingLarge = into.length > limits.KAFKA_REQUEST_BYTES_MAX
     const isFilled = await this.channel.read(into, at)
-    this.#isReadingLarge = false
     this.#inputDeadline = null
     return isFilled
   }
@@ -297,7 +288,9 @@ export class KafkaConnection {
     const { api, version } = call.header
     if (api === 'SaslHandshake') return this.#sasl.handshake((body as KafkaRequest<typeof api>).mechanism, version)
     if (api === 'SaslAuthenticate') return this.#sasl.authenticate((body as KafkaRequest<typeof api>).authBytes)
-    if (api !== 'ApiVersions') {
+    if (api === 'ApiVersions')
+      this.#session.softwareName = (body as KafkaRequest<typeof api> | null)?.clientSoftwareName ?? ''
+    else {
       if (call.caller.isAnonymous && this.#context.gate.requiresCredentials)
         throw new ProtocolError('the client has not authenticated. Use SASL PLAIN with an API key as the password.')
       // Stale metadata would send the client back to this broker. After a disconnect, it asks another.

@@ -29,6 +29,8 @@ export interface ClientSession {
   readonly addressField: 'kafkaAddress' | 'kafkaSecondAddress'
   caller: AuthenticatedCaller
   isClosed: boolean
+  /** The client library, as its ApiVersions request names it. */
+  softwareName?: string
   /** Ends the wait of a fetch. */
   cancelWait: (() => void) | null
   fetchCount: number

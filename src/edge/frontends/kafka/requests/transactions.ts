@@ -20,6 +20,10 @@ import { findTopic, UNKNOWN_PARTITION } from './leaders.ts'
 /** The first version of each request with which a producer uses an epoch for each transaction (KIP-890). */
 const EPOCH_VERSIONS: Partial<Record<ApiName, number>> = { Produce: 12, TxnOffsetCommit: 5, EndTxn: 5 }
 
+/** The default client id of Java's admin client. A producer's is `producer-` and its transactional id. */
+const ADMIN_CLIENT_ID = /^adminclient-\d+$/
+const JAVA_SOFTWARE_NAME = 'apache-kafka-java'
+
 export async function usesTransactionEpochs({ header, broker }: Call): Promise<boolean> {
   if (header.version < (EPOCH_VERSIONS[header.api] ?? Infinity)) return false
   // Another broker may have announced the feature already.
@@ -73,13 +77,14 @@ async function startSession(
 
 /**
  * Kafka's tools terminate a transaction by starting a session with its id. An operator's request therefore aborts
- * the open transactions of other principals with that id too.
+ * the open transactions of other principals with that id too. Only its client id tells it from that of a producer.
  */
 async function terminateForOperator(
   coordinator: TransactionCoordinator,
   name: string,
   call: Call,
 ): Promise<TransactionServiceRefusal | null> {
+  if (!ADMIN_CLIENT_ID.test(call.header.clientId)) return null
   if (call.owner === undefined || call.caller.clusterRefusal('operate') !== null) return null
   const loaded = await coordinator.records()
   if ('kind' in loaded) return loaded
@@ -167,7 +172,7 @@ export async function findTransaction(
   )
   // A client that has given up this request may have begun its next transaction.
   if (call.session.isClosed || found.kind === 'transaction-ended') return notInTransaction(call)
-  return found.kind === 'session-transaction' ? found : toFailure(found)
+  return found.kind === 'session-transaction' ? found : (forgottenIdFailure(found, call) ?? toFailure(found))
 }
 
 export async function localCoordinator(name: string, { broker }: Call): Promise<TransactionCoordinator | Failure> {
@@ -185,7 +190,17 @@ async function inSession(
   const coordinator = await localCoordinator(id.name, call)
   if (coordinator instanceof Failure) return coordinator
   const refusal = await run(coordinator, id)
-  return refusal === null ? SUCCESS : transactionFailure(refusal, call.header.version >= 2)
+  if (refusal === null) return SUCCESS
+  return forgottenIdFailure(refusal, call) ?? transactionFailure(refusal, call.header.version >= 2)
+}
+
+/**
+ * With KIP-890, franz-go starts a new session only after `UNKNOWN_PRODUCER_ID`. Java recovers from neither code, and would
+ * retry a write with this one until its delivery timeout, so it keeps getting `INVALID_PRODUCER_ID_MAPPING`.
+ */
+function forgottenIdFailure({ kind }: TransactionServiceRefusal, { header, session }: Call): Failure | null {
+  if (kind !== 'unknown-transaction' || session.softwareName === JAVA_SOFTWARE_NAME) return null
+  return header.version >= (EPOCH_VERSIONS[header.api] ?? Infinity) ? new Failure('UNKNOWN_PRODUCER_ID') : null
 }
 
 function sessionIdOf(
