@@ -479,6 +479,10 @@ export type Topic = {
      */
     pinnedDefaults?: Array<string>;
     /**
+     * True if a user has turned `kafkaProducers` on, and no Kafka client has written since. Otherwise omitted.
+     */
+    kafkaProducersDeclared?: boolean;
+    /**
      * For each setting of the topic itself, the value that applies if it is removed. Omitted if there are none.
      */
     overriddenDefaults?: {
@@ -2704,6 +2708,10 @@ export type JobCancellation = {
         deliverAt: number;
     };
     /**
+     * True if another job with the id is known to be delayed. It runs unless you pass `all`.
+     */
+    leavesDelayed?: boolean;
+    /**
      * With `all`, the number of jobs that this request has cancelled.
      */
     count?: number;
@@ -2733,7 +2741,7 @@ export type JobCancel = {
     offset: number;
 } | {
     /**
-     * Id of the job. It selects the newest job with that id.
+     * Id of the job. It selects the newest job in the topic with that id, or a delayed one if that is absent or has run.
      */
     id: string;
     /**

@@ -72,16 +72,16 @@ export function renderTopicAndQueueSettingsPage(): string {
           'Changes nothing, and also lists the effects that the request implies. It needs the permissions of the change',
         ],
         ['`--strict` or `NARU_STRICT=true`', 'Every harmful effect needs a confirmation or `--yes`'],
-        [
-          'A terminal without `--strict`',
-          'Prints the effects first, and waits five seconds before a deletion that the command does not imply',
-        ],
+        ['A terminal without `--strict`', 'Prints the effects first, and continues'],
         ['The console', 'Shows the harmful effects and asks'],
         [
           'Kafka and SQS',
           'The broker logs `harmful-change`. If a known use is affected, the health report has that notice for an hour',
         ],
-        ['`naru topic describe`, `GET /v1/topics/{topic}/uses`', 'Lists who uses the topic'],
+        [
+          '`naru topic describe` on a terminal or with `--json`, `GET /v1/topics/{topic}/uses`',
+          'Lists who uses the topic',
+        ],
       ],
     ),
     'Names that the caller may not list are omitted. If a broker does not answer in time, or the cluster is below feature ' +

@@ -10,8 +10,6 @@ import { ApiClient, type ApiClientOptions, BrokerResponseError } from './api-cli
 import { confirmByTypingName, SKIP_CONFIRMATION_OPTION } from './confirm.ts'
 import { CommandError, print, printJson, warn } from './output.ts'
 
-const DELETION_PAUSE_S = 5
-
 export const STRICT_OPTION = [
   '--strict',
   'require a confirmation or --yes for every harmful effect (or set NARU_STRICT=true)',
@@ -87,8 +85,5 @@ export async function confirmEffects(
   if (isRequired && !isatty(0))
     throw new CommandError('the change has harmful effects. Nothing was changed. Pass --yes to confirm.')
   if (isRequired || question !== null)
-    return confirmByTypingName(options, name, () => question ?? 'Accept these effects?')
-  if (!isatty(0) || !isatty(2) || !effects.some(({ kind, isImplied }) => kind === 'deletes' && !isImplied)) return
-  warn(`continuing in ${DELETION_PAUSE_S} seconds. Press Ctrl-C to cancel, or pass --yes to skip the wait`)
-  await Bun.sleep(DELETION_PAUSE_S * 1_000)
+    await confirmByTypingName(options, name, () => question ?? 'Accept these effects?')
 }

@@ -5,13 +5,15 @@ import { createHmac } from 'node:crypto'
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Admin } from '../../../src/client/index.ts'
-import { BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
 import { findFreePort } from '../../support/free-port.ts'
+import { encodeBatch } from '../../support/kafka/batches.ts'
+import { kafkaPortOf, produceRequest, WireClient } from '../../support/kafka/wire-client.ts'
 import { PushEndpoint } from '../../support/push-endpoint.ts'
 
 const { folder, remove } = createScratchFolder('apply')
 const endpoint = new PushEndpoint()
-const flags = ['--push-allow', '127.0.0.1']
+const flags = ['--push-allow', '127.0.0.1', '--kafka-port', '0']
 const SECRETS = {
   ORDERS_NOTIFY_URL: `${endpoint.url}/hunter2`,
   ORDERS_NOTIFY_AUTHORIZATION: 'Bearer hunter2',
@@ -113,9 +115,11 @@ test('resizes a topic once when its partition count changes', async () => {
 
 test('grows a topic that Kafka clients write to, and ignores the settings that the broker stored', async () => {
   await apply('topics: {grown: {partitions: 2}}')
-  await broker.call('PATCH', '/v1/topics/grown', { config: { kafkaProducers: 'on', archive: 'off' } })
+  await broker.call('PATCH', '/v1/topics/grown', { config: { archive: 'off' } })
+  using client = WireClient.connect(kafkaPortOf(broker))
+  await client.send('Produce', produceRequest('grown', encodeBatch(['a'])))
   expect(await apply('topics: {grown: {partitions: 2}}', ['--dry-run'])).toMatchObject({ code: 0, out: '' })
-  expect((await broker.cli('export', 'grown')).out).not.toContain('kafkaProducers')
+  expect((await broker.cli('export', 'grown')).out).toContain('kafkaProducers')
   expect(await apply('topics: {grown: {partitions: 4}}')).toMatchObject({
     code: 0,
     err: expect.stringContaining('Some keys move'),
@@ -124,8 +128,26 @@ test('grows a topic that Kafka clients write to, and ignores the settings that t
     config: { kafkaProducers: { value: 'on' } },
     partitions: [0, 1, 2, 3].map((partition) => ({ partition, state: 'active' })),
   })
-  expect((await apply('topics: {grown: {partitions: 3}}')).err).toContain('cannot lose partitions')
-  expect((await apply('topics: {grown: {partitions: 3, config: {kafkaProducers: off}}}')).code).toBe(0)
+  const shrink = (...options: string[]) => apply('topics: {grown: {partitions: 3}}', options)
+  expect([await shrink('--dry-run'), await shrink('--strict'), await shrink()]).toMatchObject(
+    [6, 1, 0].map((code) => ({ code, err: expect.stringContaining('Kafka clients can never write') })),
+  )
+})
+
+test('resets a kafkaProducers that only a manifest has set', async () => {
+  await apply('topics: {declared: {config: {kafkaProducers: on}}}')
+  expect(await apply('topics: {declared: {}}')).toMatchObject({
+    code: 0,
+    out: expect.stringContaining('"on" -> (unset)'),
+  })
+})
+
+test('a deleting change on a terminal warns and continues at once', async () => {
+  await apply('topics: {prompt: {queues: {q: {}}}}')
+  await broker.produce('prompt', [{ key: 'k', value: 1 }])
+  const line = `${binaryPath()} topic alter prompt --config cleanup=compact --server ${broker.url}`
+  const shown = await Bun.$`script -qec ${line} /dev/null < /dev/null`.text()
+  expect([shown.includes('The queue "q"'), shown.includes('Ctrl-C')]).toEqual([true, false])
 })
 
 test('warns when a file that omits order turns off key order', async () => {
@@ -149,7 +171,9 @@ test('a harmful change needs --yes only with --strict, and a dry run lists its e
     broker.cli('topic', 'alter', 'tenants', ...options, '--config', 'cleanup=compact')
   expect(await compact('--dry-run')).toMatchObject({ code: 0, out: expect.stringContaining('deletes: The queue "a"') })
   expect(await compact('--strict')).toMatchObject({ code: 1, err: expect.stringContaining('Pass --yes') })
-  expect((await broker.cli('topic', 'describe', 'tenants')).out).toMatch(/cleanup +delete.*Used by:.*queue +a /s)
+  expect((await broker.cli('topic', 'describe', 'tenants')).out).toMatch(
+    /cleanup +delete.*\noverdueBytesMax +\d+ +default\n$/s,
+  )
   const admin = new Admin({ brokers: broker.url })
   expect(await admin.alterTopic('tenants', { config: { cleanup: 'compact' } }, { dryRun: true })).toMatchObject({
     dryRun: true,

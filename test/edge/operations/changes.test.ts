@@ -150,3 +150,17 @@ test.each([
   rig.pass(60_000)
   expect([health().status, write().ok]).toEqual(['ok', true])
 })
+
+test('every declaration of deleteDone warns of the queue that blocks it', () => {
+  for (let i = 0; i < 2; i++)
+    expect(codesOf(rig.http('PUT', 'topics/t/queues/other', { deleteDone: true }))).toContain(
+      'note delete-done-blocked',
+    )
+})
+
+test('a declared kafkaProducers counts as recorded after the first Kafka write, even if it is declared again', () => {
+  expect(alter({ kafkaProducers: 'on' }).kafkaProducersDeclared).toBe(true)
+  rig.write('t', ['a'])
+  rig.pass(100)
+  expect(alter({ kafkaProducers: 'on' }).kafkaProducersDeclared).toBeUndefined()
+})

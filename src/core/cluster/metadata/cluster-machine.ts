@@ -82,6 +82,7 @@ import {
   withResize,
 } from './topics/resizing.ts'
 import { DeclinedMoves } from './placement/declined-moves.ts'
+import { withMarks } from './topics/setting-marks.ts'
 import { withKafkaFields } from './topics/kafka-topics.ts'
 
 export interface ClusterMachineOptions {
@@ -242,6 +243,9 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
         return NO_TIMERS
       case 'topic-kafka-set':
         state.changeTopic(record.id, (topic) => withKafkaFields(topic, record))
+        return NO_TIMERS
+      case 'topic-marks-set':
+        state.changeTopic(record.id, (topic) => withMarks(topic, record.marks))
         return NO_TIMERS
       case 'topic-altered':
         state.reconfigureTopic(record.id, record.config)

@@ -79,7 +79,12 @@ export const isBrokerFeatureLevel = objectWith(BROKER_LEVEL_SCHEMA)
 export type BrokerFeatureLevel = Infer<typeof BROKER_LEVEL_SCHEMA>
 
 /** Requires feature level 10. */
-const KAFKA_CHANGES = { partitioner: optional(isPartitioner), kafkaSettings: optional(isKafkaSettingsPatch) }
+const KAFKA_CHANGES = {
+  partitioner: optional(isPartitioner),
+  kafkaSettings: optional(isKafkaSettingsPatch),
+  /** True if the command turns `kafkaProducers` on for a Kafka client. Older controllers ignore it. */
+  isKafkaUse: optional(isBoolean),
+}
 /** The brokers of each new partition, if the client chooses them (feature level 10). */
 const areAssignments = optional(listOf(listOf(isNodeId, REPLICAS_MAX), limits.PARTITIONS_PER_TOPIC_MAX))
 

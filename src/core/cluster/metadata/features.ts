@@ -165,6 +165,8 @@ export const FEATURE_LEVELS = {
   reordering: 9,
   /** Cleanup has its own request between brokers, the archive stores the end of the finished jobs, and a topic its restore time. */
   finishedMarks: 10,
+  /** A topic stores whether a user or a broker has chosen its `minInSyncReplicas` and `kafkaProducers`. */
+  settingMarks: 10,
   /** A recurring schedule stores who has defined it. */
   cronAuthor: 10,
   /** A topic has a partitioner, keeps the settings that Kafka clients declare, and can be created on chosen brokers. */

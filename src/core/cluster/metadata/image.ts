@@ -15,7 +15,7 @@ import { INTERNAL_TOPICS } from './internal-names.ts'
 import type { BrokerCondition } from './broker-condition.ts'
 import type { FenceReason, UnknownRecordFields } from './records.ts'
 import { ReplicaIndex } from './replica-index.ts'
-import type { TopicConfigPatch } from './topic-config.ts'
+import type { SettingMark, TopicConfigPatch } from './topic-config.ts'
 import type { SqsQueueMetadata } from './sqs-metadata.ts'
 import { WebhookImage } from './webhooks/webhook-image.ts'
 import type { KafkaTopicFields } from './kafka-topic-fields.ts'
@@ -132,6 +132,8 @@ export interface BrokerImage {
 }
 
 export interface TopicImage extends KafkaTopicFields {
+  /** Never empty. Backups omit it. */
+  readonly settingMarks?: readonly SettingMark[]
   readonly id: TopicId
   readonly name: string
   /** Sorted by partition number. Removed partitions leave gaps. */

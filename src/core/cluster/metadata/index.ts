@@ -135,3 +135,4 @@ export {
 } from './kafka-topic-fields.ts'
 export { isReservedName, validateKafkaFieldsLevel } from './topics/kafka-topics.ts'
 export { type PreviewableTopicCommand, previewTopicCommand } from './topics/preview.ts'
+export { hasMark } from './topics/setting-marks.ts'

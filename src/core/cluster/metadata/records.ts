@@ -16,6 +16,7 @@ import { isSessionTimeout } from './session-timeout.ts'
 import { ACCESS_RECORD_SCHEMAS } from './access/access-records.ts'
 import { WEBHOOK_RECORD_SCHEMAS } from './webhooks/webhook-records.ts'
 import { isPartitionEndList, RESIZE_SCHEMA } from './partition-set-schemas.ts'
+import { SETTING_MARKS } from './topic-config.ts'
 import { KAFKA_TOPIC_SCHEMA } from './kafka-topic-fields.ts'
 
 const {
@@ -77,6 +78,8 @@ const RECORD_SCHEMAS = {
   },
   /** Replaces all of these fields (level 10). */
   'topic-kafka-set': { id: isTopicIdField, ...KAFKA_TOPIC_SCHEMA },
+  /** Replaces the marks of the topic's settings (level 10). */
+  'topic-marks-set': { id: isTopicIdField, marks: listOf(oneOf(...SETTING_MARKS)) },
   /** Replaces the metadata of an SQS queue (level 7). */
   'topic-sqs-changed': { id: isTopicIdField, sqs: isSqsQueueMetadata },
   /** Completes the restore of a topic from a backup, so that the topic accepts writes (level 6). */

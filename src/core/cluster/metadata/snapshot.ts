@@ -61,6 +61,7 @@ function* recordsOfTopic(topic: TopicImage, featureLevel: number): Iterable<Clus
     ...(topic.sqs && { sqs: topic.sqs }),
     ...extra,
   }
+  if (topic.settingMarks !== undefined) yield { kind: 'topic-marks-set', id, marks: topic.settingMarks }
   const existing = new Set(partitions.map(({ partition }) => partition))
   for (let partition = 0; partition < nextPartition; partition++) {
     if (!existing.has(partition)) yield partitionRemovedRecord(id, partition, topic.removalTimes?.[partition] ?? null)

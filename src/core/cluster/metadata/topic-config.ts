@@ -35,14 +35,15 @@ export type TopicConfigKey = keyof TopicConfig
 export type TopicConfigPatch = Partial<TopicConfig>
 export type TopicConfigSource = 'topic' | 'broker' | 'default'
 
+/** A pinned setting is read only from the topic's metadata, because brokers with different defaults must agree on it. */
+type SettingOrigin = 'pinned'
+
 /**
- * Where a setting that is not inherited from the brokers gets its value. Both kinds are read only from the topic's
- * metadata, because brokers with different defaults must agree on them.
- *
- * - `pinned`: a client chooses the value.
- * - `recorded`: the broker stores a fact about the topic. It changes only if a request names it.
+ * - `min-isr-reset`: the stored `minInSyncReplicas` is the copy of the broker's default that a reset has made.
+ * - `kafka-declared`: a user has turned `kafkaProducers` on, and no Kafka client has written since.
  */
-type SettingOrigin = 'pinned' | 'recorded'
+export const SETTING_MARKS = ['min-isr-reset', 'kafka-declared'] as const
+export type SettingMark = (typeof SETTING_MARKS)[number]
 
 export interface IntegerTopicSetting {
   kind: 'integer'
@@ -288,7 +289,6 @@ export const TOPIC_SETTINGS: TopicSettings = {
       'deleted value stays on disk. With -1, compaction waits until the log has doubled in size.',
   },
   kafkaProducers: {
-    origin: 'recorded',
     kind: 'choice',
     default: 'off',
     choices: ['off', 'on'],

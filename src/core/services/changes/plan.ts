@@ -45,7 +45,7 @@ export function planChange(change: Change, usage: Usage, options: PlanOptions): 
   return effects
 }
 
-/** Whether the plan depends on more than the metadata. An unchanged declaration never does. */
+/** Whether the plan depends on more than the metadata. An unchanged declaration does only if it names `deleteDone`. */
 export function needsSurvey(change: Change, options: PlanOptions): boolean {
   return findHarms(change, options).some(isSurveyed)
 }

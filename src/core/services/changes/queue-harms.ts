@@ -26,6 +26,8 @@ interface QueueUpdate {
   readonly after: QueueSettings
   /** Whether a new queue starts after the earliest record. */
   readonly startsLate: boolean
+  /** Whether the request has `deleteDone: true`, even if the queue has it already. */
+  readonly namesDeleteDone?: boolean
 }
 
 export type QueueChange = QueueUpdate | { readonly kind: 'purge' | 'delete-queue'; readonly queue: string }
@@ -60,6 +62,7 @@ export function* findQueueHarms(topic: TopicState, change: QueueChange): Iterabl
   const { before, after, queue } = change
   yield* exposure(topic, change)
   if (before === null) return yield* creation(topic, change)
+  if (before.deleteDone && change.namesDeleteDone === true) yield blockedDeletion(queue)
   for (const rule of selectRules(RULES, before, after)) yield* rule(before, after, topic, queue)
 }
 
@@ -185,7 +188,11 @@ function* deletingDone(_before: QueueSettings, after: QueueSettings, topic: Topi
       message: finishedKeysMessage(`Queue "${queue}"`, topic.name),
     }
   else if (!isArchived(topic)) yield finishedRecordsHarm(topic, 'To keep them, do not set deleteDone.')
-  yield {
+  yield blockedDeletion(queue)
+}
+
+function blockedDeletion(queue: string): Harm {
+  return {
     kind: 'note',
     code: 'delete-done-blocked',
     on: ['queue'],

@@ -106,6 +106,7 @@ async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
       settings,
       inheritedConfig: { ...selectConfig(false), ...view.overriddenDefaults },
       pinnedDefaults: view.pinnedDefaults ?? [],
+      isKafkaDeclared: view.kafkaProducersDeclared === true,
       isSqsQueue: view.sqs === true,
     },
     ...queues.map(toQueueResource),

@@ -1,7 +1,7 @@
 // Finds the declarations that contradict each other or the cluster, so that they are reported before the first change.
 
 import { isInternalName } from '../../../core/foundation/base/index.ts'
-import { groupOf, labelOf, type Resource, type Settings, hasKafkaProducers } from './resources.ts'
+import { groupOf, labelOf, type Resource, type Settings } from './resources.ts'
 
 /** Returns one message for each conflict. `existing` has the resources of the cluster by label. */
 export function findConflicts(declared: readonly Resource[], existing: ReadonlyMap<string, Resource>): string[] {
@@ -40,8 +40,6 @@ function isKeyed(config: Settings): boolean {
 
 function* topicConflicts(settings: Settings, current: Settings | undefined): Generator<string> {
   const config = groupOf(settings, 'config')!
-  if (hasKafkaProducers(settings) && Number(settings['partitions']) < Number(current?.['partitions']))
-    yield 'a topic that Kafka clients write to cannot lose partitions. Stop those clients, and set kafkaProducers: off.'
   if (!isKeyed(config)) return
   if (config['keep'] === 'unfinished')
     yield 'a compacted or indexed topic cannot have keep: unfinished. Use keep: both.'

@@ -15,7 +15,7 @@ import type { PlanView } from '../../wire/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { callWithRetries } from './cluster-resources.ts'
 import type { Step } from './plan.ts'
-import { apiPathOf, groupOf, hasKafkaProducers, HIDDEN, labelOf, type Resource, type Settings } from './resources.ts'
+import { apiPathOf, groupOf, growsInPlace, HIDDEN, labelOf, type Resource, type Settings } from './resources.ts'
 
 export async function addEffects(
   api: ApiClient,
@@ -83,7 +83,7 @@ function changesOf({ action, resource, current }: Step, existing: Resource, decl
   if (kind === 'topic') {
     const changes: Change[] = [{ kind: 'settings', topic: before, after: topic }]
     if (topic.partitions !== before.partitions)
-      changes.push({ kind: hasKafkaProducers(settings) ? 'grow' : 'resize', topic })
+      changes.push({ kind: growsInPlace(settings, existing.settings) ? 'grow' : 'resize', topic })
     return changes
   }
   if (kind !== 'queue') return []

@@ -15,7 +15,7 @@ import {
   labelOf,
   mapValues,
   type Settings,
-  hasKafkaProducers,
+  growsInPlace,
 } from './resources.ts'
 
 export interface ExecuteOptions {
@@ -95,7 +95,7 @@ function topicUpdates(path: string, settings: Settings, current: Settings): Requ
   if (replicationFactor !== undefined || partitioner !== undefined || Object.keys(config).length > 0)
     requests.push(['PATCH', path, { config, replicationFactor, partitioner }])
   if (count !== undefined)
-    requests.push(['POST', `${path}/${hasKafkaProducers(settings) ? 'partitions' : 'resize'}`, { count }])
+    requests.push(['POST', `${path}/${growsInPlace(settings, current) ? 'partitions' : 'resize'}`, { count }])
   return requests
 }
 

@@ -1,7 +1,7 @@
 // The settings that a manifest changes only if it names them, because a broker or the SQS API chose them.
 
-import { TOPIC_CONFIG_KEYS, TOPIC_SETTINGS } from '../../../core/cluster/metadata/index.ts'
-import { filterSettings, groupOf, labelOf, type Resource, differingSettings } from './resources.ts'
+import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/metadata/index.ts'
+import { filterSettings, groupOf, labelOf, losesPartitions, type Resource, differingSettings } from './resources.ts'
 
 const SQS_TOPIC_CONFIG = ['retentionMs', 'retentionBytes', 'segmentMs', 'cleanup', 'recordBytesMax', 'idempotencyMs']
 const SQS_QUEUE_SETTINGS = [
@@ -20,9 +20,9 @@ export function isOwnedBySqs({ kind, topic, name }: Resource, existing: Readonly
   return (kind === 'topic' || kind === 'queue') && name === topic && existing.get(`topic ${topic}`)?.isSqsQueue === true
 }
 
-/** Whether a topic setting belongs in a manifest. A recorded fact does not, nor does a setting of a newer broker. */
+/** Whether a topic setting belongs in a manifest. A setting of a newer broker does not. */
 export function isDeclarable(name: string): boolean {
-  return TOPIC_CONFIG_KEYS.some((key) => key === name && TOPIC_SETTINGS[key].origin !== 'recorded')
+  return TOPIC_CONFIG_KEYS.some((key) => key === name)
 }
 
 /** Gives those settings their current values instead of their defaults, if the declaration omits them. */
@@ -38,10 +38,14 @@ export function withKeptSettings(declared: Resource, existing: ReadonlyMap<strin
   }
   // The default of `minInSyncReplicas` depends on the replication factor.
   const keepsReplicas = differingSettings(settings, current)['replicationFactor'] === undefined
+  // Only a resize can remove partitions, and `kafkaProducers` would block it.
+  const keepsKafka = found.isKafkaDeclared !== true && !losesPartitions(settings, current)
+  const isKeptIfOmitted = (name: string, value: unknown): boolean =>
+    name === 'kafkaProducers' ? keepsKafka && value === 'on' : !isDeclarable(name)
   const kept = filterSettings(
     groupOf(current, 'config')!,
-    (_, name) =>
-      (!isDeclarable(name) && groupOf(given, 'config')?.[name] === undefined) ||
+    (value, name) =>
+      (isKeptIfOmitted(name, value) && groupOf(given, 'config')?.[name] === undefined) ||
       (keepsReplicas && pinnedDefaults.includes(name)) ||
       (isSqs && SQS_TOPIC_CONFIG.includes(name)),
   )

@@ -31,6 +31,8 @@ export interface Resource extends ResourceName {
   readonly inheritedConfig?: Settings
   /** The settings of a topic in a cluster that a reset would not change. */
   readonly pinnedDefaults?: readonly string[]
+  /** True for a topic in a cluster whose `kafkaProducers` a user has turned on, rather than a broker. */
+  readonly isKafkaDeclared?: boolean
   /** True for a topic in a cluster that was created through the SQS API. */
   readonly isSqsQueue?: boolean
   /** Set for a queue in a cluster. */
@@ -51,10 +53,15 @@ export function groupOf(settings: Settings | null, name: string): Settings | nul
   return (settings?.[name] ?? null) as Settings | null
 }
 
-/** Whether a topic has Kafka writers, or their partitioner. It can then gain partitions, but must not be resized. */
-export function hasKafkaProducers(topic: Settings): boolean {
+/** Whether a topic gains partitions without a resize, because it has Kafka writers or their partitioner. */
+export function growsInPlace(topic: Settings, current: Settings): boolean {
+  if (losesPartitions(topic, current)) return false
   const stated = groupOf(topic, 'config')?.['kafkaProducers']
   return stated === undefined ? (topic['partitioner'] ?? 'naru') !== 'naru' : stated === 'on'
+}
+
+export function losesPartitions(topic: Settings, current: Settings): boolean {
+  return Number(topic['partitions']) < Number(current['partitions'])
 }
 
 export function mapValues<From, To>(

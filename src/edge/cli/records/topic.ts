@@ -11,7 +11,7 @@ import {
   type TrimResponseView,
   parseAmount,
 } from '../../wire/index.ts'
-import { formatBytes, print, printJson, printTable, type TableData } from '../output.ts'
+import { formatBytes, isTerminal, print, printJson, printTable, type TableData } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'
 import { ApiClient } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
@@ -192,7 +192,8 @@ async function describeTopic(name: string, options: ChangeOptions): Promise<void
   if (options.json === true) return printJson({ ...topic, ...(usage && { usage }) })
   await printTopic(options, topic)
   const uses = usage?.uses.filter(({ kind }) => kind !== 'records') ?? []
-  if (uses.length === 0) return
+  // Scripts read the settings up to the end of the output.
+  if (uses.length === 0 || !isTerminal) return
   await print(`\nUsed by${usage!.isComplete ? '' : ' (a broker has not reported its uses)'}:\n`)
   await printTable(
     ['USE', 'NAME', 'OF TOPIC', 'RECORDS'],

@@ -43,7 +43,7 @@ export function planQueueUpdate(
   broker: Broker,
   request: ChangeRequest,
   { before, queue }: QueuePreview,
-  startsLate = false,
+  { startsLate = false, namesDeleteDone = false } = {},
 ): Promise<Effect[]> {
   const state = broker.changes.stateOf(request.topic)
   // A new queue gives its topic the default of `keep`.
@@ -51,7 +51,7 @@ export function planQueueUpdate(
     before === null && !state.isSqs && broker.image.topicNamed(request.topic)?.config.keep === undefined
   const topic = { ...state, keep: (takesDefault ? broker.queueKeep : null) ?? state.keep }
   return broker.changes.plan(
-    { kind: 'queue', topic, queue: queue.queue, before, after: queue.settings, startsLate },
+    { kind: 'queue', topic, queue: queue.queue, before, after: queue.settings, startsLate, namesDeleteDone },
     planOptionsOf(request),
   )
 }

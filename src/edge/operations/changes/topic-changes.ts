@@ -88,7 +88,7 @@ export async function ensureTopic(
   broker: Broker,
   caller: AuthenticatedCaller,
   name: string,
-  fields?: { readonly config: TopicConfigPatch; readonly partitioner?: Partitioner },
+  fields?: { readonly config: TopicConfigPatch; readonly partitioner?: Partitioner; readonly isKafkaUse?: true },
 ): Promise<TopicChangeReply | AutoCreationRefusal> {
   const topic = broker.image.topicNamed(name)
   if (topic !== null) return { kind: 'exists', topic }

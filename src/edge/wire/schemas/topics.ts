@@ -13,6 +13,7 @@ import {
   TOPIC_SETTINGS,
   type TopicConfigKey,
   type TopicImage,
+  hasMark,
   resetSettings,
   resolveTopicConfig,
 } from '../../../core/cluster/metadata/index.ts'
@@ -279,6 +280,12 @@ export const TopicSchema = z
       .describe(
         'The settings whose stored value is a copy of their default, so that `naru apply` does not reset them.',
       ),
+    kafkaProducersDeclared: z
+      .boolean()
+      .optional()
+      .describe(
+        'True if a user has turned `kafkaProducers` on, and no Kafka client has written since. Otherwise omitted.',
+      ),
     overriddenDefaults: z
       .record(z.string(), z.union([z.int(), z.string()]))
       .optional()
@@ -374,10 +381,11 @@ export function topicView(
   queueKeep: string | null = null,
 ): TopicView {
   const { resolved } = route
+  const sources = { ...resolved.sources, ...(hasMark(topic, 'min-isr-reset') && { minInSyncReplicas: 'broker' }) }
   const config = Object.fromEntries(
-    TOPIC_CONFIG_KEYS.map((key) => [key, { value: resolved.config[key], source: resolved.sources[key] }]),
+    TOPIC_CONFIG_KEYS.map((key) => [key, { value: resolved.config[key], source: sources[key] }]),
   ) as TopicView['config']
-  const overridden = TOPIC_CONFIG_KEYS.filter((key) => resolved.sources[key] === 'topic')
+  const overridden = TOPIC_CONFIG_KEYS.filter((key) => sources[key] === 'topic')
   const reset = resetSettings(topic, overridden, route.defaults)
   const defaults = resolveTopicConfig(reset, route.defaults).config
   const pinnedDefaults = overridden.filter(
@@ -394,6 +402,7 @@ export function topicView(
       overriddenDefaults: Object.fromEntries(overridden.map((key) => [key, defaults[key]])),
     }),
     ...(pinnedDefaults.length > 0 && { pinnedDefaults }),
+    ...(hasMark(topic, 'kafka-declared') && { kafkaProducersDeclared: true }),
     ...(topic.partitioner && { partitioner: topic.partitioner }),
     ...(topic.sqs !== undefined && { sqs: true }),
   }

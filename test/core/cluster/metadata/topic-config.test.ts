@@ -55,7 +55,7 @@ test('the default minInSyncReplicas is capped at the replica count, but an expli
   expect(effectiveMinInSyncReplicas(resolveTopicConfig({ minInSyncReplicas: 2 }), 1)).toBe(2)
 })
 
-test.each([{ minInSyncReplicas: 3 }, { keyIndex: 'on' }, { kafkaProducers: 'on' }] as const)(
+test.each([{ minInSyncReplicas: 3 }, { keyIndex: 'on' }] as const)(
   'the broker default %j is not shown for a topic, because only its metadata is enforced',
   (defaults) => expect(resolveTopicConfig({}, defaults)).toEqual(resolveTopicConfig({})),
 )
@@ -64,6 +64,7 @@ test.each([1, 2, 3])(
   'a reset gives a topic with %d replicas the minInSyncReplicas of a new topic',
   (replicationFactor) => {
     const rig = new ClusterMachineRig({ config: { minInSyncReplicas: 3 } })
+    rig.put({ kind: 'feature-level-raised', level: 10, raisedAt: 0 })
     rig.submit({ kind: 'create-topic', name: 't', replicationFactor, config: { minInSyncReplicas: 1 } })
     rig.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: null } })
     expect(rig.image.topicNamed('t')?.config).toEqual({ minInSyncReplicas: replicationFactor })
@@ -74,4 +75,26 @@ test('resetting a minInSyncReplicas that was never stored does not raise it', ()
   expect(resetSettings({ config: {}, replicationFactor: 3 }, ['minInSyncReplicas'], { minInSyncReplicas: 3 })).toEqual(
     {},
   )
+})
+
+test('a topic inherits kafkaProducers from the broker', () => {
+  expect(resolveTopicConfig({}, { kafkaProducers: 'on' }).config.kafkaProducers).toBe('on')
+})
+
+test('a reset minInSyncReplicas follows the replication factor until a user sets it', () => {
+  const rig = new ClusterMachineRig({ config: { minInSyncReplicas: 3 } })
+  rig.put({ kind: 'feature-level-raised', level: 10, raisedAt: 0 })
+  rig.submit({ kind: 'create-topic', name: 't', replicationFactor: 3 })
+  rig.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: null } })
+  rig.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: 1 })
+  expect(rig.image.topicNamed('t')).toMatchObject({ config: { minInSyncReplicas: 1 }, settingMarks: ['min-isr-reset'] })
+  rig.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: 1 } })
+  expect(rig.image.topicNamed('t')).not.toHaveProperty('settingMarks')
+})
+
+test('below feature level 10, a reset removes minInSyncReplicas', () => {
+  const rig = new ClusterMachineRig({ config: { minInSyncReplicas: 3 } })
+  rig.submit({ kind: 'create-topic', name: 't', config: { minInSyncReplicas: 1 } })
+  rig.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: null } })
+  expect(rig.image.topicNamed('t')?.config).toEqual({})
 })

@@ -6,6 +6,7 @@ import { QuotaRegistry } from '../../../../src/edge/auth/index.ts'
 import type { Config } from '../../../../src/edge/config.ts'
 import { openKafkaPort } from '../../../../src/edge/node/kafka-port.ts'
 import { BodyMemoryBudget, DeadlineList } from '../../../../src/edge/operations/index.ts'
+import { withLimits } from '../../../sim/small-limits.ts'
 import { encodeBatch } from '../../../support/kafka/batches.ts'
 import { NO_QUOTAS } from '../../../support/kafka/in-process.ts'
 import { encodeRequest, produceRequest } from '../../../support/kafka/wire-client.ts'
@@ -75,13 +76,15 @@ test('a quota counts decompressed bytes, and delays the next request instead of 
   rig.send('ApiVersions', {})
   const records = encodeBatch(['x'.repeat(1_000_000)], { codec: 'gzip' })
   const startMs = rig.clock.monotonic()
-  rig.send('Produce', { acks: -1, topicData: [{ name: 't', partitionData: Array(8).fill({ index: 0, records }) }] })
+  withLimits({ KAFKA_PRODUCE_BYTES_MAX: 2_000_000 }, () => {
+    rig.send('Produce', { acks: -1, topicData: [{ name: 't', partitionData: Array(8).fill({ index: 0, records }) }] })
+  })
   expect(rig.clock.monotonic() - startMs).toBeLessThan(5_000)
   expect(rig.write('t', ['x'])).toBe(8)
   expect(rig.clock.monotonic() - startMs).toBeWithin(75_000, 85_000)
 })
 
-test('stalled large requests leave memory for other writers, and give way to a waiting one', () => {
+test('stalled large requests leave memory for other writers, and have the full time to continue', () => {
   const bodyMemory = new BodyMemoryBudget(new DeadlineList())
   rig.listen({ bodyMemory })
   const head = Buffer.alloc(6)
@@ -90,9 +93,9 @@ test('stalled large requests leave memory for other writers, and give way to a w
   for (const client of stalled) client.write(head)
   expect(rig.write('t', ['x'.repeat(200_000)])).toBe(0)
   expect([bodyMemory.usedBytes > 0, bodyMemory.isFull]).toEqual([true, false])
-  const startMs = rig.clock.monotonic()
+  rig.pass(limits.KAFKA_STALL_MS - 2_000)
+  expect(stalled.map(({ isClosed }) => isClosed)).toEqual([false, false])
   expect(rig.write('t', Array(5).fill('x'.repeat(1_000_000)))).toBe(1)
-  expect(rig.clock.monotonic() - startMs).toBeLessThan(20_000)
   expect(stalled.map(({ isClosed }) => isClosed)).toEqual([true, true])
 })
 

@@ -55,6 +55,7 @@ import {
 } from '../topic-config.ts'
 import { isImpaired } from '../broker-condition.ts'
 import { validateKeep } from './keeping.ts'
+import { hasMark, markRecords, marksAfter, withMarks } from './setting-marks.ts'
 import { kafkaFieldsOf } from '../kafka-topic-fields.ts'
 
 /** How long automatic creation is blocked after a deletion, so that a late producer does not recreate the topic. */
@@ -132,7 +133,13 @@ export function decideCreateTopic(
     ...(command.sqs && { sqs: command.sqs }),
     ...changeKafkaFields(null, command, now),
   }
-  return topicCreationDecision(image, record, command.assignments)
+  const { records, reply } = topicCreationDecision(image, record, command.assignments)
+  if (reply.kind !== 'created') return { records, reply }
+  const marks = marksAfter(image, null, { config: record.config, given: {}, isKafkaUse: command.isKafkaUse })
+  return {
+    records: [...records, ...markRecords({ id }, marks)],
+    reply: { ...reply, topic: withMarks(reply.topic, marks) },
+  }
 }
 
 /**
@@ -187,9 +194,18 @@ export function decideAlterTopic(
   const { patch, cleared, errors: faults } = checkTopicConfig(command.config, '/config', true)
   const { replicationFactor = topic.replicationFactor } = command
   const errors = [...countErrors('/replicationFactor', replicationFactor, REPLICATION_FACTOR_MAX), ...faults]
-  const config = resetSettings({ config: { ...topic.config, ...patch }, replicationFactor }, cleared, defaults.config)
+  // The copy of the default depends on the replication factor.
+  const isCopyStale =
+    hasMark(topic, 'min-isr-reset') &&
+    replicationFactor !== topic.replicationFactor &&
+    patch.minInSyncReplicas === undefined
+  const reset = isCopyStale ? [...cleared, 'minInSyncReplicas' as const] : cleared
+  const config = resetSettings({ config: { ...topic.config, ...patch }, replicationFactor }, reset, defaults.config)
+  // Without its mark, the copy would look to a client as if the reset had failed.
+  if (reset.includes('minInSyncReplicas') && !hasFeature(image, 'settingMarks')) delete config.minInSyncReplicas
+  const marks = marksAfter(image, topic, { config, given: command.config, isKafkaUse: command.isKafkaUse })
   const kafkaFields = changeKafkaFields(topic, command, now)
-  const altered = withKafkaFields({ ...topic, config, replicationFactor }, kafkaFields)
+  const altered = withKafkaFields({ ...withMarks(topic, marks), config, replicationFactor }, kafkaFields)
   if (errors.length === 0) {
     errors.push(
       ...quorumErrors(patch, replicationFactor),
@@ -205,7 +221,7 @@ export function decideAlterTopic(
     )
   }
   if (errors.length > 0) return refused({ kind: 'invalid-topic', errors })
-  const records: ClusterRecord[] = []
+  const records: ClusterRecord[] = markRecords(topic, marks)
   if (JSON.stringify(kafkaFields) !== JSON.stringify(kafkaFieldsOf(topic)))
     records.push({ kind: 'topic-kafka-set', id: topic.id, ...kafkaFields })
   if (TOPIC_CONFIG_KEYS.some((key) => config[key] !== topic.config[key])) {

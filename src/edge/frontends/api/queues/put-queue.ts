@@ -59,7 +59,8 @@ export async function putQueue(path: ControlPathDeps, call: ChangeRequestContext
     from,
   }
   const preview = await broker.queues.previewPut(request, PLACEHOLDER_TOPIC_ID)
-  if (!('kind' in preview)) effects.push(...(await planQueueUpdate(broker, call, preview, from.kind !== 'earliest')))
+  const declared = { startsLate: from.kind !== 'earliest', namesDeleteDone: request.settings.deleteDone === true }
+  if (!('kind' in preview)) effects.push(...(await planQueueUpdate(broker, call, preview, declared)))
   const put = call.isDryRun ? preview : await broker.queues.put(request)
   if ('kind' in put) {
     const needsLogin = put.kind === 'push-queue-protected' && caller.isAnonymous

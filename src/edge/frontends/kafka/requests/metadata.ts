@@ -70,6 +70,7 @@ async function findOrCreateTopic(call: Call, name: string, mayCreate: boolean): 
   if (found !== UNKNOWN_PARTITION || !mayCreate) return found
   const reply = await ensureTopic(broker, call.caller, name, {
     config: { kafkaProducers: 'on' },
+    isKafkaUse: true,
     ...defaultPartitioner(call),
   })
   if (reply.kind === 'may-not-create') return found

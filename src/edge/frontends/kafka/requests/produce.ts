@@ -10,12 +10,12 @@ import {
   RESTORE_EPOCH_MARGIN,
   isInternalName,
 } from '../../../../core/foundation/base/index.ts'
-import type { TopicImage, TopicPartitionId } from '../../../../core/cluster/metadata/index.ts'
+import { hasMark, type TopicImage, type TopicPartitionId } from '../../../../core/cluster/metadata/index.ts'
 import { Replica, type TopicRoutingTable } from '../../../../core/data/replicas/index.ts'
 import type { KafkaSequenceRule } from '../../../../core/storage/partition/index.ts'
 import { includesPartition, type SessionTransaction } from '../../../../core/services/transactions/index.ts'
 import { BatchAttribute } from '../../../../core/storage/record/index.ts'
-import { writeBatches } from '../../../operations/index.ts'
+import { submitTopicChange, writeBatches } from '../../../operations/index.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
@@ -51,8 +51,6 @@ const RETRY_OLDEST = new Failure(
 type ProduceRequest = KafkaRequest<'Produce'> & {
   /** The result of the latest lookup, which the batches of a request share. */
   verified?: { readonly producer: ProducerFields; readonly transaction: SessionTransaction | Failure }
-  /** The bytes by which its batches have grown when they were decompressed. */
-  expandedBytes?: number
 }
 type AppendResult = ({ readonly baseOffset: number; readonly logAppendTimeMs: number } | Failure) & {
   readonly logStartOffset?: number
@@ -141,16 +139,12 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   const transaction = batch.isTransactional ? await transactionOf(request, call, batch, replica) : null
   if (transaction instanceof Failure) return transaction
 
-  // The quota delays the next request. Waiting within this one would time it out, so only its excess is refused.
-  const isOversized = (request.expandedBytes ?? 0) > limits.KAFKA_PRODUCE_BYTES_MAX
-  if (isOversized && (call.session.caller.allowance?.waitMs('produceBytes') ?? 0) > 0)
-    return new Failure('REQUEST_TIMED_OUT')
   const { expansionMemory } = context
   let reserved = batch.codec === 'none' ? 0 : limits.KAFKA_BATCH_BYTES_MAX
   if (reserved > 0 && !expansionMemory.tryTake(reserved)) await expansionMemory.wait(reserved).taken
   try {
     const converted = await context.inbound.convert(inTransaction(batch, transaction), config, call.slices, (bytes) => {
-      request.expandedBytes = (request.expandedBytes ?? 0) + bytes
+      // The quota delays the next request. Waiting within this one would time it out.
       call.session.caller.allowance?.take('produceBytes', bytes)
     })
     if (converted instanceof Failure) return converted
@@ -161,6 +155,8 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
     expansionMemory.release(reserved - expansion)
     reserved = expansion
     if (topic.config.kafkaProducers !== 'on' && !(await markTopic(call, topic))) return NOT_LEADER
+    // The topic is protected already, so the write does not wait for the controller.
+    if (hasMark(topic, 'kafka-declared')) void markTopic(call, topic)
     const result = await appendInOrder(call, replica, write, (maySkip) =>
       appendStored(request, call, write, stored, { maySkip, firstEpoch: transaction?.firstEpoch }),
     )
@@ -302,11 +298,14 @@ function mayLackBatches(replica: Replica, producerId: number): boolean {
 }
 
 /** Turns on the topic's `kafkaProducers` setting. Resolves to false if that has failed, or a resize came first. */
-async function markTopic(call: Call, { id, name }: TopicImage): Promise<boolean> {
+async function markTopic(call: Call, { id, name, config }: TopicImage): Promise<boolean> {
   const { broker } = call
   const { topicMarks } = call.context
   if (!topicMarks.has(id)) {
-    const submitted = call.submitTopicChange({ kind: 'alter-topic', name, config: { kafkaProducers: 'on' } })
+    const command = { kind: 'alter-topic', name, config: { kafkaProducers: 'on' }, isKafkaUse: true } as const
+    // Only a change of the value belongs in the audit log.
+    const submitted =
+      config.kafkaProducers === 'on' ? submitTopicChange(broker, command) : call.submitTopicChange(command)
     topicMarks.set(
       id,
       submitted.finally(() => topicMarks.delete(id)),

@@ -57,7 +57,15 @@ async function createTopic(
   const config = { ...settings.changes.config, kafkaProducers: 'on' }
   return changeTopic(
     call,
-    { kind: 'create-topic', name, ...layout, ...defaultPartitioner(call), ...settings.changes, config },
+    {
+      kind: 'create-topic',
+      name,
+      ...layout,
+      ...defaultPartitioner(call),
+      ...settings.changes,
+      config,
+      isKafkaUse: true,
+    },
     validateOnly,
     settings.adjustments,
   )
