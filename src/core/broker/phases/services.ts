@@ -345,6 +345,7 @@ function createQueueServices(
   })
   const queues: QueueService = new QueueService({
     finishedRecords,
+    isStandalone: options.cluster === undefined,
     stateBytesMax: budgets.queueStateBytesMax,
     attempts,
     keys,
