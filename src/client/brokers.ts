@@ -125,6 +125,18 @@ export class BrokerSelector {
     return client
   }
 
+  /** Returns the same result as the generated client with `parseAs: 'text'`, without its cost of merging options. */
+  async fetchText(client: Client, path: string, init: RequestInit): Promise<Result<string>> {
+    let response: Response | undefined
+    try {
+      response = await fetch(await this.#addAuthorization(new Request(`${client.getConfig().baseUrl}${path}`, init)))
+      const text = await response.text()
+      return response.ok ? { response, data: text } : { response, error: JSON.parse(text) }
+    } catch (error) {
+      return { response, error: error ?? {} }
+    }
+  }
+
   /** Returns `url` if the broker should be monitored for hangs, or null if there is no other broker to fail over to. */
   urlToMonitor(url: string): string | null {
     return this.#urls.some((other) => other !== url) ? url : null

@@ -50,16 +50,16 @@ export class QueueApiClient {
 
   /** Returns the queue with its settings. */
   fetchQueue(stopping: StopSignal): Promise<Queue | FailedRequest> {
-    return this.#request(this.#sender('get', '', {}), stopping, JSON.parse)
+    return this.#request(this.#sender('GET', '', {}), stopping, JSON.parse)
   }
 
   receive({ limit, leaseMs, waitMs, ack }: ReceiveRequest): Promise<Received | FailedRequest> {
-    const query = { limit, lease: `${leaseMs}ms`, wait: `${waitMs}ms` }
+    const path = `/receive?limit=${limit}&lease=${leaseMs}ms&wait=${waitMs}ms`
     const init =
       ack === undefined
-        ? { query, headers: this.#nameHeader }
-        : { query, ...bodyOf(ack), headers: { ...JSON_HEADERS, ...this.#nameHeader } }
-    return this.#request(this.#sender('post', '/receive', init), this.#stopping, this.#readDelivery)
+        ? { headers: this.#nameHeader }
+        : { body: bodyOf(ack), headers: { ...JSON_HEADERS, ...this.#nameHeader } }
+    return this.#request(this.#sender('POST', path, init), this.#stopping, this.#readDelivery)
   }
 
   /**
@@ -71,7 +71,7 @@ export class QueueApiClient {
     body: string | QueueNack | { receipts: string[]; leaseMs: number },
     shouldGiveUp: () => boolean,
   ): Promise<Pick<Received, 'lost' | 'cancelled'>> {
-    const send = this.#sender('post', `/${operation}`, { ...bodyOf(body), headers: JSON_HEADERS })
+    const send = this.#sender('POST', `/${operation}`, { body: bodyOf(body), headers: JSON_HEADERS })
     try {
       const policy = { ...REQUEST_OPTIONS, stopping: this.#stopping, shouldGiveUp }
       const text = await requestWithRetries(this.#brokers, policy, send)
@@ -101,9 +101,9 @@ export class QueueApiClient {
     return response.kind === 'done' ? (parse(response.data) as T) : response
   }
 
-  #sender(method: 'get' | 'post', path: string, init: object): Send<string> {
+  #sender(method: 'GET' | 'POST', path: string, init: RequestInit): Send<string> {
     return async ({ client, signal }) => {
-      const result = await client[method]<{ 200: string }>({ url: this.#path + path, ...init, parseAs: 'text', signal })
+      const result = await this.#brokers.fetchText(client, this.#path + path, { ...init, method, signal })
       if (result.error === undefined) this.#refusals.recovered()
       else if (isProblem(result.error) && result.error.retryable) this.#refusals.failed(NaruError.of(result.error))
       return result
@@ -112,6 +112,6 @@ export class QueueApiClient {
 }
 
 /** A string is already JSON. */
-function bodyOf(body: string | object): object {
-  return typeof body === 'string' ? { body, bodySerializer: null } : { body }
+function bodyOf(body: string | object): string {
+  return typeof body === 'string' ? body : JSON.stringify(body)
 }
