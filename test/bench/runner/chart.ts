@@ -1,7 +1,7 @@
 // Draws Naru's advantage over each other system as an SVG bar chart with a logarithmic axis.
 
 import { compareColumns, type Results } from './results.ts'
-import { formatRatio } from './tables.ts'
+import { formatRatio, warmUpMark } from './tables.ts'
 
 const WIDTH = 820
 const MARGIN = 16
@@ -22,15 +22,12 @@ export function drawChart({ rows }: Results): string {
   for (const row of rows.filter(({ isCharted }) => isCharted)) {
     const bars = Object.keys(row.samples).flatMap((column) => {
       const comparison = compareColumns(row, column)
-      // A system that was still warming up would make Naru look too good.
-      return comparison === null || row.stillWarming?.includes(column)
-        ? []
-        : [{ column, advantage: comparison.advantage }]
+      return comparison === null ? [] : [{ column, advantage: comparison.advantage }]
     })
     if (bars.length === 0) continue
     elements.push(drawText(MARGIN, y, 'start', row.label))
     for (const { column, advantage } of bars) {
-      elements.push(drawText(SYSTEM_LABEL_X, y, 'start', column), ...drawBar(y, advantage))
+      elements.push(drawText(SYSTEM_LABEL_X, y, 'start', column + warmUpMark(row, column)), ...drawBar(y, advantage))
       y += LINE_HEIGHT
     }
     y += GROUP_GAP

@@ -84,7 +84,7 @@ function formatCell(row: Row, column: string, rounds: number): string {
   return `${summary}, ${comparison.advantage < 1 ? `**${ratio}**` : ratio}`
 }
 
-function warmUpMark({ stillWarming }: Row, column: string): string {
+export function warmUpMark({ stillWarming }: Row, column: string): string {
   return stillWarming?.includes(column) ? '†' : ''
 }
 

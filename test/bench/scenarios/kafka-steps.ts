@@ -32,7 +32,7 @@ export async function measureKafkaSteps(run: ComparisonRun): Promise<void> {
   const flags = ['--kafka-port=0', '--kafka-fetch-compression=zstd']
   const broker = await BrokerProcess.start({ data: join(folder, 'data'), flags, environment: probe.environment })
   await using cleanup = new AsyncDisposableStack()
-  cleanup.defer(async () => void (await broker.kill()))
+  cleanup.defer(() => broker.kill())
   const client = WireClient.connect(kafkaPortOf(broker))
   cleanup.defer(() => client.close())
   const measure = async (label: string, send: () => Promise<object>): Promise<void> => {
