@@ -23,6 +23,7 @@ export type Workload =
   | 'consume'
   | 'trickle'
   | 'groups'
+  | 'readers'
   | 'jobs'
   | 'latency'
   | 'first-write'
@@ -76,6 +77,7 @@ export interface LoadResult {
   readonly serverCpuSeconds: number
 }
 
+/** `warmupSeconds` is zero in the steps of a warm-up, and only there. */
 export type Timing = Pick<LoadSpec, 'seconds' | 'warmupSeconds'>
 
 export function timingOf(seconds: number): Timing {

@@ -71,7 +71,10 @@ async function measureGroups(run: ComparisonRun, systems: readonly System[], lab
   })
   const metrics = [{ ...rateMetric(CONSUMER_SECTION, label), isCharted: false }, cpuMetric(CONSUMER_SECTION, label)]
   await run.interleaveRates(metrics, contenders, async ({ topic, records }, timing) =>
-    rateAndCpu(await topic.run('groups', { records, concurrency: 4, ...timing })),
+    // A new group waits for more members, which would take most of the time of a warm-up.
+    rateAndCpu(
+      await topic.run(timing.warmupSeconds === 0 ? 'readers' : 'groups', { records, concurrency: 4, ...timing }),
+    ),
   )
 }
 

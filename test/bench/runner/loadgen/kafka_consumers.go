@@ -44,11 +44,16 @@ func trickle(driver) loadResult {
 	return loadResult{Records: records, Seconds: time.Since(start).Seconds(), ConsumerBytes: traffic.Load()}
 }
 
-// consumeInGroups lets several groups read the topic from its start at the same time, again and again.
+// consumeInGroups lets several groups read the topic from its start at the same time, again and again. The workload
+// "readers" sends the same fetches without groups.
 func consumeInGroups(driver) loadResult {
 	clients := make([]*kgo.Client, spec.Concurrency)
 	for i := range clients {
-		clients[i] = newKafkaClient(kgo.ConsumeTopics(spec.Topic), kgo.FetchMaxWait(50*time.Millisecond), kgo.ConsumerGroup(fmt.Sprint(time.Now().UnixNano(), "-", i)))
+		options := []kgo.Opt{kgo.ConsumeTopics(spec.Topic), kgo.FetchMaxWait(50 * time.Millisecond)}
+		if spec.Workload == "groups" {
+			options = append(options, kgo.ConsumerGroup(fmt.Sprint(time.Now().UnixNano(), "-", i)))
+		}
+		clients[i] = newKafkaClient(options...)
 	}
 	// read returns when each group has read limit records, or at the deadline, because a pass can take many seconds.
 	read := func(limit int, deadline time.Time) int {

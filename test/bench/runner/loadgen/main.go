@@ -109,6 +109,7 @@ var workloads = map[string]func(driver) loadResult{
 	"consume":      consume,
 	"trickle":      trickle,
 	"groups":       consumeInGroups,
+	"readers":      consumeInGroups,
 	"key-fill":     fillKeys,
 	"key-writes":   writeKeys,
 	"key-reads":    readKeys,
