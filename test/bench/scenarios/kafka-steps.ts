@@ -51,7 +51,8 @@ export async function measureKafkaSteps(run: ComparisonRun): Promise<void> {
   for (const [index, [label, batch]] of Object.entries(encodeBatches()).entries()) {
     await broker.call('PUT', `/v1/topics/t${index}`, { partitions: 1 })
     await measure(`Produce ${label}`, () => client.produce(`t${index}`, batch))
-    await measure(`Fetch ${label}`, () => client.fetch(`t${index}`, 0))
+    const bytes = label.startsWith('8 MB') ? 8e6 : 1e6
+    await measure(`Fetch ${label}`, () => client.fetch(`t${index}`, 0, { partitionMaxBytes: bytes }))
   }
   const name = 't0'
   await measure('Produce to 32,000 partitions', () =>

@@ -16,6 +16,8 @@ import {
   KafkaAttribute,
 } from './batch-format.ts'
 import {
+  type ByteRange,
+  bytesOf,
   isJsonString,
   mayBeSpecialName,
   NULL_VALUE_HEADER,
@@ -163,13 +165,13 @@ export class OutboundBatchWriter {
   #preserveValueType(record: RecordFieldSpans): void {
     this.work += Work.escape + Work.parsedByte * (record.valueEnd - record.valueStart)
     if (record.attributes === RecordAttribute.json) {
-      if (!isJsonString(record)) return this.#addHeader(VALUE_TYPE_HEADER, encoder.encode('json'))
+      if (!isJsonString(record)) return this.#addHeader(VALUE_TYPE_HEADER, bytesOf('json'))
       record.value = encoder.encode(JSON.parse(textOf(record.value, record.valueStart, record.valueEnd)) as string)
       record.valueStart = 0
       record.valueEnd = record.value.length
     }
     if (startsLikeContainer(record) && this.#validator.validateJson(record) === null)
-      this.#addHeader(VALUE_TYPE_HEADER, encoder.encode('text'))
+      this.#addHeader(VALUE_TYPE_HEADER, bytesOf('text'))
   }
 
   #encodeHeaders(record: RecordFieldSpans): void {
@@ -196,11 +198,11 @@ export class OutboundBatchWriter {
     }
   }
 
-  #addHeader(name: string, value: Uint8Array | null): void {
+  #addHeader(name: string, value: ByteRange | null): void {
     const at = writeVarint(this.#headers, this.#headersEnd, Buffer.byteLength(name) << 1)
     this.#headersEnd = writeText(this.#headers, at, name)
     if (value === null) this.#headers[this.#headersEnd++] = NULL_LENGTH
-    else this.#addHeaderField(value, 0, value.length)
+    else this.#addHeaderField(value.bytes, value.start, value.end)
     this.#headerCount++
   }
 

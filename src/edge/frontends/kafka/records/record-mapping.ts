@@ -25,8 +25,8 @@ export function mayBeSpecialName(bytes: Uint8Array, start: number, end: number):
 }
 
 /** Creates no view, whose allocation would cost more than decoding a header. */
-export function textOf(bytes: Uint8Array, start: number, end: number): string {
-  return Buffer.prototype.toString.call(bytes, 'utf8', start, end)
+export function textOf(bytes: Uint8Array, start: number, end: number, encoding: 'base64' | 'utf8' = 'utf8'): string {
+  return Buffer.prototype.toString.call(bytes, encoding, start, end)
 }
 
 /** Writes the UTF-8 form of a text at `at`, where it must fit, and returns the position after it. */
@@ -34,35 +34,53 @@ export function writeText(bytes: Uint8Array, at: number, text: string): number {
   return at + Buffer.prototype.write.call(bytes, text, at)
 }
 
+/** Bytes without a view of their own. A view for each header would cause long garbage collections. */
+export interface ByteRange {
+  readonly bytes: Uint8Array
+  readonly start: number
+  readonly end: number
+}
+
+/** Whether the bytes are valid UTF-8. ASCII and most binary data need no view. */
+export function isText(bytes: Uint8Array, start: number, end: number): boolean {
+  for (let at = start; at < end; at++) {
+    if (bytes[at] < 0x80) continue
+    const startsCharacter = bytes[at] >= 0xc2 && at + 1 < end && (bytes[at + 1] & 0xc0) === 0x80
+    return startsCharacter && isUtf8(bytes.subarray(at, end))
+  }
+  return true
+}
+
 /** Returns the stored form of a Kafka header, or null if it has none. */
-export function escapeHeader(name: string, value: Uint8Array | null): [name: string, value: string] | null {
-  if (value !== null && isUtf8(value) && !ESCAPED_NAME.test(name) && name !== NULL_VALUE_HEADER)
-    return [name, textOf(value, 0, value.length)]
-  if (name === WRITER_HEADER) return null
-  return value === null ? [`${name};null`, ''] : [`${name};base64`, value.toBase64()]
+export function escapeHeader(name: string, value: ByteRange | null): [name: string, value: string] | null {
+  if (value === null) return name === WRITER_HEADER ? null : [`${name};null`, '']
+  const { bytes, start, end } = value
+  if (isText(bytes, start, end) && !ESCAPED_NAME.test(name) && name !== NULL_VALUE_HEADER)
+    return [name, textOf(bytes, start, end)]
+  return name === WRITER_HEADER ? null : [`${name};base64`, textOf(bytes, start, end, 'base64')]
 }
 
 let scratch = Buffer.alloc(0)
 
-/** Returns a view that is valid until the next call. A buffer for each header would cause long garbage collections. */
-function bytesOf(text: string, encoding: 'base64' | 'utf8'): Uint8Array {
+/** The result is valid until the next call. */
+export function bytesOf(text: string, encoding: 'base64' | 'utf8' = 'utf8'): ByteRange {
   const bytesMax = Buffer.byteLength(text)
   if (bytesMax > scratch.length) scratch = Buffer.alloc(bytesMax)
-  return scratch.subarray(0, scratch.write(text, encoding))
+  return { bytes: scratch, start: 0, end: scratch.write(text, encoding) }
 }
 
 /**
  * Reverses `escapeHeader`. A header that it cannot have produced stays as it is, so none becomes `naru-writer`. The
- * value is valid until the next call.
+ * value is valid until the next call of `bytesOf`.
  */
-export function unescapeHeader(name: string, value: string): [name: string, value: Uint8Array | null] {
+export function unescapeHeader(name: string, value: string): [name: string, value: ByteRange | null] {
   const [, original, encoding] = ESCAPED_NAME.exec(name) ?? []
   if (original !== undefined) {
     const bytes = encoding === 'null' ? null : bytesOf(value, 'base64')
     const escaped = escapeHeader(original, bytes)
     if (escaped?.[0] === name && escaped[1] === value) return [original, bytes]
   }
-  return [name, bytesOf(value, 'utf8')]
+  return [name, bytesOf(value)]
 }
 
 export function startsLikeContainer({ value, valueStart, valueEnd }: RecordFieldSpans): boolean {

@@ -8,6 +8,7 @@ import { isLongJson } from './long-json.ts'
 import {
   escapeHeader,
   isJsonString,
+  isText,
   mayBeSpecialName,
   NULL_VALUE_HEADER,
   startsLikeContainer,
@@ -31,7 +32,6 @@ export class RecordParser {
   at = 0
   readonly #bytes: Uint8Array
   readonly #firstTimestamp: number
-  readonly #codec: Codec
   readonly #validator: ClientRecordValidator
   /** The latest result of `scanLongValue`. */
   #scanned = { valueStart: -1, isJson: false }
@@ -39,7 +39,6 @@ export class RecordParser {
   constructor(bytes: Uint8Array, firstTimestamp: number, codec: Codec) {
     this.#bytes = bytes
     this.#firstTimestamp = firstTimestamp
-    this.#codec = codec
     this.#validator = new ClientRecordValidator(bytes, codec, limits.RECORD_BYTES_MAX)
     this.record.key = bytes
     this.record.value = bytes
@@ -103,8 +102,8 @@ export class RecordParser {
     const valueBytes = this.#varint()
     const valueStart = this.#take(valueBytes)
     if (nameBytes < 0 || this.at > end) return MALFORMED
-    if (!this.#isText(nameStart, nameEnd)) return 'has a header name that is not valid UTF-8'
-    if (valueBytes >= 0 && !mayBeSpecialName(bytes, nameStart, nameEnd) && this.#isText(valueStart, this.at)) {
+    if (!isText(bytes, nameStart, nameEnd)) return 'has a header name that is not valid UTF-8'
+    if (valueBytes >= 0 && !mayBeSpecialName(bytes, nameStart, nameEnd) && isText(bytes, valueStart, this.at)) {
       let to = writeVarint(storedHeaders, record.headersEnd, nameBytes)
       to = copyBytes(storedHeaders, to, bytes, nameStart, nameEnd)
       to = writeVarint(storedHeaders, to, valueBytes)
@@ -113,7 +112,7 @@ export class RecordParser {
       return null
     }
     const name = textOf(bytes, nameStart, nameEnd)
-    const header = escapeHeader(name, valueBytes < 0 ? null : bytes.subarray(valueStart, this.at))
+    const header = escapeHeader(name, valueBytes < 0 ? null : { bytes, start: valueStart, end: this.at })
     if (header === null) return `has a ${name} header that is not text`
     const isConsumed = this.at === end && header[0] === VALUE_TYPE_HEADER && this.#applyValueType(header[1])
     if (!isConsumed) this.#addHeader(header)
@@ -146,12 +145,6 @@ export class RecordParser {
       record.headersEnd = writeText(storedHeaders, at, text)
     }
     record.headerCount++
-  }
-
-  #isText(start: number, end: number): boolean {
-    const bytes = this.#bytes
-    for (let at = start; at < end; at++) if (bytes[at] >= 0x80) return this.#codec.isUtf8(bytes.subarray(at, end))
-    return true
   }
 
   /** Skips a field of `length` bytes, or a null field, and returns its position. */

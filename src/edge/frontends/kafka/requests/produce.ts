@@ -95,6 +95,8 @@ async function offerBatch(
 ): Promise<OfferedBatch> {
   if (Math.abs(request.acks) > 1) return { result: new Failure('INVALID_REQUIRED_ACKS') }
   if (!isValidResourceName(name)) return { result: UNKNOWN_PARTITION }
+  // Receiving a large batch may have used up the slice, and its checksum takes a step of its own.
+  if (records !== null && records.length > limits.BATCH_BYTES_MAX) await call.slices.pause()
   const batch = readInboundBatch(records)
   if (batch instanceof Failure) return { result: batch }
   const { refusedSequences } = call.session
