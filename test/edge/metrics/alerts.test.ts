@@ -270,9 +270,21 @@ testRequiring('promtool')(
       })),
     }
     // JSON is valid YAML.
-    const path = join(folder, 'alerts.yml')
-    await Bun.write(path, JSON.stringify({ rule_files: [ALERT_RULES_PATH], tests: [...firing, quiet] }))
-    expect(await promtool('test', 'rules', path)).toBe('good')
+    const save = async (name: string, content: object): Promise<string> => {
+      await Bun.write(join(folder, name), JSON.stringify(content))
+      return join(folder, name)
+    }
+    const paths = [await save('quiet.yml', { rule_files: [ALERT_RULES_PATH], tests: [quiet] })]
+    // No rule depends on an alert, so a scenario need not evaluate the other alerts.
+    const { groups } = Bun.YAML.parse(await Bun.file(ALERT_RULES_PATH).text())
+    for (const [i, code] of Object.keys(FIRING_SCENARIOS).entries()) {
+      const isNeeded = ({ alert }) => alert === undefined || alert === alertName(code)
+      const rules = await save(`${code}.rules`, {
+        groups: groups.map((group) => ({ ...group, rules: group.rules.filter(isNeeded) })),
+      })
+      paths.push(await save(`${code}.yml`, { rule_files: [rules], tests: [firing[i]] }))
+    }
+    expect(await promtool('test', 'rules', ...paths)).toBe('good')
     rmSync(folder, { recursive: true })
   },
   TEST_TIMEOUT_MS,

@@ -161,7 +161,7 @@ describe('peer message framing', () => {
             expect(assembly.addFrame(KEEPALIVE_FRAME)).toEqual({ kind: 'more' })
             const taken = assembly.addFrame(frame.slice())
             if (taken.kind !== 'message') continue
-            expect(taken.bytes.every((byte) => byte === (bytes & 255))).toBe(true)
+            expect(Buffer.alloc(taken.bytes.length, bytes & 255).equals(taken.bytes)).toBe(true)
             got.push([taken.subject, taken.bytes.length])
           }
         }

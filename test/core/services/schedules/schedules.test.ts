@@ -139,7 +139,8 @@ test('a deleted schedule stays deleted after a restart from an old snapshot, eve
   const content = rig.disk.contentOf(old)
   expect(rig.run(crons.delete('c'))).toEqual({ kind: 'cron-deleted' })
   // A segment of an internal topic is sealed after a day.
-  rig.pass(27 * HOUR_MS)
+  rig.clock.wallOffsetMs += 24 * HOUR_MS
+  rig.restart().pass(3 * HOUR_MS)
   const [latest] = saved()
   expect(latest > old).toBe(true)
   rig.restart().pass(1_000)
