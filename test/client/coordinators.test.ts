@@ -5,6 +5,7 @@ import { expect, test } from 'bun:test'
 import { Consumer, Producer, type Transport } from '../../src/client/index.ts'
 import { pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
+import { repetitions } from '../support/repetitions.ts'
 import { FaultyProxy, isBatchesRequest } from './faulty-proxy.ts'
 
 const WAIT_TIMEOUT_MS = 90_000
@@ -21,7 +22,7 @@ async function waitForReplication(cluster: ClusterProcesses, topic: string): Pro
   })
 }
 
-test.each([['websocket'], ['poll']] as [Transport][])(
+test.each(repetitions([['websocket'], ['poll']] as [Transport][]))(
   'a group of three consumers over %s receives every record across a coordinator failover',
   (transport) =>
     ClusterProcesses.run(3, async (cluster) => {

@@ -10,6 +10,7 @@ import { releasedBinary } from '../support/released.ts'
 import { RELEASES } from '../support/releases.ts'
 import { isAvailable } from '../support/host.ts'
 import { testRequiring } from '../support/requirements.ts'
+import { sampleRepetitions } from '../support/repetitions.ts'
 
 const scratch = createScratchFolder('first-release')
 const releases: Record<string, string> = {}
@@ -50,12 +51,17 @@ test('starts with a world-readable cluster secret file and logs a warning', asyn
   expect(broker.output).toContain('"event":"cluster-secret-exposed"')
 })
 
-testRequiring('git history').each([
-  ['fcada91', 64, 64],
-  ['fcada91', 64, 76],
-  ['fcada91', 128, 64],
-  ['0.1.0', 64, 64],
-])(
+testRequiring('git history').each(
+  sampleRepetitions(
+    [
+      ['fcada91', 64, 64],
+      ['fcada91', 64, 76],
+      ['fcada91', 128, 64],
+      ['0.1.0', 64, 64],
+    ],
+    3,
+  ),
+)(
   'forms a cluster with brokers of release %s if the base64 secret has %d bytes and is wrapped at %d columns',
   async (release, bytes, columns) => {
     const cluster = new ClusterProcesses()

@@ -5,6 +5,7 @@ import { beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { binaryPath } from '../support/broker-process.ts'
 import { FIRST_RELEASE, RELEASES } from '../support/releases.ts'
+import { repetitions } from '../support/repetitions.ts'
 import { findBreaks } from './surface/breaks.ts'
 import { extractSurface } from './surface/extract.ts'
 import { readSnapshot, type Surface } from './surface/surface.ts'
@@ -36,7 +37,7 @@ beforeAll(async () => {
   current = await extractSurface({ binary: binaryPath(), client, root: ROOT })
 })
 
-test.each([...RELEASES])(
+test.each(repetitions(RELEASES.toReversed()))(
   'the public interfaces of release $version have no breaking change in this build',
   async (release) => {
     // The documents of the first release omit most of the patterns and bounds that its broker enforced.

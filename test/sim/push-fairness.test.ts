@@ -10,9 +10,10 @@
 import { expect, test } from 'bun:test'
 import type { PushResult } from '../../src/core/foundation/ports/index.ts'
 import { PushRig, response, UNREACHABLE } from '../core/services/queues/push-rig.ts'
+import { repetitionCount } from '../support/repetitions.ts'
 import { SimRandom } from './random.ts'
 
-const SEED_COUNT = Number(process.env['NARU_PUSH_SEEDS'] ?? 8)
+const SEED_COUNT = Number(process.env['NARU_PUSH_SEEDS'] ?? repetitionCount(8, 3))
 const TIMEOUT_MS = 2_000
 const PROBE_INTERVAL_MS = 60_000
 const TIMED_OUT = { kind: 'no-response', reason: 'timeout' } as const

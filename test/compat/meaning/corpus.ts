@@ -2,6 +2,7 @@
 // In paths and arguments, `TOPIC` stands for a topic that only one case uses.
 
 import { brotliCompressSync, deflateSync, gzipSync, zstdCompressSync } from 'node:zlib'
+import { sampleRepetitions } from '../../support/repetitions.ts'
 
 export type Bytes = string | Uint8Array
 
@@ -278,6 +279,7 @@ function* cliCases(): Iterable<Case> {
   }
 }
 
-export const CORPUS: readonly Case[] = [produceCases, csvCases, readCases, controlCases, keyCases, cliCases].flatMap(
-  (cases) => [...cases()],
-)
+export const CORPUS: readonly Case[] = [
+  ...[produceCases, csvCases, controlCases].flatMap((cases) => sampleRepetitions([...cases()], 5)),
+  ...[readCases, keyCases, cliCases].flatMap((cases) => [...cases()]),
+]

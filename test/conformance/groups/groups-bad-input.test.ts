@@ -15,6 +15,7 @@ import {
 import { expectOk, fillPartition, uniqueGroupName, GroupTestClient } from './group-client.ts'
 import { forEachTarget, isClusterOnly, type ConformanceTarget } from '../target.ts'
 import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const MEMBERS_MAX = 1_000
 const GROUPS_MAX = 15_000
@@ -445,23 +446,31 @@ forEachTarget((target) => {
   })
 
   // Skipped in a cluster, where groups are spread over several brokers.
-  test.skipIf(isClusterOnly)('rejects a new group if the broker has reached its group limit', async () => {
-    const { groups } = (await sendGet(target(), '/v1/groups?limit=1000')).json as { groups: unknown[] }
-    const left = GROUPS_MAX - groups.length
-    const make = (i: number): Promise<TestResponse> =>
-      sendJson(target(), 'PUT', `/v1/groups/many-${i}/offsets`, { offsets: [] })
-    for (let at = 0; at < left; at += 100) {
-      const made = await Promise.all(Array.from({ length: Math.min(100, left - at) }, (_, i) => make(at + i)))
-      expect(made.map(({ status }) => status).filter((status) => status !== 200)).toEqual([])
-    }
-    const refused = await make(left)
-    expectProblem(refused, 422, 'limit-reached')
-    expect(refused.json).toMatchObject({ groupsMax: GROUPS_MAX })
-    expectProblem(await sendJson(target(), 'PUT', '/v1/groups/more/members/m', { topics: ['t'] }), 422, 'limit-reached')
-    // Deleting a group frees capacity for another.
-    expectOk(await sendRequest(target(), 'DELETE', '/v1/groups/many-0'))
-    expectOk(await make(left))
-  })
+  // rejected-commands.test.ts reaches this limit in the state machine.
+  test.skipIf(SKIPS_REPETITIONS || isClusterOnly)(
+    'rejects a new group if the broker has reached its group limit',
+    async () => {
+      const { groups } = (await sendGet(target(), '/v1/groups?limit=1000')).json as { groups: unknown[] }
+      const left = GROUPS_MAX - groups.length
+      const make = (i: number): Promise<TestResponse> =>
+        sendJson(target(), 'PUT', `/v1/groups/many-${i}/offsets`, { offsets: [] })
+      for (let at = 0; at < left; at += 100) {
+        const made = await Promise.all(Array.from({ length: Math.min(100, left - at) }, (_, i) => make(at + i)))
+        expect(made.map(({ status }) => status).filter((status) => status !== 200)).toEqual([])
+      }
+      const refused = await make(left)
+      expectProblem(refused, 422, 'limit-reached')
+      expect(refused.json).toMatchObject({ groupsMax: GROUPS_MAX })
+      expectProblem(
+        await sendJson(target(), 'PUT', '/v1/groups/more/members/m', { topics: ['t'] }),
+        422,
+        'limit-reached',
+      )
+      // Deleting a group frees capacity for another.
+      expectOk(await sendRequest(target(), 'DELETE', '/v1/groups/many-0'))
+      expectOk(await make(left))
+    },
+  )
 })
 
 /** Returns the OpenAPI description of a response status for the given request. */

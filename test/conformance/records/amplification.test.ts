@@ -18,12 +18,13 @@ import {
   uniqueTopicName,
 } from '../client.ts'
 import { startInProcessTarget } from '../target.ts'
+import { repetitionCount } from '../../support/repetitions.ts'
 import { type AmplificationCase, buildRequest, ENCODINGS, FORMATS, SHARED_FIELDS } from './amplification-cases.ts'
 
 const MIB = 1024 * 1024
 /** An upload stops at the end of the step in which it exceeds a limit. */
 const STEP_BYTES = MIB
-const RUNS = Number(process.env['NARU_AMPLIFICATION_RUNS'] ?? 20)
+const RUNS = Number(process.env['NARU_AMPLIFICATION_RUNS'] ?? repetitionCount(20, 8))
 
 let target: Awaited<ReturnType<typeof startInProcessTarget>>
 beforeAll(async () => {

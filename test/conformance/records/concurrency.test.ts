@@ -18,9 +18,10 @@ import {
 } from '../client.ts'
 import { uniqueGroupName, GroupTestClient } from '../groups/group-client.ts'
 import { describeOnCluster, forEachTarget, type ConformanceTarget } from '../target.ts'
+import { repetitionCount, sampleRepetitions } from '../../support/repetitions.ts'
 
 const CLIENTS = 12
-const ROUNDS = 4
+const ROUNDS = repetitionCount(4, 2)
 /**
  * Maximum number of consecutive responses without a value before the test gives up, because a corrupt response may
  * contain none.
@@ -341,10 +342,10 @@ forEachTarget(
 // tests.
 describeOnCluster((target) => {
   const { 'consumer group polls': _, ...ofRecords } = readers
-  for (const [what, open] of Object.entries({ ...ofRecords, ...portReaders })) {
+  for (const [what, open] of sampleRepetitions(Object.entries({ ...ofRecords, ...portReaders }), 3)) {
     test(`concurrent consumers each receive only their own records: ${what}`, () => expectIsolatedReads(target(), open))
   }
-  for (const [what, send] of Object.entries({ ...senders, ...portSenders })) {
+  for (const [what, send] of sampleRepetitions(Object.entries({ ...senders, ...portSenders }), 3)) {
     test(`concurrent producers each find their record at the returned offset: ${what}`, () =>
       expectIsolatedProduces(target(), send))
   }

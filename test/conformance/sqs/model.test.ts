@@ -7,10 +7,11 @@ import { ATTEMPTS_MAX, type Job, QueueModel } from '../../sim/queue/model.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { drawWorkloadShape, WORKLOAD_SHAPE_NAMES, type WorkloadShape } from '../../sim/workload-shapes.ts'
 import { forEachTarget } from '../target.ts'
+import { repetitionCount } from '../../support/repetitions.ts'
 import { SqsTestClient, type SqsTestQueue } from './sqs-client.ts'
 
 /** Odd seeds use a FIFO queue. The number of shapes is odd, so the default covers each shape with both kinds of queue. */
-const SEED_COUNT = Number(process.env['NARU_SQS_SEEDS'] ?? 2 * WORKLOAD_SHAPE_NAMES.length)
+const SEED_COUNT = Number(process.env['NARU_SQS_SEEDS'] ?? repetitionCount(2, 1) * WORKLOAD_SHAPE_NAMES.length)
 const STEPS = 40
 const HOUR_S = 3_600
 

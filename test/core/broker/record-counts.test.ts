@@ -7,11 +7,12 @@ import { limits } from '../../../src/core/foundation/base/index.ts'
 import type { DescribedQueue, QueueSettlement } from '../../../src/core/services/queues/index.ts'
 import type { TestRecordInput } from '../../support/broker-rig.ts'
 import { JOBS_QUEUE, QueueRig } from '../services/queues/queue-rig.ts'
+import { repetitionCount } from '../../support/repetitions.ts'
 
 const TOPIC = JOBS_QUEUE.topic
 const PARTITIONS = [0, 1]
 const MINUTE_MS = 60_000
-const RUNS = Number(process.env['NARU_COUNT_RUNS'] ?? 30)
+const RUNS = Number(process.env['NARU_COUNT_RUNS'] ?? repetitionCount(30, 10))
 const SEED = Number(process.env['NARU_SEED'] ?? 1)
 const COMPACTED = { cleanup: 'compact', segmentMs: 20_000, idempotencyMs: MINUTE_MS, deleteRetentionMs: 0 } as const
 /** Long enough for every short TTL and backoff to end, and for compaction and the queue's sweep to run. */

@@ -6,6 +6,7 @@ import { expect } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { repetitions } from '../../support/repetitions.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 import { S3_TEST_BUCKET, S3_VALIDATES_CREDENTIALS, S3Server } from './s3-server.ts'
 
@@ -67,7 +68,7 @@ if (!S3_VALIDATES_CREDENTIALS)
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await listRecordObjects()).length > 0, 100)
     await cluster.broker(1).call('DELETE', '/v1/topics/gone')
     await restartBroker(await killOnStorageRequest('DELETE', '/topics/'))
-    for (const method of ['PUT', 'GET']) {
+    for (const method of repetitions(['PUT', 'GET'])) {
       // Block uploads until all records are acknowledged.
       storage.fault = 'slow-down'
       recordCount = await fillArchivedTopic(cluster.broker(1), 't', recordCount, 500)

@@ -3,6 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { Command } from 'commander'
 import { buildProgram } from '../../../src/edge/cli/program.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 import { expectTranscript, TRANSCRIPT_COMMANDS } from './transcript.ts'
 
 function listLeafCommands(command: Command): string[] {
@@ -17,4 +18,9 @@ test('the transcript covers every command except the internal __complete', async
   expect(untyped).toEqual(['naru __complete'])
 })
 
-test('command output at 80 columns matches the expected transcript', () => expectTranscript(80, false), 600_000)
+// tables-wide.test.ts runs the same commands at another width.
+test.skipIf(SKIPS_REPETITIONS)(
+  'command output at 80 columns matches the expected transcript',
+  () => expectTranscript(80, false),
+  600_000,
+)

@@ -12,56 +12,61 @@ import {
 } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { produceNumberedRecords, readRecordNumbers, waitUntilArchived } from '../archive/archived-topic.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const NOBODY = 65_534
 
-test('after the only replica is replaced, an archived topic resumes at its archive and a queue gets every new record', async () => {
-  const archive = createScratchFolder('accepted-loss')
-  const use = async (cluster: ClusterProcesses): Promise<void> => {
-    const broker = cluster.broker(1)
-    const naru = (command: string) => runCliCombined(...command.split(' '), '--server', broker.url)
-    const receive = async (count: number): Promise<{ value: { n: number }; receipt: string }[]> => {
-      const received: { value: { n: number }; receipt: string }[] = []
-      await pollUntilTrue(Date.now() + 40_000, async () => {
-        const response = await fetch(`${broker.url}/v1/topics/t/queues/q/receive?limit=1000&wait=1s`, {
-          method: 'POST',
+// test/sim/smoke.test.ts simulates this disaster.
+test.skipIf(SKIPS_REPETITIONS)(
+  'after the only replica is replaced, an archived topic resumes at its archive and a queue gets every new record',
+  async () => {
+    const archive = createScratchFolder('accepted-loss')
+    const use = async (cluster: ClusterProcesses): Promise<void> => {
+      const broker = cluster.broker(1)
+      const naru = (command: string) => runCliCombined(...command.split(' '), '--server', broker.url)
+      const receive = async (count: number): Promise<{ value: { n: number }; receipt: string }[]> => {
+        const received: { value: { n: number }; receipt: string }[] = []
+        await pollUntilTrue(Date.now() + 40_000, async () => {
+          const response = await fetch(`${broker.url}/v1/topics/t/queues/q/receive?limit=1000&wait=1s`, {
+            method: 'POST',
+          })
+          if (response.ok) received.push(...((await response.json()) as { records: typeof received }).records)
+          return received.length >= count
         })
-        if (response.ok) received.push(...((await response.json()) as { records: typeof received }).records)
-        return received.length >= count
-      })
-      return received
+        return received
+      }
+      const config = { archive: 'copy', segmentBytes: 64 * 1024, retentionBytes: 0 }
+      await broker.call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 1, config })
+      expect((await naru('cluster reassign t 0 3 --wait 1m')).code).toBe(0)
+      await broker.call('PUT', '/v1/topics/t/queues/q', { leaseMs: 600_000 })
+      await produceNumberedRecords(broker, 't', 0, 500)
+      await waitUntilArchived(broker, 't', 250)
+      // These records are too few to close a segment, so they are not archived.
+      await broker.call('POST', '/v1/topics/t/records', { records: [{ value: { n: -1 } }, { value: { n: -2 } }] })
+      await receive(502)
+
+      await cluster.kill(3)
+      rmSync(join(cluster.folder, '3'), { recursive: true })
+      // The other brokers need a moment to detect the failure.
+      await pollUntilTrue(Date.now() + 30_000, async () => /Broker 3/.test((await naru('cluster health')).output))
+      const waited = await naru('cluster health --cluster-only --wait 8s')
+      expect(waited.output).toMatch(/waiting: .*Broker 3/)
+      expect((await naru('cluster replace 3 --accept-data-loss')).code).toBe(0)
+      await produceNumberedRecords(broker, 't', 1_000, 500)
+      const fresh = Array.from({ length: 500 }, (_, i) => 1_000 + i)
+      expect((await receive(500)).map(({ value }) => value.n)).toEqual(fresh)
+
+      const resumed = /partition-resumed\b.*?offset\W+(\d+)/.exec(
+        cluster.up.map((id) => cluster.broker(id).output).join('\n'),
+      )
+      const end = Number(resumed![1])
+      await waitUntilArchived(broker, 't', end + 250)
+      expect(await readRecordNumbers(broker, 't')).toEqual([...Array.from({ length: end }, (_, i) => i), ...fresh])
+      expect(JSON.stringify(await broker.call('GET', '/v1/topics/t/queues/q'))).toContain(`"lost":${502 - end}`)
     }
-    const config = { archive: 'copy', segmentBytes: 64 * 1024, retentionBytes: 0 }
-    await broker.call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 1, config })
-    expect((await naru('cluster reassign t 0 3 --wait 1m')).code).toBe(0)
-    await broker.call('PUT', '/v1/topics/t/queues/q', { leaseMs: 600_000 })
-    await produceNumberedRecords(broker, 't', 0, 500)
-    await waitUntilArchived(broker, 't', 250)
-    // These records are too few to close a segment, so they are not archived.
-    await broker.call('POST', '/v1/topics/t/records', { records: [{ value: { n: -1 } }, { value: { n: -2 } }] })
-    await receive(502)
-
-    await cluster.kill(3)
-    rmSync(join(cluster.folder, '3'), { recursive: true })
-    // The other brokers need a moment to detect the failure.
-    await pollUntilTrue(Date.now() + 30_000, async () => /Broker 3/.test((await naru('cluster health')).output))
-    const waited = await naru('cluster health --cluster-only --wait 8s')
-    expect(waited.output).toMatch(/waiting: .*Broker 3/)
-    expect((await naru('cluster replace 3 --accept-data-loss')).code).toBe(0)
-    await produceNumberedRecords(broker, 't', 1_000, 500)
-    const fresh = Array.from({ length: 500 }, (_, i) => 1_000 + i)
-    expect((await receive(500)).map(({ value }) => value.n)).toEqual(fresh)
-
-    const resumed = /partition-resumed\b.*?offset\W+(\d+)/.exec(
-      cluster.up.map((id) => cluster.broker(id).output).join('\n'),
-    )
-    const end = Number(resumed![1])
-    await waitUntilArchived(broker, 't', end + 250)
-    expect(await readRecordNumbers(broker, 't')).toEqual([...Array.from({ length: end }, (_, i) => i), ...fresh])
-    expect(JSON.stringify(await broker.call('GET', '/v1/topics/t/queues/q'))).toContain(`"lost":${502 - end}`)
-  }
-  await ClusterProcesses.run(3, use, ['--archive', `file://${archive.folder}`]).finally(archive.remove)
-})
+    await ClusterProcesses.run(3, use, ['--archive', `file://${archive.folder}`]).finally(archive.remove)
+  },
+)
 
 test('after recover-quorum loses the coordinator of an open transaction, the transaction is aborted and readers continue', () =>
   ClusterProcesses.run(3, async (cluster) => {

@@ -7,6 +7,7 @@ import { createScratchFolder } from '../../support/broker-process.ts'
 import { startRetries } from '../../support/retry-deadline.ts'
 import { ChaosCluster } from '../chaos/chaos-cluster.ts'
 import { HEALTHY_LINK } from '../chaos/network-proxy.ts'
+import { repetitions } from '../../support/repetitions.ts'
 
 const QUEUE_COUNT = 16
 const LAG_MS = 200
@@ -74,13 +75,16 @@ async function ask(method, path, body) {
   }
 }
 
-test.each(Object.keys(APIS))('a queue that is created or recreated with the %s API delivers a job', async (api) => {
-  const { use, remove } = APIS[api]
-  const runs = Array.from({ length: QUEUE_COUNT }, async (_, i) => {
-    const name = `${api}-${i}`
-    expect(await use(name)).toBe('job')
-    await remove(name)
-    expect(await use(name)).toBe('job')
-  })
-  expect((await Promise.allSettled(runs)).flatMap(({ reason }) => reason?.message ?? [])).toEqual([])
-})
+test.each(repetitions(Object.keys(APIS)))(
+  'a queue that is created or recreated with the %s API delivers a job',
+  async (api) => {
+    const { use, remove } = APIS[api]
+    const runs = Array.from({ length: QUEUE_COUNT }, async (_, i) => {
+      const name = `${api}-${i}`
+      expect(await use(name)).toBe('job')
+      await remove(name)
+      expect(await use(name)).toBe('job')
+    })
+    expect((await Promise.allSettled(runs)).flatMap(({ reason }) => reason?.message ?? [])).toEqual([])
+  },
+)

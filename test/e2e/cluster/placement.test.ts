@@ -3,6 +3,7 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { repetitionCount } from '../../support/repetitions.ts'
 
 interface TopicView {
   partitions: { leader: number | null; isr: number[] }[]
@@ -23,8 +24,9 @@ test('a new topic gets three replicas even if leadership has been drained from t
 })
 
 test('after the entire cluster restarts, leaders are balanced within 30 s once the replicas are in sync', async () => {
+  const share = repetitionCount(110, 20)
   await ClusterProcesses.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 330 })
+    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 3 * share })
     for (const id of [3, 2, 1]) await cluster.stop(id)
     await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
     const partitions = async (): Promise<TopicView['partitions']> =>
@@ -34,7 +36,7 @@ test('after the entire cluster restarts, leaders are balanced within 30 s once t
       const all = await partitions()
       return [1, 2, 3].map((id) => all.filter(({ leader }) => leader === id).length)
     }
-    await pollUntilTrue(Date.now() + 30_000, async () => (await leaderCounts()).every((count) => count === 110), 250)
-    expect(await leaderCounts()).toEqual([110, 110, 110])
+    await pollUntilTrue(Date.now() + 30_000, async () => (await leaderCounts()).every((count) => count === share), 250)
+    expect(await leaderCounts()).toEqual([share, share, share])
   })
 })

@@ -11,6 +11,7 @@ import { SqsTestClient } from '../../conformance/sqs/sqs-client.ts'
 import { BrokerProcess, createScratchFolder, runCliCombined, waitUntil } from '../../support/broker-process.ts'
 import { PushEndpoint } from '../../support/push-endpoint.ts'
 import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
+import { sampleRepetitions } from '../../support/repetitions.ts'
 
 /**
  * What is lost after the first run of the operations. `records` loses each case's topic, `delayed` also loses the
@@ -241,7 +242,7 @@ const CASES: Record<string, (topic: string) => Promise<Steps>> = {
   },
 }
 
-describe.each(DISASTERS)('after the loss of %s', (disaster) => {
+describe.each(sampleRepetitions(DISASTERS, 3))('after the loss of %s', (disaster) => {
   const { folder, remove } = createScratchFolder('remembered-results')
   const [data, earlier, backup] = ['data', 'earlier', 'backup'].map((name) => join(folder, name))
   const start = async (path = data): Promise<void> => {

@@ -6,6 +6,7 @@ import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { repetitions, SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 /** A block-level snapshot keeps file ids. A copy without the `origin` file is equally unrecognizable as a copy. */
 type Backup = 'file copy' | 'block snapshot'
@@ -40,7 +41,7 @@ async function startStaleMajorityFirst(cluster: ClusterProcesses): Promise<void>
   await Promise.all([...starts, cluster.startBroker(1)])
 }
 
-test.each<Backup>(['file copy', 'block snapshot'])(
+test.each(repetitions<Backup>(['block snapshot', 'file copy']))(
   'a broker restored from a %s catches up with a running cluster and votes again',
   (kind) =>
     ClusterProcesses.run(3, async (cluster) => {
@@ -71,18 +72,22 @@ test('a voter restored from backup and a lagging voter elect no controller until
     expect(await topicNames(cluster, 3)).toEqual(['only-on-1'])
   }))
 
-test('no topic is lost if a voter is restored from an old disk snapshot and the only other running voter is lagging', () =>
-  ClusterProcesses.run(3, async (cluster) => {
-    const restore = backUp(cluster, 3, 'block snapshot')
-    await cluster.broker(3).call('PUT', '/v1/topics/everywhere', {})
-    await cluster.stop(2)
-    await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
-    await Promise.all([cluster.kill(1), cluster.kill(3)])
-    restore()
-    await startStaleMajorityFirst(cluster)
-    expect(cluster.broker(3).output).toContain('witness')
-    expect(await topicNames(cluster, 3)).toEqual(['everywhere', 'only-on-1'])
-  }))
+// This repeats the previous test with a disk snapshot.
+test.skipIf(SKIPS_REPETITIONS)(
+  'no topic is lost if a voter is restored from an old disk snapshot and the only other running voter is lagging',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      const restore = backUp(cluster, 3, 'block snapshot')
+      await cluster.broker(3).call('PUT', '/v1/topics/everywhere', {})
+      await cluster.stop(2)
+      await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
+      await Promise.all([cluster.kill(1), cluster.kill(3)])
+      restore()
+      await startStaleMajorityFirst(cluster)
+      expect(cluster.broker(3).output).toContain('witness')
+      expect(await topicNames(cluster, 3)).toEqual(['everywhere', 'only-on-1'])
+    }),
+)
 
 test('a cluster starts from copies of all its data folders, and can later restart with two of its three voters', () =>
   ClusterProcesses.run(3, async (cluster) => {

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const WAIT_TIMEOUT_MS = 90_000
 
@@ -131,24 +132,28 @@ test('brokers with the same --seeds wait for a missing seed, form one cluster an
   expect(waiting).toEqual({ code: 5, output: expect.stringContaining('is waiting') })
 })
 
-test('a founding broker that restarts with an empty data folder rejects writes until "cluster replace" is run', () =>
-  ClusterProcesses.run(3, async (cluster) => {
-    const { clusterId } = await clusterOf(cluster.broker(1))
-    await cluster.kill(1)
-    rmSync(join(cluster.folder, '1'), { recursive: true })
-    await waitUntilFenced(cluster.broker(2), 1)
-    const wiped = track(cluster.spawn(1))
-    await waitForLog(wiped, /replacement-required.*naru cluster replace 1/)
-    const write = await fetch(`${cluster.urlOf(1)}/v1/topics/t/records`, { method: 'POST', body: 'x' })
-    expect(write.status).toBe(503)
+// The previous test also replaces the founding broker.
+test.skipIf(SKIPS_REPETITIONS)(
+  'a founding broker that restarts with an empty data folder rejects writes until "cluster replace" is run',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      const { clusterId } = await clusterOf(cluster.broker(1))
+      await cluster.kill(1)
+      rmSync(join(cluster.folder, '1'), { recursive: true })
+      await waitUntilFenced(cluster.broker(2), 1)
+      const wiped = track(cluster.spawn(1))
+      await waitForLog(wiped, /replacement-required.*naru cluster replace 1/)
+      const write = await fetch(`${cluster.urlOf(1)}/v1/topics/t/records`, { method: 'POST', body: 'x' })
+      expect(write.status).toBe(503)
 
-    await cluster.stop(2)
-    await cluster.startBroker(2)
-    expect(await runCliCombined('cluster', 'replace', '1', '--server', cluster.urlOf(2))).toMatchObject({ code: 0 })
-    await wiped.ready()
-    await waitForThreeVoters(wiped)
-    expect((await clusterOf(wiped)).clusterId).toBe(clusterId)
-  }))
+      await cluster.stop(2)
+      await cluster.startBroker(2)
+      expect(await runCliCombined('cluster', 'replace', '1', '--server', cluster.urlOf(2))).toMatchObject({ code: 0 })
+      await wiped.ready()
+      await waitForThreeVoters(wiped)
+      expect((await clusterOf(wiped)).clusterId).toBe(clusterId)
+    }),
+)
 
 test('a broker with stored peers ignores and logs a seed that belongs to another cluster', () =>
   ClusterProcesses.run(3, async (cluster) => {

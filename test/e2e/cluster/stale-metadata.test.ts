@@ -6,9 +6,10 @@ import { connect, createServer, type Server, type Socket } from 'node:net'
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
+import { repetitionCount, SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const RESPONSE_TIMEOUT_MS = 20_000
-const ROUNDS = 5
+const ROUNDS = repetitionCount(5, 1)
 
 interface JsonResponse {
   readonly status: number
@@ -122,25 +123,29 @@ test('a broker that was paused during topic changes never returns a stale topic 
   })
 })
 
-test('a broker that was paused while a topic was deleted and recreated does not report the topic as missing', async () => {
-  await FailoverCluster.run(3, async (cluster) => {
-    const late = await findNonController(cluster)
-    const maker = cluster.broker(otherBrokerIds(cluster, late)[0])
-    const records = '/v1/topics/again/records'
-    await maker.call('PUT', '/v1/topics/again')
-    for (let round = 0; round < ROUNDS; round++) {
-      // Open the connections before the pause, so that the broker reads the requests together with the metadata that it
-      // missed.
-      await Promise.all([1, 2, 3].map(() => sendRequest(cluster, late, 'GET', '/v1/topics/again')))
-      signal(cluster, [late], 'SIGSTOP')
-      const asked = Promise.all([1, 2, 3].map(() => sendRequest(cluster, late, 'GET', `${records}?wait=200ms`)))
-      await maker.call('DELETE', '/v1/topics/again')
+// This repeats the previous test with a recreated topic.
+test.skipIf(SKIPS_REPETITIONS)(
+  'a broker that was paused while a topic was deleted and recreated does not report the topic as missing',
+  async () => {
+    await FailoverCluster.run(3, async (cluster) => {
+      const late = await findNonController(cluster)
+      const maker = cluster.broker(otherBrokerIds(cluster, late)[0])
+      const records = '/v1/topics/again/records'
       await maker.call('PUT', '/v1/topics/again')
-      signal(cluster, [late], 'SIGCONT')
-      for (const { status } of await asked) expect([200, 503]).toContain(status)
-    }
-  })
-})
+      for (let round = 0; round < ROUNDS; round++) {
+        // Open the connections before the pause, so that the broker reads the requests together with the metadata that it
+        // missed.
+        await Promise.all([1, 2, 3].map(() => sendRequest(cluster, late, 'GET', '/v1/topics/again')))
+        signal(cluster, [late], 'SIGSTOP')
+        const asked = Promise.all([1, 2, 3].map(() => sendRequest(cluster, late, 'GET', `${records}?wait=200ms`)))
+        await maker.call('DELETE', '/v1/topics/again')
+        await maker.call('PUT', '/v1/topics/again')
+        signal(cluster, [late], 'SIGCONT')
+        for (const { status } of await asked) expect([200, 503]).toContain(status)
+      }
+    })
+  },
+)
 
 /**
  * A TCP proxy that can drop the frames sent by the target broker. While `isGagged` is set, peer sockets opened after

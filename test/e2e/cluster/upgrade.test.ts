@@ -9,6 +9,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 import { releasedBinary, stopReleasedBroker } from '../../support/released.ts'
 import { FIRST_RELEASE } from '../../support/releases.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const WAIT_TIMEOUT_MS = 90_000
 let olderBinary = ''
@@ -40,77 +41,81 @@ async function upgrade(broker: BrokerProcess, body: object = {}): Promise<Upgrad
   return { status: response.status, body: (await response.json()) as UpgradeResponse['body'] }
 }
 
-test('a rolling upgrade and downgrade loses no records, and the old version is rejected once the feature level is raised', async () => {
-  const cluster = new ClusterProcesses()
-  const kept: string[] = []
-  try {
-    await cluster.startBroker(1, [], olderBinary)
-    await Promise.all([cluster.startBroker(2, [], olderBinary), cluster.startBroker(3, [], olderBinary)])
-    await cluster.settled(3)
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 2 })
-    const produce = async (): Promise<void> => {
-      for (const id of cluster.up) {
-        const value = `${kept.length} through ${id}`
-        // The topic's leader may be the broker that is restarting, so retry as a client would.
-        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-          const init = { method: 'POST', body: value, headers: { 'idempotency-key': value }, proxy: '' }
-          return (await fetch(`${cluster.urlOf(id)}/v1/topics/t/records`, init)).ok
-        })
-        kept.push(value)
-      }
-    }
-    const runsOlder = new Set([1, 2, 3])
-    const replace = async (id: number, binary?: string): Promise<void> => {
-      await (runsOlder.has(id) ? stopReleasedBroker(cluster.broker(id)) : cluster.stop(id))
-      await cluster.startBroker(id, [], binary)
-      if (binary === olderBinary) runsOlder.add(id)
-      else runsOlder.delete(id)
+// test/compat/rolling-upgrade.test.ts does this with a released executable.
+test.skipIf(SKIPS_REPETITIONS)(
+  'a rolling upgrade and downgrade loses no records, and the old version is rejected once the feature level is raised',
+  async () => {
+    const cluster = new ClusterProcesses()
+    const kept: string[] = []
+    try {
+      await cluster.startBroker(1, [], olderBinary)
+      await Promise.all([cluster.startBroker(2, [], olderBinary), cluster.startBroker(3, [], olderBinary)])
       await cluster.settled(3)
+      await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 2 })
+      const produce = async (): Promise<void> => {
+        for (const id of cluster.up) {
+          const value = `${kept.length} through ${id}`
+          // The topic's leader may be the broker that is restarting, so retry as a client would.
+          await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+            const init = { method: 'POST', body: value, headers: { 'idempotency-key': value }, proxy: '' }
+            return (await fetch(`${cluster.urlOf(id)}/v1/topics/t/records`, init)).ok
+          })
+          kept.push(value)
+        }
+      }
+      const runsOlder = new Set([1, 2, 3])
+      const replace = async (id: number, binary?: string): Promise<void> => {
+        await (runsOlder.has(id) ? stopReleasedBroker(cluster.broker(id)) : cluster.stop(id))
+        await cluster.startBroker(id, [], binary)
+        if (binary === olderBinary) runsOlder.add(id)
+        else runsOlder.delete(id)
+        await cluster.settled(3)
+        await produce()
+      }
       await produce()
-    }
-    await produce()
-    await replace(3)
-    await replace(3, olderBinary)
-    for (const id of [3, 2]) await replace(id)
+      await replace(3)
+      await replace(3, olderBinary)
+      for (const id of [3, 2]) await replace(id)
 
-    const early = await upgrade(cluster.broker(3))
-    // A controller on the older version does not support the upgrade command, so the request times out.
-    if ((await cluster.controller()) === 1) expect(early.status).toBe(504)
-    else expect(early).toMatchObject({ status: 409, body: { code: 'upgrade-conflict', brokers: [{ broker: 1 }] } })
+      const early = await upgrade(cluster.broker(3))
+      // A controller on the older version does not support the upgrade command, so the request times out.
+      if ((await cluster.controller()) === 1) expect(early.status).toBe(504)
+      else expect(early).toMatchObject({ status: 409, body: { code: 'upgrade-conflict', brokers: [{ broker: 1 }] } })
 
-    await replace(1)
-    await pollUntilTrue(
-      Date.now() + WAIT_TIMEOUT_MS,
-      async () => (await upgrade(cluster.broker(2), { dryRun: true })).status === 200,
-    )
-    expect((await cluster.broker(2).call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel).toBe(0)
-    expect(await upgrade(cluster.broker(2))).toMatchObject({
-      status: 200,
-      body: { featureLevel: NEWEST_FEATURE_LEVEL, was: 0 },
-    })
-    for (const id of cluster.up) {
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        return (
-          (await cluster.broker(id).call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel ===
-          NEWEST_FEATURE_LEVEL
-        )
+      await replace(1)
+      await pollUntilTrue(
+        Date.now() + WAIT_TIMEOUT_MS,
+        async () => (await upgrade(cluster.broker(2), { dryRun: true })).status === 200,
+      )
+      expect((await cluster.broker(2).call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel).toBe(0)
+      expect(await upgrade(cluster.broker(2))).toMatchObject({
+        status: 200,
+        body: { featureLevel: NEWEST_FEATURE_LEVEL, was: 0 },
       })
+      for (const id of cluster.up) {
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+          return (
+            (await cluster.broker(id).call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel ===
+            NEWEST_FEATURE_LEVEL
+          )
+        })
+      }
+      await produce()
+
+      await cluster.broker(3).stop()
+      const refused = cluster.spawn(3, [], olderBinary)
+      expect(await refused.exited).not.toBe(0)
+      expect(refused.output).toContain('run the same version of naru')
+      await cluster.startBroker(3)
+      await cluster.settled(3)
+
+      const { records } = await cluster.broker(3).call<{ records: { value: string }[] }>('GET', '/v1/topics/t/records')
+      expect(records.map(({ value }) => value).sort()).toEqual(kept.toSorted())
+    } finally {
+      await cluster.end()
     }
-    await produce()
-
-    await cluster.broker(3).stop()
-    const refused = cluster.spawn(3, [], olderBinary)
-    expect(await refused.exited).not.toBe(0)
-    expect(refused.output).toContain('run the same version of naru')
-    await cluster.startBroker(3)
-    await cluster.settled(3)
-
-    const { records } = await cluster.broker(3).call<{ records: { value: string }[] }>('GET', '/v1/topics/t/records')
-    expect(records.map(({ value }) => value).sort()).toEqual(kept.toSorted())
-  } finally {
-    await cluster.end()
-  }
-})
+  },
+)
 
 test('a standalone broker upgrades to the newest feature level at startup unless --feature-level is hold', async () => {
   const { folder, remove } = createScratchFolder('levels')

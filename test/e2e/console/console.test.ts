@@ -13,6 +13,7 @@ import { findFreePort } from '../../support/free-port.ts'
 import { findProgram } from '../../support/host.ts'
 import { suiteRequiring, testRequiring } from '../../support/requirements.ts'
 import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
+import { repetitions } from '../../support/repetitions.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium', 'curl')
 
@@ -424,7 +425,7 @@ test('axe finds no accessibility violations in any view in light or dark mode', 
     reader.setDefaultTimeout(WAIT_TIMEOUT_MS)
     await reader.addInitScript(axe.source)
     const tab = await reader.newPage()
-    for (const view of colorScheme === 'dark' ? DARK_VIEWS : VIEWS) {
+    for (const view of colorScheme === 'dark' ? repetitions(DARK_VIEWS) : VIEWS) {
       await tab.goto(`${broker.url}/#/${view}`)
       await tab.locator('main :is(table, .ways)').first().waitFor()
       const found = await tab.evaluate<{ id: string; nodes: string[] }[]>(

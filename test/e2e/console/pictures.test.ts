@@ -11,6 +11,7 @@ import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { testRequiring } from '../../support/requirements.ts'
+import { sampleRepetitions } from '../../support/repetitions.ts'
 import known from './pictures.json'
 
 const test = testRequiring('chromium')
@@ -56,8 +57,9 @@ test('console screenshots match the stored baseline', async () => {
     const greys = await createGreyscaleSampler(browser)
     const folder = process.env['NARU_PICTURES']
     if (folder !== undefined) mkdirSync(folder, { recursive: true })
+    const screenshots = folder === undefined ? sampleRepetitions(SCREENSHOTS, 3) : SCREENSHOTS
     const found: Record<string, string> = {}
-    for (const { view, colorScheme, viewport } of SCREENSHOTS) {
+    for (const { view, colorScheme, viewport } of screenshots) {
       const context = await browser.newContext({
         viewport,
         colorScheme,
@@ -74,7 +76,7 @@ test('console screenshots match the stored baseline', async () => {
           ['.findings', '[aria-label=Queues] table', 'canvas'].map((part) => page.locator(part).first().waitFor()),
         )
       if (view.endsWith('/settings')) await page.getByText('Used by').waitFor()
-      const name = `${view || 'overview'}, ${colorScheme}${viewport === PHONE_VIEWPORT ? ', phone' : ''}`
+      const name = nameScreenshot({ view, colorScheme, viewport })
       const png = await takeStableScreenshot(page)
       found[name] = (await greys(png)).toHex()
       if (folder !== undefined) writeFileSync(join(folder, `${name.replaceAll(/\W+/g, '-')}.png`), png)
@@ -83,7 +85,7 @@ test('console screenshots match the stored baseline', async () => {
     if (folder !== undefined)
       writeFileSync(join(import.meta.dir, 'pictures.json'), `${JSON.stringify(found, null, 2)}\n`)
     const before: Readonly<Record<string, string>> = folder === undefined ? known : found
-    expect(Object.keys(found).sort()).toEqual(Object.keys(before).sort())
+    expect(SCREENSHOTS.map(nameScreenshot).sort()).toEqual(Object.keys(before).sort())
     const shares = Object.entries(found).map(
       ([name, cells]) => [name, changedCellFraction(cells, before[name])] as const,
     )
@@ -94,6 +96,10 @@ test('console screenshots match the stored baseline', async () => {
     scratch.remove()
   }
 })
+
+function nameScreenshot({ view, colorScheme, viewport }: (typeof SCREENSHOTS)[number]): string {
+  return `${view || 'overview'}, ${colorScheme}${viewport === PHONE_VIEWPORT ? ', phone' : ''}`
+}
 
 async function createFixtures(broker: BrokerProcess): Promise<void> {
   for (const topic of ['orders', 'mail', 'clicks']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 3 })

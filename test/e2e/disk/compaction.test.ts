@@ -5,6 +5,7 @@ import { afterAll, expect, test } from 'bun:test'
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { repetitionCount } from '../../support/repetitions.ts'
 
 const scratch = createScratchFolder('compaction')
 let broker: BrokerProcess | null = null
@@ -106,7 +107,7 @@ test('compaction removes superseded values and retains the latest value of each 
   expect(left.length).toBeLessThanOrEqual(KEYS)
   expect(left.map(({ offset }) => offset)).toEqual(left.map(({ offset }) => offset).toSorted((a, b) => a - b))
 
-  for (let kills = 0; kills < 5; kills++) {
+  for (let kills = 0; kills < repetitionCount(5, 1); kills++) {
     const quiet = Date.now() + 200 + Math.random() * 1_200
     while (Date.now() < quiet) await produce(running, view, 100)
     if (kills % 2 === 0) await Bun.sleep(Math.random() * 1_500)

@@ -7,6 +7,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { baseOffsetOf, batchBytesOf, lastOffsetOf } from '../../../src/core/storage/record/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { repetitions } from '../../support/repetitions.ts'
 
 const RECORDS = 600
 const PADDING = 'f'.repeat(900)
@@ -91,7 +92,7 @@ const CORRUPTION_SITES = [
 ]
 
 describe('corruption in a sealed segment', () => {
-  for (const { name, into } of CORRUPTION_SITES) {
+  for (const { name, into } of repetitions(CORRUPTION_SITES)) {
     test(`a broker reports a flipped bit in ${name} and serves the records before and after the corruption`, async () => {
       let damaged!: CorruptRange
       await whileStopped((files) => {
@@ -112,7 +113,7 @@ describe('corruption in a sealed segment', () => {
 })
 
 describe('corruption in the synced part of the active segment', () => {
-  for (const { name, into } of CORRUPTION_SITES) {
+  for (const { name, into } of repetitions(CORRUPTION_SITES)) {
     test(`a broker reports a flipped bit in ${name} instead of truncating the log, and rejects further appends`, async () => {
       let damaged!: CorruptRange
       await whileStopped((files) => {

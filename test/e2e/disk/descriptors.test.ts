@@ -12,7 +12,7 @@ import {
   pollUntilTrue,
   waitUntil,
 } from '../../support/broker-process.ts'
-import { repetitions } from '../../support/repetitions.ts'
+import { repetitions, SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 let scratch: ReturnType<typeof createScratchFolder>
 let broker: BrokerProcess | null = null
@@ -64,7 +64,8 @@ async function fetchLimitsOverSocket(socket: Bun.Socket, said: Map<Bun.Socket, s
 const CONNECTION_COUNT = 700
 const isPosix = process.platform !== 'win32'
 
-test.skipIf(!isPosix)(
+// The test of concurrent uploads also has more partitions than descriptors.
+test.skipIf(SKIPS_REPETITIONS || !isPosix)(
   'a broker writes, reads and recovers its partitions even if their number exceeds the file descriptor limit',
   async () => {
     const { url } = await startWithDescriptorLimit(200)

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { SmallVolume } from '../../support/small-volume.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
+import { repetitions } from '../../support/repetitions.ts'
 
 const { afterEach, beforeEach, test } = suiteRequiring('mount')
 
@@ -58,7 +59,7 @@ const REMEDIES: Record<string, () => Promise<unknown>> = {
   },
 }
 
-for (const [name, mend] of Object.entries(REMEDIES))
+for (const [name, mend] of repetitions(Object.entries(REMEDIES)))
   test(`a broker accepts writes again on a full volume after ${name}`, async () => {
     const count = await produceUntilFull()
     const full = volume.freeBlocks

@@ -5,6 +5,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'bun:te
 import { cpSync, mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { sampleRepetitions } from '../../support/repetitions.ts'
 
 const RECORDS = ['one', 'two', 'three']
 
@@ -95,7 +96,7 @@ const DATA_FILE_FAULTS: Record<string, () => void> = {
   },
 }
 
-for (const [name, lose] of Object.entries(DATA_FILE_FAULTS))
+for (const [name, lose] of sampleRepetitions(Object.entries(DATA_FILE_FAULTS), 2))
   test(`a broker keeps only the affected partition offline, across restarts, if ${name}`, async () => {
     lose()
     for (let starts = 0; starts < 2; starts++) {
@@ -118,7 +119,7 @@ const DERIVED_FILE_FAULTS: Record<string, () => void> = {
   'the state of compaction is a folder': () => replaceWithFolder(join(folder, 'compacted')),
 }
 
-for (const [name, lose] of Object.entries(DERIVED_FILE_FAULTS))
+for (const [name, lose] of sampleRepetitions(Object.entries(DERIVED_FILE_FAULTS), 2))
   test(`a broker loses no records if ${name}, because that file is derived from the log`, async () => {
     lose()
     broker = await BrokerProcess.start({ data: scratch.folder })

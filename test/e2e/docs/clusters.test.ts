@@ -8,6 +8,7 @@ import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '.
 import { readDocExample, readDocExampleOutput } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { runShellScript } from '../../support/shell.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const WAIT_TIMEOUT_MS = 60_000
 
@@ -118,43 +119,47 @@ test('the documented commands add a broker and remove two without losing a recor
   expect(status.brokers.map(({ id }) => id).toSorted((a, b) => a - b)).toEqual([1, 4])
 })
 
-test('the documented commands recover from an old snapshot, corruption, a lost disk and a lost quorum', async () => {
-  await stop('three', 'stop')
-  cpSync(path('three'), path('snapshot'), { recursive: true })
-  start('three')
-  await produce()
-  await expectAllRecordsOn('three')
-  await stop('three', 'stop')
-  rmSync(path('three'), { recursive: true })
-  renameSync(path('snapshot'), path('three'))
-  start('three')
-  await runExample('old-snapshot')
-  await expectAllRecordsOn('three')
-  expect(brokers.get('three')!.output).toContain('data-folder-rolled-back')
+// The tests in test/e2e/cluster and test/e2e/replicas run each of these recoveries.
+test.skipIf(SKIPS_REPETITIONS)(
+  'the documented commands recover from an old snapshot, corruption, a lost disk and a lost quorum',
+  async () => {
+    await stop('three', 'stop')
+    cpSync(path('three'), path('snapshot'), { recursive: true })
+    start('three')
+    await produce()
+    await expectAllRecordsOn('three')
+    await stop('three', 'stop')
+    rmSync(path('three'), { recursive: true })
+    renameSync(path('snapshot'), path('three'))
+    start('three')
+    await runExample('old-snapshot')
+    await expectAllRecordsOn('three')
+    expect(brokers.get('three')!.output).toContain('data-folder-rolled-back')
 
-  const segments = [...new Glob('topics/*/0/*.log').scanSync({ cwd: path('two'), absolute: true })]
-  const segment = segments.find((file) => readFileSync(file).includes('record-0'))!
-  const intact = readFileSync(segment)
-  writeFileSync(segment, intact.with(intact.indexOf('record-0'), 0), { flag: 'r+' })
-  await runExample('corruption')
-  expect(readFileSync(segment)).toEqual(intact)
+    const segments = [...new Glob('topics/*/0/*.log').scanSync({ cwd: path('two'), absolute: true })]
+    const segment = segments.find((file) => readFileSync(file).includes('record-0'))!
+    const intact = readFileSync(segment)
+    writeFileSync(segment, intact.with(intact.indexOf('record-0'), 0), { flag: 'r+' })
+    await runExample('corruption')
+    expect(readFileSync(segment)).toEqual(intact)
 
-  await stop('three', 'kill')
-  rmSync(path('three'), { recursive: true })
-  start('three')
-  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
-    brokers.get('three')!.output.includes('replacement-required'),
-  )
-  await runExample('lost-disk')
-  await produce()
-  await expectAllRecordsOn('three')
+    await stop('three', 'kill')
+    rmSync(path('three'), { recursive: true })
+    start('three')
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+      brokers.get('three')!.output.includes('replacement-required'),
+    )
+    await runExample('lost-disk')
+    await produce()
+    await expectAllRecordsOn('three')
 
-  for (const name of ['two', 'three']) await stop(name, 'kill')
-  await stop('one', 'stop')
-  for (const name of ['two', 'three']) rmSync(path(name), { recursive: true })
-  await runExample('lost-quorum')
-  for (const name of ['one', 'two', 'three']) start(name)
-  await runExample('old-snapshot')
-  await produce()
-  for (const name of ['one', 'two', 'three']) await expectAllRecordsOn(name)
-})
+    for (const name of ['two', 'three']) await stop(name, 'kill')
+    await stop('one', 'stop')
+    for (const name of ['two', 'three']) rmSync(path(name), { recursive: true })
+    await runExample('lost-quorum')
+    for (const name of ['one', 'two', 'three']) start(name)
+    await runExample('old-snapshot')
+    await produce()
+    for (const name of ['one', 'two', 'three']) await expectAllRecordsOn(name)
+  },
+)

@@ -6,6 +6,7 @@ import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const WAIT_TIMEOUT_MS = 90_000
 const GROUPS = Array.from({ length: 12 }, (_, i) => `g${String(i).padStart(2, '0')}`)
@@ -121,73 +122,77 @@ interface PollResponse {
   readonly cursor: string
 }
 
-test('a group consumes partitions of several leaders through any broker, and resumes after a leader is killed', () =>
-  withThreeBrokers(async (cluster) => {
-    const partitions = 6
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions })
-    await waitForFullIsr(cluster, 't')
-    const produce = async (from: number, to: number): Promise<void> => {
-      for (let partition = 0; partition < partitions; partition++) {
-        const values = Array.from({ length: to - from }, (_, i) => ({ value: from + i }))
-        await requestWithRetry(cluster, cluster.up[0], 'POST', `/v1/topics/t/partitions/${partition}/records`, values)
+// test/client/coordinators.test.ts also consumes across a failover.
+test.skipIf(SKIPS_REPETITIONS)(
+  'a group consumes partitions of several leaders through any broker, and resumes after a leader is killed',
+  () =>
+    withThreeBrokers(async (cluster) => {
+      const partitions = 6
+      await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions })
+      await waitForFullIsr(cluster, 't')
+      const produce = async (from: number, to: number): Promise<void> => {
+        for (let partition = 0; partition < partitions; partition++) {
+          const values = Array.from({ length: to - from }, (_, i) => ({ value: from + i }))
+          await requestWithRetry(cluster, cluster.up[0], 'POST', `/v1/topics/t/partitions/${partition}/records`, values)
+        }
       }
-    }
-    await produce(0, 10)
-    const member = '/v1/groups/readers/members/m'
-    const seen = new Map<number, number[]>()
-    let cursor = ''
-    /** Polls the brokers in turn until `count` records of each partition have arrived, and checks their order. */
-    const readUpTo = async (count: number): Promise<void> => {
-      await pollUntilTrue(
-        Date.now() + WAIT_TIMEOUT_MS,
-        async () => {
-          for (const id of cluster.up) {
-            const answer = await sendRequest(
-              cluster.urlOf(id),
-              'POST',
-              `${member}/poll?wait=1s&limit=7&commit=${cursor}`,
-            )
-            if (answer.status === 409) await requestWithRetry(cluster, id, 'PUT', member, { topics: ['t'] })
-            if (answer.status !== 200) continue
-            const polled = answer.body as unknown as PollResponse
-            if (polled.cursor !== '') cursor = polled.cursor
-            for (const { partition, value } of polled.records) {
-              seen.set(partition, [...(seen.get(partition) ?? []), value])
+      await produce(0, 10)
+      const member = '/v1/groups/readers/members/m'
+      const seen = new Map<number, number[]>()
+      let cursor = ''
+      /** Polls the brokers in turn until `count` records of each partition have arrived, and checks their order. */
+      const readUpTo = async (count: number): Promise<void> => {
+        await pollUntilTrue(
+          Date.now() + WAIT_TIMEOUT_MS,
+          async () => {
+            for (const id of cluster.up) {
+              const answer = await sendRequest(
+                cluster.urlOf(id),
+                'POST',
+                `${member}/poll?wait=1s&limit=7&commit=${cursor}`,
+              )
+              if (answer.status === 409) await requestWithRetry(cluster, id, 'PUT', member, { topics: ['t'] })
+              if (answer.status !== 200) continue
+              const polled = answer.body as unknown as PollResponse
+              if (polled.cursor !== '') cursor = polled.cursor
+              for (const { partition, value } of polled.records) {
+                seen.set(partition, [...(seen.get(partition) ?? []), value])
+              }
             }
-          }
-          return seen.size === partitions && [...seen.values()].every((values) => values.length >= count)
-        },
-        10,
-      ).catch(() => {})
-      const expected = Array.from({ length: count }, (_, i) => i)
-      for (let partition = 0; partition < partitions; partition++) expect(seen.get(partition)).toEqual(expected)
-    }
-    await requestWithRetry(cluster, 2, 'PUT', member, { topics: ['t'] })
-    await readUpTo(10)
-    const lags = async (id: number): Promise<unknown[]> => {
-      const { partitions: places } = await requestWithRetry(cluster, id, 'GET', '/v1/groups/readers')
-      return (places as { lag: number | null }[]).map(({ lag }) => lag)
-    }
-    await requestWithRetry(cluster, 3, 'POST', `${member}/poll?commit=${cursor}`)
-    await produce(10, 15)
-    for (const id of cluster.up) expect(await lags(id)).toEqual(Array.from({ length: partitions }, () => 5))
-    // Only the group's coordinator exports its lag. The value covers all partitions, including those that other
-    // brokers lead.
-    const series = 'naru_group_lag_records{group="readers",topic="t"} '
-    const told = await Promise.all(cluster.up.map(async (id) => (await fetch(`${cluster.urlOf(id)}/metrics`)).text()))
-    const lines = told.flatMap((text) => text.split('\n').filter((line) => line.startsWith(series)))
-    expect(lines).toEqual([`${series}${5 * partitions}`])
+            return seen.size === partitions && [...seen.values()].every((values) => values.length >= count)
+          },
+          10,
+        ).catch(() => {})
+        const expected = Array.from({ length: count }, (_, i) => i)
+        for (let partition = 0; partition < partitions; partition++) expect(seen.get(partition)).toEqual(expected)
+      }
+      await requestWithRetry(cluster, 2, 'PUT', member, { topics: ['t'] })
+      await readUpTo(10)
+      const lags = async (id: number): Promise<unknown[]> => {
+        const { partitions: places } = await requestWithRetry(cluster, id, 'GET', '/v1/groups/readers')
+        return (places as { lag: number | null }[]).map(({ lag }) => lag)
+      }
+      await requestWithRetry(cluster, 3, 'POST', `${member}/poll?commit=${cursor}`)
+      await produce(10, 15)
+      for (const id of cluster.up) expect(await lags(id)).toEqual(Array.from({ length: partitions }, () => 5))
+      // Only the group's coordinator exports its lag. The value covers all partitions, including those that other
+      // brokers lead.
+      const series = 'naru_group_lag_records{group="readers",topic="t"} '
+      const told = await Promise.all(cluster.up.map(async (id) => (await fetch(`${cluster.urlOf(id)}/metrics`)).text()))
+      const lines = told.flatMap((text) => text.split('\n').filter((line) => line.startsWith(series)))
+      expect(lines).toEqual([`${series}${5 * partitions}`])
 
-    await waitForFullIsr(cluster, '__groups')
-    const controller = await cluster.controller()
-    const dead = cluster.up.find((id) => id !== controller)!
-    await cluster.kill(dead)
-    await readUpTo(15)
-    await produce(15, 20)
-    await readUpTo(20)
-    await cluster.startBroker(dead)
-    await readUpTo(20)
-  }))
+      await waitForFullIsr(cluster, '__groups')
+      const controller = await cluster.controller()
+      const dead = cluster.up.find((id) => id !== controller)!
+      await cluster.kill(dead)
+      await readUpTo(15)
+      await produce(15, 20)
+      await readUpTo(20)
+      await cluster.startBroker(dead)
+      await readUpTo(20)
+    }),
+)
 
 test('from=latest and an offset reset apply to all partitions, including those led by other brokers', () =>
   withThreeBrokers(async (cluster) => {

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { Consumer, type Job, KeyStore, NonRetryableError, Producer, Worker } from '../../../src/client/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, runCli, waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const { folder, remove } = createScratchFolder('job-results')
 const keyFile = join(folder, 'admin.key')
@@ -380,39 +381,44 @@ test('a result counts against the produce quota on a WebSocket, and when its req
   await ClusterProcesses.run(2, limit, ['--access', 'open', '--admin-key-file', keyFile])
 })
 
-test('every job has one result when its coordinator is killed, and any broker takes values from a WebSocket and warns of an indexed dead-letter topic', async () => {
-  await ClusterProcesses.run(3, async (cluster) => {
-    const brokers = cluster.up.map((id) => cluster.urlOf(id))
-    const store = new KeyStore({ brokers, topic: 'out', timeoutMs: 90_000 })
-    for (const topic of ['socket', 'jobs'])
-      await cluster.broker(1).call('PUT', `/v1/topics/${topic}/queues/q`, { results: 'out', attemptsMax: 0 })
-    await cluster.broker(1).call('PUT', '/v1/topics/socket.q.dead', { partitions: 1 })
-    for (const url of brokers) {
-      await cluster.broker(1).call('POST', '/v1/topics/socket/records', { value: [url], headers: { 'job-id': url } })
-      expect(await acknowledgeOnSocket(url, 'socket')).toBe('ok')
-      const result = await store.waitForResult({ topic: 'socket', queue: 'q', id: url })
-      expect(result).toEqual({ status: 'completed', value: [url] })
-      const altered = await runCli(['topic', 'alter', 'socket.q.dead', '--server', url, '--config', 'keyIndex=on'])
-      expect(altered.err).toContain('dead-letter topic')
-      await runCli(['topic', 'alter', 'socket.q.dead', '--server', url, '--config', 'keyIndex=off'])
-    }
-    const ids = Array.from({ length: 600 }, (_, i) => String(i))
-    const records = ids.map((id) => ({ value: id, headers: { 'job-id': id } }))
-    await cluster.broker(1).call('POST', '/v1/topics/jobs/records', { records })
-    const asked = await fetch(`${cluster.urlOf(2)}/v1/topics/jobs/queues/q`)
-    const coordinator = cluster.up.find((id) => cluster.urlOf(id) === asked.headers.get('naru-leader')) ?? 2
-    let runs = 0
-    let killed: Promise<void> | undefined
-    const worker = new Worker({ brokers, topic: 'jobs', queue: 'q', concurrency: 30, leaseMs: 3_000 })
-    const running = worker.run(({ value }) => {
-      if (++runs === 200) killed = cluster.kill(coordinator)
-      return { of: value, run: runs }
+// test/sim/cluster/job-results.test.ts simulates this failover.
+test.skipIf(SKIPS_REPETITIONS)(
+  'every job has one result when its coordinator is killed, and any broker takes values from a WebSocket and warns of an indexed dead-letter topic',
+  async () => {
+    await ClusterProcesses.run(3, async (cluster) => {
+      const brokers = cluster.up.map((id) => cluster.urlOf(id))
+      const store = new KeyStore({ brokers, topic: 'out', timeoutMs: 90_000 })
+      for (const topic of ['socket', 'jobs'])
+        await cluster.broker(1).call('PUT', `/v1/topics/${topic}/queues/q`, { results: 'out', attemptsMax: 0 })
+      await cluster.broker(1).call('PUT', '/v1/topics/socket.q.dead', { partitions: 1 })
+      for (const url of brokers) {
+        await cluster.broker(1).call('POST', '/v1/topics/socket/records', { value: [url], headers: { 'job-id': url } })
+        expect(await acknowledgeOnSocket(url, 'socket')).toBe('ok')
+        const result = await store.waitForResult({ topic: 'socket', queue: 'q', id: url })
+        expect(result).toEqual({ status: 'completed', value: [url] })
+        const altered = await runCli(['topic', 'alter', 'socket.q.dead', '--server', url, '--config', 'keyIndex=on'])
+        expect(altered.err).toContain('dead-letter topic')
+        await runCli(['topic', 'alter', 'socket.q.dead', '--server', url, '--config', 'keyIndex=off'])
+      }
+      const ids = Array.from({ length: 600 }, (_, i) => String(i))
+      const records = ids.map((id) => ({ value: id, headers: { 'job-id': id } }))
+      await cluster.broker(1).call('POST', '/v1/topics/jobs/records', { records })
+      const asked = await fetch(`${cluster.urlOf(2)}/v1/topics/jobs/queues/q`)
+      const coordinator = cluster.up.find((id) => cluster.urlOf(id) === asked.headers.get('naru-leader')) ?? 2
+      let runs = 0
+      let killed: Promise<void> | undefined
+      const worker = new Worker({ brokers, topic: 'jobs', queue: 'q', concurrency: 30, leaseMs: 3_000 })
+      const running = worker.run(({ value }) => {
+        if (++runs === 200) killed = cluster.kill(coordinator)
+        return { of: value, run: runs }
+      })
+      const results = []
+      for (const id of ids)
+        results.push(await store.waitForResult({ topic: 'jobs', queue: 'q', id }, { waitMs: 90_000 }))
+      await Promise.all([killed, worker.close(), running])
+      expect(results).toMatchObject(ids.map((id) => ({ status: 'completed', value: { of: id } })))
+      const stored = await cluster.broker(cluster.up[0]).readAll('out')
+      expect(stored).toHaveLength(ids.length + brokers.length)
     })
-    const results = []
-    for (const id of ids) results.push(await store.waitForResult({ topic: 'jobs', queue: 'q', id }, { waitMs: 90_000 }))
-    await Promise.all([killed, worker.close(), running])
-    expect(results).toMatchObject(ids.map((id) => ({ status: 'completed', value: { of: id } })))
-    const stored = await cluster.broker(cluster.up[0]).readAll('out')
-    expect(stored).toHaveLength(ids.length + brokers.length)
-  })
-})
+  },
+)

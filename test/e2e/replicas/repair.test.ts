@@ -9,6 +9,7 @@ import type { HealthReportView, TopicView } from '../../../src/edge/wire/index.t
 import { readRecordNumbers } from '../archive/archived-topic.ts'
 import { pollUntilTrue, runCliCombined } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const RECORD_COUNT = 300
 const ALL_RECORD_NUMBERS = Array.from({ length: RECORD_COUNT }, (_, n) => n)
@@ -58,21 +59,25 @@ test('the background scrub repairs a corrupt batch on a follower that no client 
   })
 })
 
-test('"topic verify" exits with code 3 for a corrupt batch, and trimming is not recommended while an intact replica may return', async () => {
-  await withTopic([], async (cluster, segments) => {
-    await emptyCaches(cluster, [1, 2])
-    await cluster.stop(3)
-    for (const id of [1, 2]) flipBit(segments(id)[0])
-    expect(await verify(cluster)).toMatchObject({ code: 3, output: expect.stringMatching(/ 3 +unavailable/) })
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await advice(cluster)) !== '', 100)
-    expect(await advice(cluster)).not.toContain('naru topic trim')
+// This varies the first test of this file.
+test.skipIf(SKIPS_REPETITIONS)(
+  '"topic verify" exits with code 3 for a corrupt batch, and trimming is not recommended while an intact replica may return',
+  async () => {
+    await withTopic([], async (cluster, segments) => {
+      await emptyCaches(cluster, [1, 2])
+      await cluster.stop(3)
+      for (const id of [1, 2]) flipBit(segments(id)[0])
+      expect(await verify(cluster)).toMatchObject({ code: 3, output: expect.stringMatching(/ 3 +unavailable/) })
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await advice(cluster)) !== '', 100)
+      expect(await advice(cluster)).not.toContain('naru topic trim')
 
-    await cluster.startBroker(3)
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await verify(cluster)).code === 0, 200)
-    await waitForFullIsr(cluster)
-    expect(await readRecordNumbers(cluster.broker(1), 't')).toEqual(ALL_RECORD_NUMBERS)
-  })
-})
+      await cluster.startBroker(3)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await verify(cluster)).code === 0, 200)
+      await waitForFullIsr(cluster)
+      expect(await readRecordNumbers(cluster.broker(1), 't')).toEqual(ALL_RECORD_NUMBERS)
+    })
+  },
+)
 
 test('the health report recommends trimming if a batch is corrupt on all replicas', async () => {
   await withTopic([], async (cluster, segments) => {
@@ -91,46 +96,54 @@ test('the health report recommends trimming if a batch is corrupt on all replica
   })
 })
 
-test('a replica that has the only intact copy of a batch sends that batch to the other replicas before the replica is rebuilt', async () => {
-  await withTopic([], async (cluster, segments) => {
-    await emptyCaches(cluster, [1, 2])
-    await cluster.stop(3)
-    rmSync(segments(3)[0])
-    for (const id of [1, 2]) flipBit(segments(id)[2])
-    await cluster.startBroker(3)
-    await pollUntilTrue(
-      Date.now() + WAIT_TIMEOUT_MS,
-      async () => cluster.broker(3).output.includes('replica-renewing'),
-      100,
-    )
-    await waitForFullIsr(cluster)
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await verify(cluster)).code === 0, 200)
-    for (const id of BROKERS) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(ALL_RECORD_NUMBERS)
-  })
-})
+// This varies the first test of this file.
+test.skipIf(SKIPS_REPETITIONS)(
+  'a replica that has the only intact copy of a batch sends that batch to the other replicas before the replica is rebuilt',
+  async () => {
+    await withTopic([], async (cluster, segments) => {
+      await emptyCaches(cluster, [1, 2])
+      await cluster.stop(3)
+      rmSync(segments(3)[0])
+      for (const id of [1, 2]) flipBit(segments(id)[2])
+      await cluster.startBroker(3)
+      await pollUntilTrue(
+        Date.now() + WAIT_TIMEOUT_MS,
+        async () => cluster.broker(3).output.includes('replica-renewing'),
+        100,
+      )
+      await waitForFullIsr(cluster)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await verify(cluster)).code === 0, 200)
+      for (const id of BROKERS) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(ALL_RECORD_NUMBERS)
+    })
+  },
+)
 
-test('a group coordinator loads its offsets although every replica of its log has a corrupt batch', async () => {
-  await withTopic([], async (cluster) => {
-    const path = '/v1/groups/g/offsets'
-    for (const nextOffset of [1, 2, 3, 4]) {
-      await cluster.broker(1).call('PUT', path, { offsets: [{ topic: 't', partition: 0, nextOffset }] })
-    }
-    const { topicId } = await cluster.broker(1).call<TopicView>('GET', '/v1/topics/__groups')
-    for (const id of [3, 2, 1]) await cluster.stop(id)
-    for (const id of BROKERS) {
-      const folder = join(cluster.folder, String(id), 'topics', topicId)
-      const [segment] = new Bun.Glob('*/*.log').scanSync({ cwd: folder, absolute: true })
-      const bytes = readFileSync(segment)
-      let position = 0
-      for (let batch = 0; batch < id; batch++) position += batchBytesOf(bytes, position)
-      flipBit(segment, position + BATCH_HEADER_BYTES)
-    }
-    await Promise.all(BROKERS.map((id) => cluster.startBroker(id)))
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetch(cluster.urlOf(1) + path)).ok, 100)
-    expect(await cluster.broker(1).call('GET', path)).toMatchObject({ offsets: [{ nextOffset: 4 }] })
-    for (const id of BROKERS) expect(cluster.broker(id).output).not.toContain('groups-unreadable')
-  })
-})
+// This repeats the first test of this file on an internal topic.
+test.skipIf(SKIPS_REPETITIONS)(
+  'a group coordinator loads its offsets although every replica of its log has a corrupt batch',
+  async () => {
+    await withTopic([], async (cluster) => {
+      const path = '/v1/groups/g/offsets'
+      for (const nextOffset of [1, 2, 3, 4]) {
+        await cluster.broker(1).call('PUT', path, { offsets: [{ topic: 't', partition: 0, nextOffset }] })
+      }
+      const { topicId } = await cluster.broker(1).call<TopicView>('GET', '/v1/topics/__groups')
+      for (const id of [3, 2, 1]) await cluster.stop(id)
+      for (const id of BROKERS) {
+        const folder = join(cluster.folder, String(id), 'topics', topicId)
+        const [segment] = new Bun.Glob('*/*.log').scanSync({ cwd: folder, absolute: true })
+        const bytes = readFileSync(segment)
+        let position = 0
+        for (let batch = 0; batch < id; batch++) position += batchBytesOf(bytes, position)
+        flipBit(segment, position + BATCH_HEADER_BYTES)
+      }
+      await Promise.all(BROKERS.map((id) => cluster.startBroker(id)))
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetch(cluster.urlOf(1) + path)).ok, 100)
+      expect(await cluster.broker(1).call('GET', path)).toMatchObject({ offsets: [{ nextOffset: 4 }] })
+      for (const id of BROKERS) expect(cluster.broker(id).output).not.toContain('groups-unreadable')
+    })
+  },
+)
 
 /** `segments` lists the first folder of a replica. Use it only before a repair, because a rebuilt replica gets a new folder. */
 async function withTopic(

@@ -6,6 +6,7 @@ import { closeSync, existsSync, openSync, readdirSync, rmSync, statSync, writeFi
 import { join } from 'node:path'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const WAIT_TIMEOUT_MS = 90_000
 
@@ -88,61 +89,65 @@ async function readAsLeaderWithClamp(cluster: ClusterProcesses, id: number, coun
   return values
 }
 
-test('a corrupt replica is repaired in place, a replica without its folder is rebuilt, and both rejoin the ISR', () =>
-  ClusterProcesses.run(3, async (cluster) => {
-    const first = cluster.broker(1)
-    await first.call('POST', '/v1/cluster/upgrade', {})
-    await first.call('PUT', '/v1/topics/t', { replicationFactor: 3 })
-    const values = Array.from({ length: 40 }, (_, i) => `${i} ${'x'.repeat(200)}`)
-    for (const value of values) await produce(cluster, value, {})
-    const inSync = (): Promise<void> =>
-      pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partitionOf(cluster)).isr.length === 3)
-    await inSync()
-    const foldersOf = (id: number): string => {
-      const topics = join(cluster.folder, String(id), 'topics')
-      const named = readdirSync(topics).find((name) => existsSync(join(topics, name, '0', 'durable')))!
-      return join(topics, named)
-    }
+// repair.test.ts also repairs corrupt replicas.
+test.skipIf(SKIPS_REPETITIONS)(
+  'a corrupt replica is repaired in place, a replica without its folder is rebuilt, and both rejoin the ISR',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      const first = cluster.broker(1)
+      await first.call('POST', '/v1/cluster/upgrade', {})
+      await first.call('PUT', '/v1/topics/t', { replicationFactor: 3 })
+      const values = Array.from({ length: 40 }, (_, i) => `${i} ${'x'.repeat(200)}`)
+      for (const value of values) await produce(cluster, value, {})
+      const inSync = (): Promise<void> =>
+        pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partitionOf(cluster)).isr.length === 3)
+      await inSync()
+      const foldersOf = (id: number): string => {
+        const topics = join(cluster.folder, String(id), 'topics')
+        const named = readdirSync(topics).find((name) => existsSync(join(topics, name, '0', 'durable')))!
+        return join(topics, named)
+      }
 
-    const { leader } = await partitionOf(cluster)
-    const folder = foldersOf(leader!)
-    const segment = join(
-      folder,
-      '0',
-      readdirSync(join(folder, '0')).find((name) => name.endsWith('.log'))!,
-    )
-    // Recent writes are served from memory, so the corruption is detected only by a read after a restart.
-    await cluster.stop(leader!)
-    const file = openSync(segment, 'r+')
-    writeSync(file, 'damage', Math.floor(statSync(segment).size / 2))
-    closeSync(file)
-    await cluster.startBroker(leader!)
-    await inSync()
-    // The batch is repaired in place from another replica, so no record is skipped and the folder is kept.
-    expect(await readAsLeaderWithClamp(cluster, leader!, values.length)).toEqual(values)
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
-      cluster.broker(leader!).output.includes('log-repaired'),
-    )
-    await inSync()
-    expect(readdirSync(folder)).toEqual(['0'])
-    expect(await readAsLeader(cluster, leader!)).toEqual(values)
+      const { leader } = await partitionOf(cluster)
+      const folder = foldersOf(leader!)
+      const segment = join(
+        folder,
+        '0',
+        readdirSync(join(folder, '0')).find((name) => name.endsWith('.log'))!,
+      )
+      // Recent writes are served from memory, so the corruption is detected only by a read after a restart.
+      await cluster.stop(leader!)
+      const file = openSync(segment, 'r+')
+      writeSync(file, 'damage', Math.floor(statSync(segment).size / 2))
+      closeSync(file)
+      await cluster.startBroker(leader!)
+      await inSync()
+      // The batch is repaired in place from another replica, so no record is skipped and the folder is kept.
+      expect(await readAsLeaderWithClamp(cluster, leader!, values.length)).toEqual(values)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () =>
+        cluster.broker(leader!).output.includes('log-repaired'),
+      )
+      await inSync()
+      expect(readdirSync(folder)).toEqual(['0'])
+      expect(await readAsLeader(cluster, leader!)).toEqual(values)
 
-    const other = [1, 2, 3].find((id) => id !== leader)!
-    const lost = join(foldersOf(other), '0')
-    await cluster.stop(other)
-    rmSync(lost, { recursive: true })
-    await cluster.startBroker(other)
-    await inSync()
-    expect(await readAsLeader(cluster, other)).toEqual(values)
+      const other = [1, 2, 3].find((id) => id !== leader)!
+      const lost = join(foldersOf(other), '0')
+      await cluster.stop(other)
+      rmSync(lost, { recursive: true })
+      await cluster.startBroker(other)
+      await inSync()
+      expect(await readAsLeader(cluster, other)).toEqual(values)
 
-    // A process kill loses no written data. A host reboot can, so the broker then logs `unclean-start`.
-    await cluster.kill(other)
-    expect((await cluster.startBroker(other)).output).not.toContain('unclean-start')
-    await cluster.kill(other)
-    writeFileSync(join(cluster.folder, String(other), 'running'), 'another start of the machine')
-    expect((await cluster.startBroker(other)).output).toContain('unclean-start')
-    await inSync()
-  }))
+      // A process kill loses no written data. A host reboot can, so the broker then logs `unclean-start`.
+      await cluster.kill(other)
+      expect((await cluster.startBroker(other)).output).not.toContain('unclean-start')
+      await cluster.kill(other)
+      writeFileSync(join(cluster.folder, String(other), 'running'), 'another start of the machine')
+      expect((await cluster.startBroker(other)).output).toContain('unclean-start')
+      await inSync()
+    }),
+)
 
 test('a leader does not serve uncommitted records while the ISR is smaller than minInSyncReplicas', () =>
   ClusterProcesses.run(3, async (cluster) => {

@@ -4,6 +4,7 @@ import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
 import { expectWithinTimeLimit } from '../../support/time-limit.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const WAIT_TIMEOUT_MS = 20_000
 const SESSION_MS = 3_000
@@ -69,24 +70,28 @@ test('a killed broker is fenced immediately and in-sync replicas take over its p
     }
   }))
 
-test('a paused broker is fenced when its session expires and leads no partition after it resumes', () =>
-  withReplicatedTopic(async (cluster, controller) => {
-    const held = [1, 2, 3].find((id) => id !== controller)!
-    const { pid } = cluster.broker(held)
-    const pausedAtMs = performance.now()
-    process.kill(pid, 'SIGSTOP')
-    try {
-      const tookMs = await measureFailoverMs(cluster, held, controller)
-      expect(performance.now() - pausedAtMs).toBeGreaterThan(1_000)
-      expectWithinTimeLimit(tookMs, SESSION_MS + SLACK_MS)
-    } finally {
-      process.kill(pid, 'SIGCONT')
-    }
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-      const views = await partitionsOf(cluster, held)
-      return views.every(({ leader }) => leader !== held)
-    })
-  }))
+// The test of a deposed leader also pauses a broker.
+test.skipIf(SKIPS_REPETITIONS)(
+  'a paused broker is fenced when its session expires and leads no partition after it resumes',
+  () =>
+    withReplicatedTopic(async (cluster, controller) => {
+      const held = [1, 2, 3].find((id) => id !== controller)!
+      const { pid } = cluster.broker(held)
+      const pausedAtMs = performance.now()
+      process.kill(pid, 'SIGSTOP')
+      try {
+        const tookMs = await measureFailoverMs(cluster, held, controller)
+        expect(performance.now() - pausedAtMs).toBeGreaterThan(1_000)
+        expectWithinTimeLimit(tookMs, SESSION_MS + SLACK_MS)
+      } finally {
+        process.kill(pid, 'SIGCONT')
+      }
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+        const views = await partitionsOf(cluster, held)
+        return views.every(({ leader }) => leader !== held)
+      })
+    }),
+)
 
 test('a killed controller is fenced by the newly elected controller', () =>
   withReplicatedTopic(async (cluster, controller) => {

@@ -4,6 +4,7 @@
 import { expect, test } from 'bun:test'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 /** Timeout for waits that have no specified time limit. It is generous so that a slow host does not fail the test. */
 const WAIT_TIMEOUT_MS = 90_000
@@ -50,67 +51,71 @@ async function readAllValues(cluster: ClusterProcesses, topic: string): Promise<
   }
 }
 
-test('an in-sync replica takes over and serves every acknowledged record if the leader is killed', () =>
-  ClusterProcesses.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t')
-    await waitForIsr(cluster, 't', 3)
-    const acked: string[] = []
-    let isOver = false
-    const produce = async (name: string): Promise<void> => {
-      for (let i = 0; !isOver; i++) {
-        const value = `${name}-${i}`
-        while (!isOver) {
-          const { leader } = await partitionOf(cluster, 't').catch(() => ({ leader: null }))
-          const answer =
-            leader === null || !cluster.up.includes(leader)
-              ? null
-              : await fetch(`${cluster.urlOf(leader)}/v1/topics/t/records?acks=all`, {
-                  method: 'POST',
-                  body: value,
-                  signal: AbortSignal.timeout(5_000),
-                }).catch(() => null)
-          if (answer?.ok !== true) {
-            await Bun.sleep(20)
-            continue
+// test/e2e/cluster/cluster-failover.test.ts also kills a leader.
+test.skipIf(SKIPS_REPETITIONS)(
+  'an in-sync replica takes over and serves every acknowledged record if the leader is killed',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      await cluster.broker(1).call('PUT', '/v1/topics/t')
+      await waitForIsr(cluster, 't', 3)
+      const acked: string[] = []
+      let isOver = false
+      const produce = async (name: string): Promise<void> => {
+        for (let i = 0; !isOver; i++) {
+          const value = `${name}-${i}`
+          while (!isOver) {
+            const { leader } = await partitionOf(cluster, 't').catch(() => ({ leader: null }))
+            const answer =
+              leader === null || !cluster.up.includes(leader)
+                ? null
+                : await fetch(`${cluster.urlOf(leader)}/v1/topics/t/records?acks=all`, {
+                    method: 'POST',
+                    body: value,
+                    signal: AbortSignal.timeout(5_000),
+                  }).catch(() => null)
+            if (answer?.ok !== true) {
+              await Bun.sleep(20)
+              continue
+            }
+            acked.push(value)
+            break
           }
-          acked.push(value)
-          break
         }
       }
-    }
-    const producers = ['a', 'b', 'c', 'd'].map(produce)
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => acked.length > 200)
-    const { leader: first, leaderEpoch } = await partitionOf(cluster, 't')
-    await cluster.kill(first!)
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-      const { leader } = await partitionOf(cluster, 't')
-      return leader !== null && leader !== first
-    })
-    const ackedBefore = acked.length
-    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => acked.length > ackedBefore + 200)
-    await cluster.startBroker(first!)
-    await waitForIsr(cluster, 't', 3)
-    isOver = true
-    await Promise.all(producers)
-    const after = await partitionOf(cluster, 't')
-    expect(after.leaderEpoch).toBeGreaterThan(leaderEpoch)
-    const read = await readAllValues(cluster, 't')
-    const there = new Set(read)
-    expect(acked.filter((value) => !there.has(value))).toEqual([])
-    // Kill the new leader too, and check that the remaining replicas, including the restarted one, still serve every
-    // record.
-    const others = cluster.up.filter((id) => id !== first)
-    const leaderNow = (await partitionOf(cluster, 't')).leader!
-    if (leaderNow !== first) {
-      await cluster.kill(others.find((id) => id === leaderNow)!)
+      const producers = ['a', 'b', 'c', 'd'].map(produce)
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => acked.length > 200)
+      const { leader: first, leaderEpoch } = await partitionOf(cluster, 't')
+      await cluster.kill(first!)
       await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        const { leader, highWatermark } = await partitionOf(cluster, 't')
-        return leader !== null && leader !== leaderNow && highWatermark !== null
+        const { leader } = await partitionOf(cluster, 't')
+        return leader !== null && leader !== first
       })
-      const again = new Set(await readAllValues(cluster, 't'))
-      expect(acked.filter((value) => !again.has(value))).toEqual([])
-    }
-  }))
+      const ackedBefore = acked.length
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => acked.length > ackedBefore + 200)
+      await cluster.startBroker(first!)
+      await waitForIsr(cluster, 't', 3)
+      isOver = true
+      await Promise.all(producers)
+      const after = await partitionOf(cluster, 't')
+      expect(after.leaderEpoch).toBeGreaterThan(leaderEpoch)
+      const read = await readAllValues(cluster, 't')
+      const there = new Set(read)
+      expect(acked.filter((value) => !there.has(value))).toEqual([])
+      // Kill the new leader too, and check that the remaining replicas, including the restarted one, still serve every
+      // record.
+      const others = cluster.up.filter((id) => id !== first)
+      const leaderNow = (await partitionOf(cluster, 't')).leader!
+      if (leaderNow !== first) {
+        await cluster.kill(others.find((id) => id === leaderNow)!)
+        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+          const { leader, highWatermark } = await partitionOf(cluster, 't')
+          return leader !== null && leader !== leaderNow && highWatermark !== null
+        })
+        const again = new Set(await readAllValues(cluster, 't'))
+        expect(acked.filter((value) => !again.has(value))).toEqual([])
+      }
+    }),
+)
 
 test('an existing topic gains replicas after the upgrade to feature level 2, and raising minInSyncReplicas takes effect immediately', () =>
   ClusterProcesses.run(

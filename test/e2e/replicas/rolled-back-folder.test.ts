@@ -5,7 +5,7 @@ import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { repetitions } from '../../support/repetitions.ts'
+import { repetitions, SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const WAIT_TIMEOUT_MS = 90_000
 
@@ -114,14 +114,18 @@ async function electStaleReplica(cluster: ClusterProcesses): Promise<void> {
   expect((await describePartition(cluster)).highWatermark).toBeNull()
 }
 
-test('a leader restored from an old snapshot serves no reads until a replica with all committed records takes over', () =>
-  ClusterProcesses.run(3, async (cluster) => {
-    await electStaleReplica(cluster)
-    expect((await read(cluster, 3)).status).toBe(503)
-    await cluster.startBroker(2)
-    expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 10))
-    expect(cluster.broker(3).output).toContain('leader-lacks-records')
-  }))
+// This repeats the first test of this file with a leader.
+test.skipIf(SKIPS_REPETITIONS)(
+  'a leader restored from an old snapshot serves no reads until a replica with all committed records takes over',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      await electStaleReplica(cluster)
+      expect((await read(cluster, 3)).status).toBe(503)
+      await cluster.startBroker(2)
+      expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 10))
+      expect(cluster.broker(3).output).toContain('leader-lacks-records')
+    }),
+)
 
 test('after an operator accepts data loss, a returning replica saves the discarded records to a file and rejoins the ISR', () =>
   ClusterProcesses.run(3, async (cluster) => {
@@ -156,18 +160,22 @@ test('a leader restarted without its follower serves committed records, but retu
     expect((await describePartition(cluster)).highWatermark).toBeNull()
   }))
 
-test('after all brokers are killed, two of them recover the partition and never report a high watermark that is too low', () =>
-  ClusterProcesses.run(3, async (cluster) => {
-    await createTopic(cluster)
-    await produce(cluster, valuesBetween(0, 84))
-    await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
-    const seen = new Set<number | null>()
-    const watch = async (id: number): Promise<void> => {
-      await cluster.startBroker(id)
-      const deadline = Date.now() + WAIT_TIMEOUT_MS
-      while (!seen.has(84) && Date.now() < deadline) seen.add((await describePartition(cluster, id)).highWatermark)
-    }
-    await Promise.all([1, 2].map(watch))
-    expect([...seen].filter((value) => value !== null)).toEqual([84])
-    expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 84))
-  }))
+// This repeats the previous test with three replicas.
+test.skipIf(SKIPS_REPETITIONS)(
+  'after all brokers are killed, two of them recover the partition and never report a high watermark that is too low',
+  () =>
+    ClusterProcesses.run(3, async (cluster) => {
+      await createTopic(cluster)
+      await produce(cluster, valuesBetween(0, 84))
+      await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
+      const seen = new Set<number | null>()
+      const watch = async (id: number): Promise<void> => {
+        await cluster.startBroker(id)
+        const deadline = Date.now() + WAIT_TIMEOUT_MS
+        while (!seen.has(84) && Date.now() < deadline) seen.add((await describePartition(cluster, id)).highWatermark)
+      }
+      await Promise.all([1, 2].map(watch))
+      expect([...seen].filter((value) => value !== null)).toEqual([84])
+      expect(await readToEnd(cluster)).toEqual(valuesBetween(0, 84))
+    }),
+)

@@ -9,6 +9,7 @@ import { startChromium } from '../../support/chromium.ts'
 import { DisconnectingProxy } from '../../support/disconnecting-proxy.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
 import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
+import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 import { SUBSCRIBER_PAGE_HTML, type BrowserReceivedRecord } from './subscriber-page.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
@@ -276,7 +277,8 @@ test('a page from a foreign origin cannot read, write or open a WebSocket', asyn
   await context.close()
 })
 
-test(
+// browser-access.test.ts also sends a request from this page.
+test.skipIf(SKIPS_REPETITIONS)(
   'the API reference at /docs loads without external resources and executes a request',
   async () => {
     const context = await newBrowserContext()

@@ -22,8 +22,9 @@ import { GroupRig } from '../../core/services/groups/group-rig.ts'
 import { loseAllUnsynced, randomPowerLossPolicy } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import { testSeeds } from '../seeds.ts'
+import { repetitionCount } from '../../support/repetitions.ts'
 
-const FLIPS_PER_FILE_KIND = Number(process.env.NARU_FLIPS ?? 3)
+const FLIPS_PER_FILE_KIND = Number(process.env.NARU_FLIPS ?? repetitionCount(3, 1))
 const TIMEOUT_MS = 60_000 + FLIPS_PER_FILE_KIND * 1_000
 const SECTOR_BYTES = 512
 const OPTIONS = { isJournaled: true, metadataSnapshotBytes: 600 }

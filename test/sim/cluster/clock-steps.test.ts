@@ -11,6 +11,7 @@ import {
   buildProduceRequest,
   drainFetchSession,
 } from '../../support/broker-rig.ts'
+import { repetitions } from '../../support/repetitions.ts'
 import type { ClusterSimulation } from './cluster.ts'
 import { startHealthyCluster } from './healthy-cluster.ts'
 import type { SimBroker } from './sim-broker.ts'
@@ -55,7 +56,7 @@ const SITUATIONS: [string, killed: number[], started: number[]][] = [
   ['before two brokers start', [0, 1, 2], [0, 1]],
 ]
 
-for (const days of [30, -30]) {
+for (const days of repetitions([30, -30])) {
   test.each(SITUATIONS)(`a clock that steps by ${days} days %s expires nothing`, (_, killed, started) => {
     const cluster = startHealthyCluster()
     const { brokers } = cluster

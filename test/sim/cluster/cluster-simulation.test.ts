@@ -3,11 +3,12 @@
 
 import { expect, test } from 'bun:test'
 import type { InjectedBug } from '../../../src/core/foundation/base/index.ts'
+import { repetitionCount, repetitions, SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 import { runClusterSim } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
 
-/** Number of seeds in the regular test run. The smoke test runs the next two, and `scripts/nightly` more. */
-const SEEDS = 3
+/** Number of seeds in the regular test run. The smoke test runs two others, and `scripts/nightly` more. */
+const SEEDS = repetitionCount(3, 1)
 const SEARCH_SEEDS = 40
 /** A seed whose workload includes groups, queues and transactions. */
 const ALL_WORKLOADS_SEED = 2
@@ -50,10 +51,12 @@ test(
   TIMEOUT_MS,
 )
 
-test.each([
-  [33_002_466, 'startup fails on a full disk although space has just been freed'],
-  [33_002_702, 'a corrupt follower loses power while its sync acknowledgement is in flight'],
-])(
+test.each(
+  repetitions([
+    [33_002_466, 'startup fails on a full disk although space has just been freed'],
+    [33_002_702, 'a corrupt follower loses power while its sync acknowledgement is in flight'],
+  ]),
+)(
   'regression seed %d violates no invariant: %s',
   (seed) => expect(runClusterSim(seed, { transactions: true, schedules: true, queues: true }).failure).toBeNull(),
   TIMEOUT_MS,
@@ -74,7 +77,8 @@ test(
   TIMEOUT_MS,
 )
 
-test(
+// This repeats the previous test with a regression seed.
+test.skipIf(SKIPS_REPETITIONS)(
   'a receive request that reaches a loading coordinator does not exceed the rate limit',
   () => {
     const workloads = { queues: true, queueControls: true, queueBatches: true, results: true, deleteDone: true }
@@ -89,11 +93,13 @@ test(
   TIMEOUT_MS,
 )
 
-test.each([
-  ['ignore-pause', 'L1'],
-  ['ignore-in-flight-limit', 'L2'],
-  ['ignore-queue-rate', 'L3'],
-] as const)(
+test.each(
+  repetitions([
+    ['ignore-pause', 'L1'],
+    ['ignore-in-flight-limit', 'L2'],
+    ['ignore-queue-rate', 'L3'],
+  ] as const),
+)(
   'the cluster simulation detects the injected bug %s as a violation of invariant %s',
   (bug, invariant) => {
     const seeds = Array.from({ length: 2 * SEARCH_SEEDS }, (_, i) => i + QUEUE_CONTROLS_SEED)

@@ -2,6 +2,7 @@
 // `scripts/sim --world disaster` run it with more seeds.
 
 import { expect, test } from 'bun:test'
+import { repetitions } from '../../support/repetitions.ts'
 import { runClusterSim } from './cluster.ts'
 import { runDisasterSim } from './disasters.ts'
 
@@ -17,10 +18,12 @@ test('results stay with their jobs after a recovery with data loss and after a r
   expect(faults.get('job result')).toBeGreaterThan(50)
 })
 
-test.each([
-  ['settle-before-result', /J[12]/],
-  ['overwrite-result', /J3/],
-] as const)('the simulation detects the injected bug %s', (bug, invariant) => {
+test.each(
+  repetitions([
+    ['settle-before-result', /J[12]/],
+    ['overwrite-result', /J3/],
+  ] as const),
+)('the simulation detects the injected bug %s', (bug, invariant) => {
   const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => i + 1)
   expect(seeds.some((seed) => invariant.test(runClusterSim(seed, { bug, results: true }).failure ?? ''))).toBe(true)
 })

@@ -2,10 +2,11 @@
 
 import { expect, test } from 'bun:test'
 import { withInjectedBug } from '../injected-bugs.ts'
+import { repetitionCount, repetitions } from '../../support/repetitions.ts'
 import { ClusterSimulation } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
 
-const SEEDS = Array.from({ length: Number(process.env['NARU_ROUNDS'] ?? 2) }, (_, i) => i + 2)
+const SEEDS = Array.from({ length: Number(process.env['NARU_ROUNDS'] ?? repetitionCount(2, 1)) }, (_, i) => i + 2)
 
 function findViolation(seed: number, bug?: string): string | null {
   const swarm = generateClusterSwarmConfig(seed, { kafka: true, alone: true })
@@ -23,10 +24,15 @@ test.each(SEEDS)('Kafka producers, consumers and members keep their guarantees w
   expect(findViolation(seed)).toBeNull()
 })
 
-test.each([
-  ['commit-without-fencing', /F6|F13/],
-  ['assign-before-revoked', /F12|F13/],
-  ['timeout-without-fencing', /F9|F10/],
-])('the simulation finds the injected bug %s', (bug, invariants) => {
+test.each(
+  repetitions(
+    [
+      ['commit-without-fencing', /F6|F13/],
+      ['assign-before-revoked', /F12|F13/],
+      ['timeout-without-fencing', /F9|F10/],
+    ],
+    2,
+  ),
+)('the simulation finds the injected bug %s', (bug, invariants) => {
   expect([3, 2, 1, 4, 5].some((seed) => invariants.test(findViolation(seed, bug) ?? ''))).toBe(true)
 })

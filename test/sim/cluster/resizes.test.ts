@@ -2,6 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { withInjectedBug } from '../injected-bugs.ts'
+import { repetitions } from '../../support/repetitions.ts'
 import { ClusterSimulation } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
 
@@ -27,10 +28,12 @@ function runResizes(seed: number, bug?: string): string {
   }
 }
 
-test.each([
-  ['create-before-sealing', 'Z2'],
-  ['ignore-deferred-keys', 'Z1: the queue'],
-])('a simulated resize fails with the injected bug %s, and passes without it', (bug, violation) => {
+test.each(
+  repetitions([
+    ['create-before-sealing', 'Z2'],
+    ['ignore-deferred-keys', 'Z1: the queue'],
+  ]),
+)('a simulated resize fails with the injected bug %s, and passes without it', (bug, violation) => {
   const seeds = Array.from({ length: SEARCH_SEEDS }, (_, i) => FIRST_SEED + i)
   const seed = seeds.find((one) => runResizes(one, bug).includes(violation))
   expect(seed).toBeDefined()

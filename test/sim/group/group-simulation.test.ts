@@ -5,9 +5,10 @@
 import { describe, expect, test } from 'bun:test'
 import type { BugDetectedBy } from '../injected-bugs.ts'
 import { testSeeds } from '../seeds.ts'
+import { repetitionCount } from '../../support/repetitions.ts'
 import { runGroupSim } from './run.ts'
 
-const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 80)
+const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? repetitionCount(80, 25))
 const TEST_TIMEOUT_MS = 240_000
 
 /** The first seed that detects each injected bug. */

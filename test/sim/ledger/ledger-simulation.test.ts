@@ -3,14 +3,14 @@
 import { expect, test } from 'bun:test'
 import { runBackupSim } from '../cluster/backup/run.ts'
 import { runClusterSim } from '../cluster/cluster.ts'
-import { runLedgerSim } from './run.ts'
 import { repetitions } from '../../support/repetitions.ts'
+import { runLedgerSim } from './run.ts'
 
 const TIMEOUT_MS = 120_000
 
 // With seed 57, retention deletes a job while a sweep is reading it. With the last seed, it deletes the jobs of
 // deferred keys on several days.
-test.each(repetitions([57, 25767192, 1, 2, 3, 4], 2))(
+test.each(repetitions([57, 25767192, 1, 2, 3, 4]))(
   'every job has one outcome after months with seed %d',
   (seed) => expect(runLedgerSim(seed).failure).toBeNull(),
   TIMEOUT_MS,

@@ -3,6 +3,7 @@
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/foundation/base/index.ts'
 import { WORKLOAD_SHAPE_NAMES } from '../workload-shapes.ts'
+import { repetitions } from '../../support/repetitions.ts'
 import { runQueueSim } from './run.ts'
 
 const SEEDS = Array.from({ length: 4 * WORKLOAD_SHAPE_NAMES.length }, (_, i) => i + 1)
@@ -12,7 +13,7 @@ test(
   'a queue matches its model under every workload shape, and reaches the lowered limits',
   () => {
     const realLimits = { ...limits }
-    const results = SEEDS.map((seed) => ({ seed, ...runQueueSim(seed) }))
+    const results = repetitions(SEEDS, 2 * WORKLOAD_SHAPE_NAMES.length).map((seed) => ({ seed, ...runQueueSim(seed) }))
     expect(results.filter(({ failure }) => failure !== null)).toEqual([])
     for (const reached of ['deferred', 'beyond-guarantee'])
       expect(results.some(({ faults }) => faults.has(reached))).toBe(true)
@@ -31,15 +32,20 @@ test(
   TIMEOUT_MS,
 )
 
-test.each([
-  ['index-before-removal', 'M2'],
-  ['ignore-key-order', 'M10'],
-  ['free-cancelled-key', 'M10'],
-  ['count-failure-twice', 'M3'],
-  ['return-without-turns', 'P1'],
-  ['skip-late-keys', 'P2'],
-  ['empty-rate-buckets', 'P3'],
-] as const)(
+test.each(
+  repetitions(
+    [
+      ['index-before-removal', 'M2'],
+      ['ignore-key-order', 'M10'],
+      ['free-cancelled-key', 'M10'],
+      ['count-failure-twice', 'M3'],
+      ['return-without-turns', 'P1'],
+      ['skip-late-keys', 'P2'],
+      ['empty-rate-buckets', 'P3'],
+    ] as const,
+    5,
+  ),
+)(
   'the queue simulation detects the injected bug %s as a violation of invariant %s',
   (bug, invariant) => {
     expect(SEEDS.some((seed) => runQueueSim(seed, { bug }).failure?.includes(invariant))).toBe(true)

@@ -3,11 +3,12 @@
 
 import { expect, test } from 'bun:test'
 import { testSeeds } from '../seeds.ts'
+import { repetitionCount } from '../../support/repetitions.ts'
 import { type QuorumInjectedBug, runQuorumSim } from './quorum.ts'
 import { QUORUM_FAULT_KINDS } from './swarm.ts'
 
 /** Number of seeds in the regular test run. `scripts/nightly` runs more. */
-const SEEDS = 60
+const SEEDS = repetitionCount(60, 20)
 const TIMEOUT_MS = 120_000
 
 test(

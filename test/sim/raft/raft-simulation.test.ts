@@ -5,9 +5,10 @@
 import { describe, expect, test } from 'bun:test'
 import { runRaftSim } from './run.ts'
 import { testSeeds } from '../seeds.ts'
+import { repetitionCount } from '../../support/repetitions.ts'
 import { RAFT_FAULT_KINDS, type RaftSimInjectedBug, RAFT_INJECTED_BUGS } from './swarm.ts'
 
-const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? 120)
+const SEEDS = Number(process.env['NARU_SIM_SEEDS'] ?? repetitionCount(120, 60))
 const TEST_TIMEOUT_MS = 240_000
 
 /** Regression seeds, each with the problem that it exposed. */

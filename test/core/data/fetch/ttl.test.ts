@@ -5,6 +5,7 @@ import type { TopicRoutingTable } from '../../../../src/core/data/replicas/index
 import { validateRecordForTopic } from '../../../../src/core/data/produce/record-refusal.ts'
 import { RecordFieldSpans } from '../../../../src/core/storage/record/index.ts'
 import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../services/queues/queue-rig.ts'
+import { repetitions } from '../../../support/repetitions.ts'
 
 const MINUTE_MS = 60_000
 const startQueueRig = (): QueueRig => new QueueRig().start().create('jobs')
@@ -89,7 +90,7 @@ test('a queue with deadLetterExpired copies expired records to the dead-letter t
   expect(reasons).toEqual(['the ttl of the record expired', 'the ttl of the record expired'])
 })
 
-test.each([null, 'jobs.q.dead'])(
+test.each(repetitions([null, 'jobs.q.dead']))(
   'a queue with deadLetterExpired delivers an unexpired record that follows 21,000 expired ones (deadLetter: %p)',
   (deadLetter) => {
     const rig = startQueueRig().put({ deadLetterExpired: true, deadLetter })

@@ -4,6 +4,7 @@ import { expect, test } from 'bun:test'
 import type { RestoreProgress } from '../../../../src/core/services/archive/index.ts'
 import { ArchiveError } from '../../../../src/core/foundation/ports/index.ts'
 import { loseAllUnsynced } from '../../../sim/disk.ts'
+import { SKIPS_REPETITIONS } from '../../../support/repetitions.ts'
 import { ArchiveRig, ARCHIVE_COPY_CONFIG, RECORDS_PER_SEGMENT } from './archive-rig.ts'
 
 test('an empty cluster restores topic names, ids, records and group offsets from the archive and continues archiving', () => {
@@ -155,7 +156,7 @@ test('if a power loss interrupts a restore at any object storage request, retryi
   }
   const calls = attempt(Infinity)
   expect(calls).toBeGreaterThan(6)
-  for (let dieAt = 1; dieAt <= calls; dieAt++) attempt(dieAt)
+  for (let dieAt = 1; dieAt <= calls; dieAt += SKIPS_REPETITIONS ? 3 : 1) attempt(dieAt)
 })
 
 test('restores a new topic and a new partition that were archived seconds before the cluster was lost', () => {

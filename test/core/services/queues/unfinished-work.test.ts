@@ -11,6 +11,7 @@ import { ARCHIVE_COPY_CONFIG, ArchiveRig, HOUR_MS } from '../archive/archive-rig
 import { decodeDelivery, JOBS_QUEUE, QueueRig } from './queue-rig.ts'
 import { WorkMonitor } from '../../../../src/core/health/work-monitor.ts'
 import { TEST_TIMEOUT_MS } from '../../../support/test-timeout.ts'
+import { SKIPS_REPETITIONS } from '../../../support/repetitions.ts'
 
 const SMALL_SEGMENTS = { segmentBytes: 64 * 1024, segmentMs: 5_000 }
 const REJECT = { kind: 'nack', delayMs: null, isDead: true, reason: null } as const
@@ -73,7 +74,8 @@ test(
       const disk = (rig.disk = source.disk.snapshot(new SimClock()))
       rig.clock.wallOffsetMs += HOUR_MS
       rig.start()
-      let left = ++crashAt
+      crashAt += SKIPS_REPETITIONS ? 3 : 1
+      let left = crashAt
       disk.onCall = ({ path }) => {
         if (path.includes(id) && --left === 0) disk.die()
       }

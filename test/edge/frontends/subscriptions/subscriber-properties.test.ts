@@ -3,6 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
+import { repetitionCount } from '../../../support/repetitions.ts'
 import { type FakeSocket, type PushedRecord, PushRig } from './push-rig.ts'
 
 type Step =
@@ -167,6 +168,6 @@ function runScenario(steps: readonly Step[], seed: number): void {
 
 test('subscribers receive every record once and in order despite random disconnects, backpressure and added partitions', () => {
   fc.assert(fc.property(fc.array(stepArbitrary, { minLength: 5, maxLength: 60 }), fc.nat(), runScenario), {
-    numRuns: 120,
+    numRuns: repetitionCount(120, 40),
   })
 })
