@@ -7,7 +7,8 @@ import { releasedBinary } from '../../test/support/released.ts'
 import { RELEASES } from '../../test/support/releases.ts'
 
 async function buildReleases(): Promise<void> {
-  for (const { commit } of RELEASES) await releasedBinary(commit)
+  // Only the nightly suite `upgrades` runs the releases in between.
+  for (const { commit } of [...RELEASES.slice(0, 2), ...RELEASES.slice(-1)]) await releasedBinary(commit)
 }
 
 const tasks: Promise<void>[] = []

@@ -7,6 +7,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
 import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../../test/support/host.ts'
+import { SKIPS_REPETITIONS } from '../../test/support/repetitions.ts'
 import { TEST_TIMEOUT_MS } from '../../test/support/test-timeout.ts'
 import { isInTier, isSimulation, needsExecutable, type Part, PARTS, selectByPath, type Tier } from './test-tiers.ts'
 
@@ -109,12 +110,14 @@ const fileDurations = new Map<string, number>()
 const skips: { reason: string; source: string }[] = []
 
 const UNIT_FILES = FILES.filter((file) => !needsExecutable(file) && !isSimulation(file))
+/** The full tier divides the cores between two steps, because each further process compiles the broker again. */
+const UNIT_LANES = tier === 'full' ? Math.ceil(BUSY_LANES / 2) : BUSY_LANES
 const usesVirtualHost = (file: string): boolean =>
   /^test\/(core|edge\/(wire|frontends\/(kafka|subscriptions)))\//.test(file)
 /** These files leave no timers or sockets behind, so they share modules instead of compiling the broker once each. */
 const CORE_TESTS: Step = {
   name: 'unit tests without a host',
-  command: [...TEST, `--parallel=${BUSY_LANES}`, '--no-isolate'],
+  command: [...TEST, `--parallel=${UNIT_LANES}`, '--no-isolate'],
   files: UNIT_FILES.filter(usesVirtualHost),
   // The lanes leave no core for the helper threads of the compiler and the garbage collector.
   env: {
@@ -128,6 +131,7 @@ const CORE_TESTS: Step = {
 /** Simulations get processes of their own, because they are several times slower after the unit tests. */
 const SIMULATIONS: Step = { ...CORE_TESTS, name: 'simulations', files: FILES.filter(isSimulation) }
 const OTHER_UNIT_TESTS: Step = {
+  ...CORE_TESTS,
   name: 'other unit tests',
   command: [...TEST, `--parallel=${BUSY_LANES}`],
   files: UNIT_FILES.filter((file) => !usesVirtualHost(file)),
@@ -142,7 +146,7 @@ const BUILDS: readonly Step[] = [
 /** Sends a fixed set of requests. `scripts/nightly` runs it for longer. */
 const PROPERTIES: Step = {
   name: 'Schemathesis against the served OpenAPI document',
-  command: [join(ROOT, 'scripts/properties')],
+  command: [join(ROOT, 'scripts/properties'), ...(SKIPS_REPETITIONS ? ['--sample'] : [])],
   requires: ['python venv'],
   isLowPriority: true,
 }
@@ -172,7 +176,7 @@ const CONTRACT_TESTS: Step = {
   files: EXECUTABLE_FILES.filter(isContractTest),
   env: EXECUTABLE_ENV,
 }
-const REMAINING_FILES = EXECUTABLE_FILES.filter((file) => !isContractTest(file))
+const REMAINING_FILES = EXECUTABLE_FILES.filter((file) => !isContractTest(file) && !isConformanceTest(file))
 /** These tests mostly wait for elections and timeouts, so they run beside the others. */
 const CLUSTER_TESTS: Step = {
   name: 'cluster, group, archive and soak tests',
@@ -181,11 +185,18 @@ const CLUSTER_TESTS: Step = {
   env: EXECUTABLE_ENV,
 }
 const OTHER_TESTS: Step = {
-  name: 'client, conformance and other end-to-end tests',
+  name: 'client and other end-to-end tests',
   command: [...TEST, `--parallel=${BUSY_LANES}`],
   files: REMAINING_FILES.filter((file) => !waitsMostly(file)),
   env: EXECUTABLE_ENV,
   isLowPriority: true,
+}
+/** Each of these files imports the whole broker, so they share modules. */
+const CONFORMANCE_TESTS: Step = {
+  ...OTHER_TESTS,
+  name: 'conformance tests',
+  command: [...OTHER_TESTS.command, '--no-isolate'],
+  files: EXECUTABLE_FILES.filter(isConformanceTest),
 }
 
 function findTestsOf(path: string): string[] {
@@ -197,6 +208,10 @@ function findTestsOf(path: string): string[] {
 
 function isContractTest(file: string): boolean {
   return file.startsWith('test/client/contract/')
+}
+
+function isConformanceTest(file: string): boolean {
+  return file.startsWith('test/conformance/')
 }
 
 /** Returns true if a test file mostly waits for a cluster, a group or an archive, judged by its folder and imports. */
@@ -272,7 +287,8 @@ function listSkippedTests(report: string, output: string): typeof skips {
   ]
   return [...report.matchAll(/<testcase name="[^"]*"[^>]* file="([^"]+)"[^>]*>\s*<skipped/g)].map(([, file]) => {
     const missing = new Set(notices.filter(([, path]) => path.endsWith(file)).map(([, , requirement]) => requirement))
-    const reason = missing.size > 0 ? `requires ${[...missing].join(', ')}` : 'not applicable to this configuration'
+    const reason =
+      missing.size > 0 ? `requires ${[...missing].join(', ')}` : 'only for the nightly run or another configuration'
     return { reason, source: shortenTestPath(file) }
   })
 }
@@ -338,7 +354,7 @@ function printOmissions(): void {
 
 const openApiSteps = tier === 'full' ? select('openapi', PROPERTIES, GENERATED) : []
 const contractSteps = select('other', CONTRACT_TESTS)
-const remainingSteps = [...select('cluster', CLUSTER_TESTS), ...select('other', OTHER_TESTS)]
+const remainingSteps = [...select('cluster', CLUSTER_TESTS), ...select('other', OTHER_TESTS, CONFORMANCE_TESTS)]
 const staticSteps = hasPaths ? [] : select('static', ...(tier === 'full' ? STATIC : TYPES))
 const outcomes = await runAll(staticSteps)
 outcomes.push(...(await runAll(select('unit', SIMULATIONS, CORE_TESTS, OTHER_UNIT_TESTS))))
@@ -347,11 +363,7 @@ if (openApiSteps.length + contractSteps.length + remainingSteps.length > 0) {
   outcomes.push(...built)
   if (built.every(({ failed }) => failed === 0)) {
     const openApi = runAll(openApiSteps)
-    outcomes.push(
-      ...(await runAll(contractSteps)),
-      ...(await runAll(remainingSteps, remainingSteps.length)),
-      ...(await openApi),
-    )
+    outcomes.push(...(await runAll(contractSteps)), ...(await runAll(remainingSteps, 2)), ...(await openApi))
   }
 }
 if (outcomes.length === 0) {
