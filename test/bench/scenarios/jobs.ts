@@ -10,7 +10,7 @@ import { BenchTopic } from '../runner/topic.ts'
 import { cpuMetric, rateAndCpu, rateMetric } from './throughput.ts'
 
 /** The number of jobs to add for each second of a measurement. A measurement ends early if the queue runs empty. */
-const JOBS_PER_S = { naru: { 10: 25_000, 100: 100_000 }, bullmq: 10_000, replicated: 10_000 }
+const JOBS_PER_S = { naru: { 10: 25_000, 100: 100_000 }, bullmq: 7_000, replicated: 10_000 }
 const METRICS_CACHE_MS = 1_000
 const PLACEMENTS = ['coordinator on the leader', 'coordinator elsewhere'] as const
 
