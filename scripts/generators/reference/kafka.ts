@@ -38,7 +38,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
       text:
         '`LogAppendTime` applies when Kafka clients read, so a change also affects earlier records. HTTP readers ' +
         'get both times. ' +
-        'Only Kafka clients can set it, and `naru export` omits it.',
+        'Only Kafka clients can set it, and `naru export` omits it with a warning.',
     },
     {
       text: 'A replication factor above the number of brokers is accepted, and each broker gets one replica.',

@@ -2,9 +2,10 @@
 
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { binaryPath, BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { backupJson, readTopic, runBackup } from './support.ts'
+import { kafkaOf, NO_KEY } from '../../support/front-ends.ts'
 
 const scratch = createScratchFolder('backup-history')
 const location = join(scratch.folder, 'backup')
@@ -30,6 +31,7 @@ test('a deleted topic returns from an earlier point, whose restore names the pus
     }))
     for (const topic of ['orders', 'mail']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 3 })
     await broker.call('POST', '/v1/topics/orders/records', records)
+    await broker.call('PATCH', '/v1/topics/mail', { config: { kafkaProducers: 'on' } })
     await broker.call('PUT', '/v1/topics/mail/queues/send', { push: { url: `${receiver.url.origin}/secret` } })
     await broker.cli('key', 'create', 'shop', '--role', 'producer', '--topics', 'orders', '--expires', '3d')
     const [key] = JSON.parse((await broker.cli('key', 'list', '--json')).out)
@@ -56,9 +58,53 @@ test('a deleted topic returns from an earlier point, whose restore names the pus
     const restore = ['restore', location, '--server', target.url, '--point', oldest.createdAt]
     const { stderr } = await runBackup(...restore, '--dry-run')
     expect(stderr).toMatch(/queue "send" of topic "mail" will push to http:\/\/[\w.:]+\n.*"shop"\) was revoked/)
+    expect(stderr).toContain('restart transactional Kafka producers')
     expect(await runBackup(...restore)).toMatchObject({ code: 0, stderr: expect.stringContaining(stderr) })
     expect(await readTopic(target, 'orders')).toHaveLength(200)
   } finally {
     await target.kill()
+  }
+})
+
+test('a record that the broker has taken above the limits on headers returns, and the commands name what they omit', async () => {
+  const broker = await BrokerProcess.start({ data: join(scratch.folder, 'headers'), flags: ['--kafka-port', '0'] })
+  const backup = join(scratch.folder, 'headers-backup')
+  const many = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, i) => [`h${i}`, '"}']))
+  const value = { id: 1, headers: { ...many(64), 'naru-due-at': '1' } }
+  const records = [
+    { value, headers: many(64), tags: ['}'] },
+    { value, headers: { long: 'é'.repeat(4_080) } },
+    { value },
+  ]
+  try {
+    await broker.call('PUT', '/v1/topics/jobs/queues/q', { deadLetter: 'dead' })
+    await broker.call('POST', '/v1/topics/jobs/records', records)
+    for (let offset = 0; offset < records.length; offset++) {
+      const received = await broker.call<{ records: { receipt: string }[] }>(
+        'POST',
+        '/v1/topics/jobs/queues/q/receive?limit=1&wait=30s',
+      )
+      await broker.call('POST', '/v1/topics/jobs/queues/q/nack', {
+        receipts: [received.records[0].receipt],
+        dead: true,
+      })
+    }
+    await waitUntil(async () => (await readTopic(broker, 'dead').catch(() => [])).length === records.length)
+    using kafka = await kafkaOf({ broker, key: NO_KEY })
+    const configs = [{ name: 'message.timestamp.type', value: 'LogAppendTime' }]
+    await kafka.send('CreateTopics', { topics: [{ name: 'timed', numPartitions: 1, replicationFactor: 1, configs }] })
+    expect((await broker.cli('export')).err).toContain('LogAppendTime of topic timed is omitted')
+    await backupJson('create', backup, '--server', broker.url)
+    for (const topic of ['jobs', 'dead']) {
+      const { stdout, stderr } = await runBackup('read', backup, topic)
+      expect([stderr.includes('cancelled jobs'), stderr.includes('headers from 2 records')]).toEqual([
+        true,
+        topic === 'dead',
+      ])
+      await Bun.$`${binaryPath()} produce ${topic}-copy --format record --server ${broker.url} < ${Buffer.from(stdout)}`.quiet()
+      expect(await readTopic(broker, `${topic}-copy`)).toMatchObject(records)
+    }
+  } finally {
+    await broker.kill()
   }
 })

@@ -108,6 +108,7 @@ async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
       pinnedDefaults: view.pinnedDefaults ?? [],
       isKafkaDeclared: view.kafkaProducersDeclared === true,
       isSqsQueue: view.sqs === true,
+      usesAppendTime: view.kafkaSettings?.['message.timestamp.type'] === 'LogAppendTime',
     },
     ...queues.map(toQueueResource),
     ...webhooks.map(({ name, verify, ...rest }) =>

@@ -35,6 +35,8 @@ export interface Resource extends ResourceName {
   readonly isKafkaDeclared?: boolean
   /** True for a topic in a cluster that was created through the SQS API. */
   readonly isSqsQueue?: boolean
+  /** True for a topic in a cluster on which a Kafka client has set `LogAppendTime`. */
+  readonly usesAppendTime?: boolean
   /** Set for a queue in a cluster. */
   readonly isPaused?: boolean
 }

@@ -35,6 +35,7 @@ import { HttpBackupCluster } from './http-cluster.ts'
 import { printStoredRecords } from './record-printer.ts'
 import { BackupStorage, type StorageOptions } from './storage.ts'
 import { TransferProgress } from './transfer-progress.ts'
+import { QUEUES_TOPIC } from '../../../core/cluster/metadata/index.ts'
 
 export interface BackupOptions extends StorageOptions, ApiClientOptions {
   readonly keep?: number
@@ -83,6 +84,11 @@ export function list(location: string, options: BackupOptions): Promise<void> {
 export function read(location: string, options: BackupOptions, topic: string): Promise<void> {
   return withBackup(BackupStorage.open(location, options, false), async (context) => {
     const stored = await findStoredTopic(context, await openBackup(context), topic, options.point)
+    if (stored.manifest.topics.some(({ name }) => name === QUEUES_TOPIC))
+      warn(
+        'these records include any finished and cancelled jobs, and a queue on the target topic will run them again. ' +
+          'Pause it first, or use naru backup restore, which keeps the state of queues',
+      )
     const count = await printStoredRecords(readStoredTopic(context, stored))
     printSummary(`Read ${formatRecordCount(count)} of ${topic} as of ${context.formatTime(stored.manifest.createdAt)}.`)
   })
@@ -108,14 +114,14 @@ export function restore(location: string, options: BackupOptions): Promise<void>
   return withBackup(BackupStorage.open(location, options, false), async (context) => {
     const cluster = new HttpBackupCluster(options)
     const newest = await openBackup(context)
-    const run = new RestoreRun(
-      context,
-      cluster,
-      await openPoint(context, newest, options.point),
-      options.keepExpired === true,
-    )
+    const point = await openPoint(context, newest, options.point)
+    const run = new RestoreRun(context, cluster, point, options.keepExpired === true)
     const preview = await run.prepare(newest)
     warnOfEffects(preview)
+    if (point.topics.some(({ config }) => config.kafkaProducers === 'on'))
+      warn(
+        'after the restore, restart transactional Kafka producers, and Kafka consumers outside a group, which could skip records',
+      )
     if (options.dryRun === true)
       return report(
         options,

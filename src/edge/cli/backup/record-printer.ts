@@ -3,7 +3,8 @@
 import { BackupError, type readStoredTopic } from '../../../core/services/backup/index.ts'
 import { bunCodec } from '../../host/index.ts'
 import { ByteWriter, RecordsJsonWriter } from '../../wire/index.ts'
-import { printRecords } from '../output.ts'
+import { printRecords, formatRecordCount, warn } from '../output.ts'
+import { HeaderFitter } from './header-fitter.ts'
 
 const PRINT_BYTES = 1024 * 1024
 const LINE_OPTIONS = {
@@ -22,6 +23,7 @@ const LINE_OPTIONS = {
 export async function printStoredRecords(batches: ReturnType<typeof readStoredTopic>): Promise<number> {
   const writer = new RecordsJsonWriter(bunCodec)
   const out = new ByteWriter()
+  const fitter = new HeaderFitter()
   let count = 0
   for await (const { copy, batch } of batches) {
     const options = { ...LINE_OPTIONS, partition: copy.partition, fromOffset: copy.startOffset }
@@ -35,9 +37,18 @@ export async function printStoredRecords(batches: ReturnType<typeof readStoredTo
       )
     count += result.recordCount
     if (out.length < PRINT_BYTES) continue
-    await printRecords(out.view())
+    await printRecords(fitter.fit(out.view()))
     out.length = 0
   }
-  await printRecords(out.view())
+  await printRecords(fitter.fit(out.view()))
+  const { shortenedCount, oversizedCount } = fitter
+  if (shortenedCount > 0)
+    warn(
+      `omitted some of the broker's own headers from ${formatRecordCount(shortenedCount)}, to stay within the limits on headers`,
+    )
+  if (oversizedCount > 0)
+    warn(
+      `naru produce will reject the headers of ${formatRecordCount(oversizedCount)}. Shorten them, or use naru backup restore`,
+    )
   return count
 }

@@ -296,6 +296,10 @@ export const TopicSchema = z
       .string()
       .optional()
       .describe('How keys are mapped to partitions, such as `murmur2`. Omitted if it is `naru`.'),
+    kafkaSettings: z
+      .record(z.string(), z.string())
+      .optional()
+      .describe('Settings as a Kafka client has declared them. Omitted if there are none.'),
     sqs: z.boolean().optional().describe('True if the topic was created as an SQS queue. Otherwise omitted.'),
     ...PLAN_FIELDS,
   })
@@ -404,6 +408,7 @@ export function topicView(
     ...(pinnedDefaults.length > 0 && { pinnedDefaults }),
     ...(hasMark(topic, 'kafka-declared') && { kafkaProducersDeclared: true }),
     ...(topic.partitioner && { partitioner: topic.partitioner }),
+    ...(topic.kafkaSettings && { kafkaSettings: topic.kafkaSettings }),
     ...(topic.sqs !== undefined && { sqs: true }),
   }
 }
