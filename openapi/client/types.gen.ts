@@ -493,6 +493,12 @@ export type Topic = {
      */
     partitioner?: string;
     /**
+     * Settings as a Kafka client has declared them. Omitted if there are none.
+     */
+    kafkaSettings?: {
+        [key: string]: string;
+    };
+    /**
      * True if the topic was created as an SQS queue. Otherwise omitted.
      */
     sqs?: boolean;
@@ -5367,9 +5373,9 @@ export type Produced = {
      */
     warnings?: Array<{
         /**
-         * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, or `If-None-Match` was ignored.
+         * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, a CSV file was stored whole, or `If-None-Match` was ignored.
          */
-        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split';
+        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split' | 'csv-unsplit';
         /**
          * Number of affected records.
          */
@@ -5513,9 +5519,9 @@ export type ProducedLine = (PartitionResult & {
      */
     warnings?: Array<{
         /**
-         * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, or `If-None-Match` was ignored.
+         * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, a CSV file was stored whole, or `If-None-Match` was ignored.
          */
-        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split';
+        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split' | 'csv-unsplit';
         /**
          * Number of affected records.
          */
@@ -6000,9 +6006,9 @@ export type ProducedTopics = {
          */
         warnings?: Array<{
             /**
-             * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, or `If-None-Match` was ignored.
+             * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, a CSV file was stored whole, or `If-None-Match` was ignored.
              */
-            code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split';
+            code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split' | 'csv-unsplit';
             /**
              * Number of affected records.
              */

@@ -416,3 +416,18 @@ test('if the lease of a job expired before its last attempt, the worker runs tha
   })
   expect(events).toEqual(['start first', 'end first', 'start suspect', 'end suspect', 'start late', 'end late'])
 })
+
+test('a worker warns if it acknowledges a job whose handler has returned after losing its lease', async () => {
+  const queue = await createQueueWithJobs(1, { leaseMs: 1_000, backoffMs: [600_000] })
+  const warnings: string[] = []
+  await using worker = new Worker({ ...queue, onWarning: ({ message }) => warnings.push(message) })
+  void worker.run(async (_, signal) => {
+    // Block the event loop until the lease cannot be extended.
+    while (!signal.aborted) {
+      Bun.sleepSync(1_500)
+      await Bun.sleep(200)
+    }
+  })
+  await waitUntil(() => warnings.length > 0)
+  expect(warnings.join()).toContain('throwIfAborted')
+})

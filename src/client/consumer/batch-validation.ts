@@ -27,6 +27,10 @@ export async function validateBatch(
   return { ...batch, records }
 }
 
-function warnOfInvalidRecord({ message }: NaruError, { topic, partition, offset }: ConsumedRecord): void {
-  console.warn(`naru-client: skipped the record at ${topic}/${partition}/${offset}. ${message}`)
+function warnOfInvalidRecord({ message }: NaruError, { topic, partition, offset, tombstone }: ConsumedRecord): void {
+  const remedy =
+    tombstone === true
+      ? 'It is a tombstone: make the schema optional to receive it.'
+      : 'To stop instead, throw from onInvalid.'
+  console.warn(`naru-client: skipped the record at ${topic}/${partition}/${offset}. ${message}. ${remedy}`)
 }

@@ -23,6 +23,7 @@ import { StopWorkerError } from './job-errors.ts'
 import { JOB_INTERRUPT_GRACE_MS, JobRun } from './job-run.ts'
 import { type AnyWorkerOptions, checkWorkerOptions, type CommonWorkerOptions, type Work } from './options.ts'
 import { type LeasedJob, QueueSession, type QueueSessionOwner } from './queue-session.ts'
+import { NaruError } from '../naru-error.ts'
 
 /** How long a receive request waits for jobs. Closing an idle worker takes up to this long. */
 const POLL_WAIT_MS = 1_000
@@ -87,6 +88,7 @@ export class Worker<T = unknown> {
   #waiters: (() => void)[] = []
   /** The first error that stopped the worker. */
   #failure: { readonly error: unknown } | null = null
+  readonly #warnings: ClientWarnings
   #work!: Work
   #running: Promise<void> | null = null
 
@@ -94,6 +96,7 @@ export class Worker<T = unknown> {
   constructor(options: AnyWorkerOptions<T>) {
     const warnings = new ClientWarnings(options)
     const checked = checkWorkerOptions(options, warnings)
+    this.#warnings = warnings
     this.#onLoss = warnOfLoss(warnings, 'the result of a job')
     const owner: QueueSessionOwner = {
       closing: this.#closing,
@@ -292,7 +295,9 @@ export class Worker<T = unknown> {
     run.start(this.#work, schema, timeoutMs)
     const outcome = await run.outcome
     if (outcome.kind === 'completed') {
+      const wasAborted = leased.lease.signal.aborted
       const error = await session.ack(leased, outcome.encoded)
+      if (wasAborted && error === null) this.#warnOfAbortedJob(leased)
       if (error !== null) await this.#reportFailure(error, leased)
       else if (onCompleted !== undefined) await this.#callApplication(() => onCompleted(outcome.result, outcome.job))
     } else if (outcome.kind === 'failed') {
@@ -319,6 +324,13 @@ export class Worker<T = unknown> {
   async #release(jobs: readonly LeasedJob[]): Promise<void> {
     const error = await jobs[0].session.release(jobs)
     if (error !== null) for (const leased of jobs) await this.#reportFailure(error, leased)
+  }
+
+  #warnOfAbortedJob({ job: { partition, offset } }: LeasedJob): void {
+    const message =
+      `The job at ${partition}:${offset} was acknowledged, because its handler returned after its signal was aborted. ` +
+      'A handler that stops early must throw, for example with signal.throwIfAborted().'
+    this.#warnings.warn(new NaruError('job-at-risk', message, { outcome: 'none', retryable: false }))
   }
 
   #reportFailure(error: unknown, { job }: LeasedJob): Promise<void> {

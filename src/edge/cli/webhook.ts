@@ -7,7 +7,7 @@ import { WEBHOOK_SCHEMES } from '../../core/cluster/metadata/index.ts'
 import { ApiClient } from './api-client.ts'
 import { parseDurationOption } from './duration.ts'
 import { parseNonNegativeIntegerOption } from './non-negative-integer.ts'
-import { CommandError, print, printJson, printTable, UsageError } from './output.ts'
+import { CommandError, print, printJson, printTable, UsageError, warn } from './output.ts'
 import { createRemoteSubcommandFactory } from './remote-command.ts'
 
 interface WebhookOptions {
@@ -97,6 +97,8 @@ export function addWebhookCommand(program: Command): void {
         await new ApiClient(options).call<Webhook>('POST', `${webhookPath(topic, name)}/rotate`, body),
         options,
       )
+      if (options.overlap === undefined)
+        warn('the old URL no longer works, so update the sender now. --overlap keeps an old URL valid for a while')
     })
 
   sub('rejections <topic> <name>', 'list the deliveries that a webhook has recently rejected, with their causes')

@@ -14,6 +14,7 @@ export {
   planQueueUpdate,
   type ChangeRequest,
   lateRetryWarning,
+  planPause,
   listUses,
   observedEffect,
   planFor,

@@ -7,6 +7,7 @@ export const BODY_WARNING_CODES = [
   'header-suspect',
   'condition-ignored',
   'keys-split',
+  'csv-unsplit',
 ] as const
 
 interface BodyWarning<Code = (typeof BODY_WARNING_CODES)[number]> {
@@ -46,6 +47,12 @@ const KEYS_SPLIT: BodyWarning = {
     'their partitioner with `naru topic alter --partitioner`',
 }
 
+const CSV_UNSPLIT: BodyWarning = {
+  code: 'csv-unsplit',
+  count: 1,
+  detail: 'the whole CSV file is one record. Add ?format=csv for a record per row, or ?format=raw if you intended this',
+}
+
 export class BodyReport {
   csv: CsvReport | null = null
   /** The number of fields in the header row of a CSV file. */
@@ -56,6 +63,7 @@ export class BodyReport {
   csvHeaderDoubt: string | null = null
   isConditionIgnored = false
   splitsKeys = false
+  isCsvUnsplit = false
   /** The number of records in which the key pointer or the tag pointer selected no value. */
   missingKeyCount = 0
   missingTagCount = 0
@@ -65,6 +73,7 @@ export class BodyReport {
     if (this.csvHeaderDoubt !== null) warnings.push({ code: 'header-suspect', count: 1, detail: this.csvHeaderDoubt })
     if (this.isConditionIgnored) warnings.push(CONDITION_IGNORED)
     if (this.splitsKeys) warnings.push(KEYS_SPLIT)
+    if (this.isCsvUnsplit) warnings.push(CSV_UNSPLIT)
     return warnings
   }
 

@@ -93,7 +93,10 @@ test('a results topic that is the dead-letter topic of another queue is a warnin
 
 test('removing the tags of a push queue warns that its endpoint gets other records', () => {
   rig.http('PUT', 'topics/t/queues/p', { tags: ['a'], paused: true, push: { url: 'http://127.0.0.1/' } })
-  expect(codesOf(rig.http('PUT', 'topics/t/queues/p', { tags: [] }))).toEqual(['exposes filter-widened'])
+  expect(codesOf(rig.http('PUT', 'topics/t/queues/p', { tags: [] }))).toEqual([
+    'exposes filter-widened',
+    'note skipped-records',
+  ])
 })
 
 test('deleting finished records warns if the topic keeps history or keys', () => {
@@ -163,4 +166,43 @@ test('a declared kafkaProducers counts as recorded after the first Kafka write, 
   rig.write('t', ['a'])
   rig.pass(100)
   expect(alter({ kafkaProducers: 'on' }).kafkaProducersDeclared).toBeUndefined()
+})
+
+test('a pause warns only if it can outlast the retention of its jobs', () => {
+  const pause = (query = '') => codesOf(rig.http('POST', `topics/t/queues/q/pause${query}`))
+  expect([pause(), pause(`?until=${rig.broker.nowMs() + 60_000}`)]).toEqual([['note pause-outlasts-retention'], []])
+  alter({ keep: 'both' })
+  expect(pause()).toEqual([])
+})
+
+test('a purge warns of the delayed records that it leaves', () => {
+  rig.http('POST', 'topics/t/records?delay=1h', [{ value: 1 }])
+  rig.pass(60_000)
+  expect(codesOf(rig.http('POST', 'topics/t/queues/q/purge'))).toEqual(['note delayed-records'])
+})
+
+test('a new push queue warns of the history that it sends', () => {
+  const create = (from: string) =>
+    codesOf(rig.http('PUT', `topics/t/queues/${from}`, { from, paused: true, push: { url: 'http://127.0.0.1/' } }))
+  expect([create('earliest'), create('latest')]).toEqual([['note backlog'], []])
+})
+
+test('further tags warn of skipped records, and deleting a queue of the end of its hold', () => {
+  const retag = (...tags: string[]) => codesOf(rig.http('PUT', 'topics/t/queues/tagged', { tags }))
+  expect([retag('a'), retag('a', 'b')]).toEqual([[], ['note skipped-records']])
+  alter({ keep: 'both' })
+  expect(codesOf(rig.http('DELETE', 'topics/t/queues/q'))).toContain('note hold-ends')
+})
+
+test('a resize warns of a hole only under retentionBytes', () => {
+  const resize = () => codesOf(rig.http('POST', 'topics/t/resize?dryRun=true', { count: 2 }))
+  expect(resize()).not.toContain('note history-gap')
+  alter({ retentionBytes: 1 << 30 })
+  expect(resize()).toContain('note history-gap')
+})
+
+test('a CSV file that becomes one record gets a warning, unless the request names the format', () => {
+  const post = (query: string) =>
+    rig.http('POST', `topics/t/records${query}`, 1, { 'content-type': 'text/csv' }).warnings
+  expect([post(''), post('?format=raw')]).toMatchObject([[{ code: 'csv-unsplit' }], undefined])
 })

@@ -31,6 +31,14 @@ export function findPartitionHarms(topic: TopicState, change: PartitionChange): 
         ),
         kafkaHarm('stops', 'can never write to a resized topic. To keep them, use naru topic grow.'),
         kafkaHarm('reorders', 'read the old and new partitions at the same time, so they may read a key out of order.'),
+        {
+          ...note(
+            'history-gap',
+            'retentionBytes can delete records of a new partition before those of a sealed one, which leaves a hole in ' +
+              'the history of a busy key. To prevent that, raise it until the sealed partitions are removed.',
+          ),
+          when: () => topic.retentionBytes >= 0,
+        },
       ]
     case 'retire':
       return retirement(topic, change)

@@ -96,8 +96,11 @@ function* creation(topic: TopicState, { queue, after, startsLate }: QueueUpdate)
     kind: 'note',
     code: 'backlog',
     on: ['records'],
-    isImplied: true,
-    message: (_, { count }) => `The queue also delivers the records that the topic has (up to ${count}).`,
+    // A push queue delivers at once, without a worker that someone has to start.
+    isImplied: after.push === null,
+    message: (_, { count }) =>
+      `The queue also delivers the records that the topic has (up to ${count}).` +
+      (after.push === null ? '' : ' To skip them, create it with "from": "latest", or purge it.'),
   }
   if (topic.keep !== 'recent')
     yield {
@@ -120,7 +123,23 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
     isImplied: true,
     message: (who) => `${who} loses its waiting, running and dead jobs.`,
   }
-  if (!isDeleted) return
+  if (!isDeleted)
+    return yield {
+      ...note(
+        'delayed-records',
+        `The delayed records of the topic still arrive after the purge. To drop them too, run \`naru schedule cancel-waiting ${topic.name}\`.`,
+      ),
+      on: ['delayed'],
+    }
+  if (topic.keep !== 'recent')
+    yield {
+      ...note(
+        'hold-ends',
+        `Topic "${topic.name}" holds the unfinished jobs of this queue for only one more hour. To keep them, create its replacement by then.`,
+      ),
+      on: ['queue'],
+      when: (use) => use.name === queue && hasRecords(use),
+    }
   yield implied('stops', 'queue-deleted', `The workers of queue "${queue}" receive no more jobs.`)
   yield {
     kind: 'repeats',
@@ -164,6 +183,14 @@ function* filtering(before: QueueSettings, after: QueueSettings, topic: TopicSta
       when: (use) => use.name === queue && hasRecords(use),
       isImplied: true,
       message: (who) => `${who} skips its waiting jobs that lack the new tags.`,
+    }
+  if (isWider && topic.keep === 'recent')
+    yield {
+      ...note(
+        'skipped-records',
+        'The queue does not return to records that it has skipped. To deliver those, create a new queue.',
+      ),
+      on: ['records'],
     }
   if (isWider || isNarrower) yield* skipping(topic)
 }

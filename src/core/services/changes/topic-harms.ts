@@ -148,7 +148,9 @@ function* archiving(before: TopicState, after: TopicState): Iterable<Harm> {
     yield {
       ...harm,
       on: ['archive'],
-      message: `The ${consequence} To prevent that, set retentionMs and retentionBytes to -1, and do not use keep=unfinished.`,
+      message:
+        `The ${consequence} Turning the archive on again then deletes them. ` +
+        'To prevent that, set retentionMs and retentionBytes to -1, and do not use keep=unfinished.',
     }
   yield {
     ...harm,

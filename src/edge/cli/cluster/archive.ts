@@ -18,6 +18,7 @@ import {
   printTable,
   ProgressDisplay,
   QUIET_OPTION,
+  warn,
 } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { addConnectionOptions } from '../remote-command.ts'
@@ -127,6 +128,7 @@ async function restore(options: Options & { takeOver?: boolean; acceptDataLoss?:
     restored = await requestRestore()
   }
   progress.end()
+  warn('an archive has no API keys, queues, schedules or transactions. Create those that you need again')
   if (options.json === true) return printJson(restored)
   const { topics, emptyTopics, bytes, groups, unknownObjects, skippedObjects = [], seenAt, lastRecordAt } = restored
   const lines = [

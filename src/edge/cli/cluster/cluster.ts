@@ -10,7 +10,7 @@ import type {
   FeatureLevelUpgradeView,
   VotersView,
 } from '../../wire/index.ts'
-import { print, printJson, printTable } from '../output.ts'
+import { print, printJson, printTable, warn } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { CLUSTER_SERVER_OPTION_HELP, createRemoteSubcommandFactory } from '../remote-command.ts'
 import { addHealthCommand } from '../operate/health.ts'
@@ -141,6 +141,8 @@ async function upgrade(options: ClusterOptions & { level?: number; dryRun?: bool
 /** Adds (PUT) or removes (DELETE) a voter and prints the resulting voter set. */
 async function changeVoter(method: 'PUT' | 'DELETE', broker: number, options: ClusterOptions): Promise<void> {
   const { voters } = await new ApiClient(options).call<VotersView>(method, `/v1/cluster/voters/${broker}`)
+  if (voters.length === 2)
+    warn('the cluster stops if either of its two voters fails. Keep both running until naru cluster status shows three')
   if (options.json === true) return printJson({ voters })
   await print(`voters: ${voters.join(', ')}\n`)
 }

@@ -283,6 +283,7 @@ async function setPaused(
   const until = options.for === undefined ? options.until : String(Date.now() + options.for)
   const query = until === undefined ? '' : `?${new URLSearchParams({ until })}`
   const view = await new ApiClient(options).call<QueueView>('POST', `${queuePath(topic, queue)}/${action}${query}`)
+  for (const message of view.warnings ?? []) warn(message)
   return options.json === true ? printJson(view) : print(`${action}d ${queue}${formatPauseEnd(view.pausedUntil)}\n`)
 }
 

@@ -13,6 +13,7 @@ import type { QueuePreview } from '../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { Broker } from '../broker.ts'
 import type { ChangeWatch } from '../rules/audited-changes.ts'
+import { retentionPeriodMs } from '../../../core/cluster/metadata/index.ts'
 
 export interface ChangeRequest {
   readonly caller: AuthenticatedCaller
@@ -74,4 +75,17 @@ export function observedEffect(code: string, message: string): Effect {
 
 export function lateRetryWarning(topic: string): string {
   return `The retention of topic "${topic}" may delete a job before its next attempt is due. ${keepAdvice(topic)}`
+}
+
+/** Warns if a pause can outlast the retention of the queue's jobs. */
+export function planPause(broker: Broker, topic: string, until = Infinity): Effect[] {
+  const route = broker.routeOf(topic)
+  if ('kind' in route || until - broker.nowMs() <= retentionPeriodMs(route.config)) return []
+  const advice = route.topic.sqs === undefined ? ` ${keepAdvice(topic)}` : ''
+  return [
+    observedEffect(
+      'pause-outlasts-retention',
+      `The retention of topic "${topic}" also deletes the jobs of a paused queue.${advice}`,
+    ),
+  ]
 }

@@ -28,11 +28,15 @@ export function scheduleRefusalToProblem(
       }
       const deliveredAt =
         ended === null || ended.offset === null ? null : { partition: ended.partition, offset: ended.offset }
-      return new Problem('already-delivered', 'The scheduled record has already been delivered or is being delivered', {
-        topic,
-        ...named,
-        ...deliveredAt,
-      })
+      return new Problem(
+        'already-delivered',
+        'The scheduled record has already been delivered or is being delivered. Its id becomes available for reuse within one day.',
+        {
+          topic,
+          ...named,
+          ...deliveredAt,
+        },
+      )
     }
     case 'too-many-scheduled': {
       const { scheduledMax, isDebounced } = refusal

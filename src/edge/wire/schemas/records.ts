@@ -208,7 +208,7 @@ export const ProduceResponseSchema = z
             .enum(BODY_WARNING_CODES)
             .describe(
               '`keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one ' +
-                'that looks like data, or `If-None-Match` was ignored.',
+                'that looks like data, a CSV file was stored whole, or `If-None-Match` was ignored.',
             ),
           count: z.int().describe('Number of affected records.'),
           detail: z.string().describe('Explanation for people.'),

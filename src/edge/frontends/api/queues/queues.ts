@@ -35,7 +35,7 @@ import {
   omitUndefined,
   planFields,
 } from '../../../wire/index.ts'
-import { parseAckBody, lateRetryWarning, planFor, planQueueUpdate } from '../../../operations/index.ts'
+import { parseAckBody, lateRetryWarning, planFor, planQueueUpdate, planPause } from '../../../operations/index.ts'
 import { rotatePushSecret } from './push.ts'
 import { buildQueueView } from './queue-view.ts'
 import { queueJobOperations } from './queue-jobs.ts'
@@ -404,7 +404,8 @@ async function setPaused(
 ): Promise<Response> {
   const described = await broker.queues.setPaused(address, paused, until)
   if ('kind' in described) return queueErrorResponse(described, address.topic)
-  return jsonResponse(buildQueueView(broker, caller, address.topic, described))
+  const effects = paused ? planPause(broker, address.topic, until) : []
+  return jsonResponse({ ...buildQueueView(broker, caller, address.topic, described), ...planFields(effects, false) })
 }
 
 async function setOrder({ broker }: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {

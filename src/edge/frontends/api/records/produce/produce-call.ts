@@ -137,6 +137,13 @@ export function parseProduceRequest(
     decompressor === null && format.csv === null ? null : [decompressor, format.csv].filter((one) => one !== null)
   let report = format.report ?? (keyPointer === null && tagPointer === null ? null : new BodyReport())
   if (headers['if-none-match'] !== undefined) (report ??= new BodyReport()).isConditionIgnored = true
+  if (
+    shared !== undefined &&
+    !isEvent &&
+    headers['content-type']?.startsWith('text/csv') &&
+    query.get('format') === undefined
+  )
+    (report ??= new BodyReport()).isCsvUnsplit = true
   return { request, format, decoders, given, parameters, keyPointer, tagPointer, report, delay }
 }
 
