@@ -127,7 +127,8 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
     return yield {
       ...note(
         'delayed-records',
-        `The delayed records of the topic still arrive after the purge. To drop them too, run \`naru schedule cancel-waiting ${topic.name}\`.`,
+        'The delayed records of the topic still arrive after the purge. ' +
+          `To drop them too, run \`naru schedule cancel-waiting ${topic.name}\`.`,
       ),
       on: ['delayed'],
     }
@@ -135,7 +136,8 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
     yield {
       ...note(
         'hold-ends',
-        `Topic "${topic.name}" holds the unfinished jobs of this queue for only one more hour. To keep them, create its replacement by then.`,
+        `Topic "${topic.name}" holds the unfinished jobs of this queue for only one more hour. ` +
+          'To keep them, create its replacement by then.',
       ),
       on: ['queue'],
       when: (use) => use.name === queue && hasRecords(use),

@@ -112,7 +112,8 @@ export async function exportManifest(given: readonly string[], options: ExportOp
   const exported = resources.filter(({ topic }) => given.length > 0 || !sqsQueues.has(topic))
   for (const { name } of exported.filter(({ usesAppendTime }) => usesAppendTime))
     warn(
-      `message.timestamp.type=LogAppendTime of topic ${name} is omitted. Set it with a Kafka client after you apply this file to another cluster.`,
+      `message.timestamp.type=LogAppendTime of topic ${name} is omitted. ` +
+        'Set it with a Kafka client after you apply this file to another cluster.',
     )
   const manifest = buildManifest(exported, options.pushUrls === true)
   await (options.json ? printJson(manifest) : print(formatYaml(manifest)))
