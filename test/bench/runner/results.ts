@@ -42,7 +42,8 @@ export function mergeResults(runs: readonly Results[]): Results {
     (earlier, run) => [...earlier.filter((text) => !run.finished.includes(text.split(':')[0])), ...run.failures],
     [],
   )
-  return { ...runs[0], rows: [...rows.values()], failures, finished: runs.flatMap(({ finished }) => finished) }
+  const beside = runs.find((run) => run.beside !== null)?.beside ?? null
+  return { ...runs[0], beside, rows: [...rows.values()], failures, finished: runs.flatMap(({ finished }) => finished) }
 }
 
 /** Returns the results without the column of the second Naru executable. */
