@@ -345,7 +345,6 @@ function createQueueServices(
   })
   const queues: QueueService = new QueueService({
     finishedRecords,
-    isStandalone: options.cluster === undefined,
     stateBytesMax: budgets.queueStateBytesMax,
     attempts,
     keys,

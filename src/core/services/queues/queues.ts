@@ -11,7 +11,6 @@ import {
   isValidResourceName,
   limits,
   type TopicId,
-  yieldToEventLoop,
 } from '../../foundation/base/index.ts'
 import { FEATURE_LEVELS, hasFeature, isArchived, QUEUES_TOPIC, type Feature } from '../../cluster/metadata/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
@@ -123,7 +122,6 @@ export interface QueueServiceOptions
   readonly events: EventLogger
   readonly timers: Timers
   readonly random: Random
-  readonly isStandalone: boolean
   /** The memory budget for the unacknowledged records of all queues that this broker coordinates. */
   readonly stateBytesMax: number
   /** Whether this broker holds the lease that allows it to respond as a leader. */
@@ -132,8 +130,6 @@ export interface QueueServiceOptions
 
 /** For this long, a request for an existing queue may be the retry of a creation that was interrupted. */
 const CREATION_RETRY_MS = 10 * 60_000
-/** A quiet group commit writes in one tick, and starts its sync in the next. Only speed depends on this. */
-const TICKS_UNTIL_SYNC = 2
 
 type ReplyTo<Kind extends QueueCommandKind> = QueueCoordinatorReply<Kind> | QueueServiceRefusal
 
@@ -147,8 +143,6 @@ export class QueueService implements CoordinatorServiceLifecycle {
   readonly #completeCleanup: QueueServiceOptions['completeCleanup']
   readonly #applyDefaultKeep: QueueServiceOptions['applyDefaultKeep']
   readonly #timers: Timers
-  readonly #clock: Clock
-  readonly #isStandalone: boolean
   readonly coordinators: CoordinatorRegistry<QueueCoordinator>
   readonly #trimmer: AcknowledgedRecordTrimmer
   readonly #lateRetries: LateRetryDetector
@@ -163,8 +157,6 @@ export class QueueService implements CoordinatorServiceLifecycle {
     this.#completeCleanup = options.completeCleanup
     this.#applyDefaultKeep = options.applyDefaultKeep
     this.#timers = options.timers
-    this.#clock = clock
-    this.#isStandalone = options.isStandalone
     this.#lateRetries = new LateRetryDetector(fetchPath, options.timers)
     this.#exposedJobs = new ExposedJobFinder(fetchPath)
     this.#describer = new QueueDescriber({
@@ -577,8 +569,6 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const settlement = this.settle(settling, request.isDone ? undefined : applied.resolve)
     const early = await Promise.race([settlement, applied.promise])
     if (early !== undefined && 'kind' in early) return early
-    // The leases of a standalone broker need no commit, so they are granted while the disk syncs the settlement.
-    if (this.#isStandalone) for (let i = 0; i < TICKS_UNTIL_SYNC; i++) await yieldToEventLoop(this.#clock)
     const parked = Promise.withResolvers<() => void>()
     const receiving = this.receive(settling, {
       ...request,

@@ -158,7 +158,7 @@ export async function receiveFromQueue(
 
 /** Acknowledges the receipts in the request body. Returns null if the body is empty, and a response on an error. */
 async function acknowledgeBody(
-  { bodies, bodyMemory, queues }: DataPathDeps,
+  { bodies, bodyMemory, broker, queues }: DataPathDeps,
   address: Pick<RouteParams, 'topic' | 'queue'>,
   { request, headers, caller }: HttpRequestContext,
 ): Promise<Acknowledgements | Response | null> {
@@ -175,7 +175,8 @@ async function acknowledgeBody(
     const receipts = parseReceipts(texts, caller)
     if (receipts instanceof Problem) return problemResponse(receipts)
     const settling = { ...address, receipts, settlement }
-    if (body.length <= DEFERRED_BODY_BYTES_MAX) return { receipts: texts, deferred: settling }
+    // The leases of a standalone broker wait for no commit, so it has nothing to save.
+    if (body.length <= DEFERRED_BODY_BYTES_MAX && !broker.isStandalone) return { receipts: texts, deferred: settling }
     const done = await queues.settle(settling)
     if ('kind' in done) return queueErrorResponse(done, address.topic)
     return { receipts: texts, ...done }
