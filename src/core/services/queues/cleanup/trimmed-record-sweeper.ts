@@ -16,6 +16,7 @@ import { readRecordsAtOffsets, readRecordsFrom } from '../../redelivery/index.ts
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { findReusedOffset, type RewindingQueueOperations } from '../delivery/truncation-detector.ts'
 import { GapClassifier, type StatusSource } from '../delivery/gap-classifier.ts'
+import { findStart, listUnknownStarts } from '../delivery/unknown-starts.ts'
 import { cancellationTest } from '../../schedules/index.ts'
 import type { Random } from '../../../foundation/ports/index.ts'
 import { generateLeaseId } from '../lease-name.ts'
@@ -57,6 +58,8 @@ const OFFSETS_MAX = 10_000
 const OFFSETS_PER_READ = 1_000
 /** The states to sweep. Leased records are left for their receiver to settle. */
 const SWEPT_STATES = ['ready', 'waiting', 'dead'] as const
+/** The fields of a `take` command that leases nothing. */
+const NO_LEASE = { lease: '', leaseMs: 0, isDone: false, recordsMax: 0 }
 
 export class TrimmedRecordSweeper implements TimerListener {
   readonly #coordinator: QueueOperationsForSweeper
@@ -105,11 +108,12 @@ export class TrimmedRecordSweeper implements TimerListener {
       for (const view of views) {
         const route = fetchPath.route(view.topicId)
         if (route === null) continue
+        const unknownStarts = await this.#storeStarts(view, route)
         const statuses = isFull && route.config.cleanup !== 'delete' ? await fetchPath.statuses(route.topic) : null
         for (const { partition } of route.topic.partitions) {
           const state = this.#coordinator.queue(view)?.partitions.get(partition)
           const isDue = isFull || SWEPT_STATES.some((one) => (state?.unacknowledgedCounts[one] ?? 0) > 0)
-          if (!isDue || this.#isClosed) continue
+          if (!isDue || unknownStarts.has(partition) || this.#isClosed) continue
           const staysPut = route.config.keep === 'recent' && !view.settings.deadLetterExpired
           const skipEnd = staysPut ? (statuses?.get(partition)?.compactedEnd ?? 0) : Infinity
           while (await this.#sweep(view, route, partition, skipEnd)) await fetchPath.waiting.yieldToEventLoop()
@@ -120,6 +124,25 @@ export class TrimmedRecordSweeper implements TimerListener {
       this.#isSweeping = false
       if (views.length > 0) this.watch()
     }
+  }
+
+  /** Skips the jobs that were finished before the queue was created. Resolves to the partitions for which that failed. */
+  async #storeStarts(name: QueueId, { topic }: TopicRoutingTable): Promise<Set<number>> {
+    const queue = this.#coordinator.queue(name)
+    const unknown = new Set(queue && listUnknownStarts(queue))
+    if (queue === null || unknown.size === 0) return unknown
+    const statuses = await this.#context.fetchPath.statuses(topic)
+    for (const partition of unknown) {
+      const nextOffset = findStart(statuses, partition)
+      if (nextOffset === 0) unknown.delete(partition)
+      else if (nextOffset !== undefined && this.#coordinator.queue(name) === queue) {
+        const next = { from: 0, nextOffset, offsets: [], keyHashes: [] }
+        const skip = { partition, redeliveries: [], expired: [], gone: [], next, logStartOffset: 0 }
+        const { kind } = await this.#coordinator.submit({ kind: 'take', ...queue.name, ...NO_LEASE, ...skip })
+        if (kind === 'taken') unknown.delete(partition)
+      }
+    }
+    return unknown
   }
 
   /** Resolves to true if there may be more records to remove. It skips no offset from `skipEnd` on. */
@@ -158,10 +181,9 @@ export class TrimmedRecordSweeper implements TimerListener {
     // The queue may have been deleted and created again during the reads.
     if ((gone.length + redeliveries.length === 0 && next === null) || this.#coordinator.queue(name) !== queue)
       return false
-    // With `recordsMax: 0`, this command leases nothing.
     const expired = [...redeliveries, ...(next?.expired ?? [])]
     const lease = expired.length === 0 ? '' : generateLeaseId(this.#context.random)
-    const noLease = { lease, leaseMs: 0, isDone: false, recordsMax: 0, redeliveries, expired }
+    const noLease = { ...NO_LEASE, lease, redeliveries, expired }
     const reply = await this.#coordinator.submit({
       kind: 'take',
       ...queue.name,

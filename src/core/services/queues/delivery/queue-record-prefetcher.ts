@@ -26,6 +26,7 @@ import {
 } from '../../redelivery/index.ts'
 import { cancellationTest } from '../../schedules/index.ts'
 import { GapClassifier, type StatusSource } from './gap-classifier.ts'
+import { findStart, listUnknownStarts } from './unknown-starts.ts'
 import { findReusedOffset } from './truncation-detector.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 
@@ -104,11 +105,7 @@ export class QueueRecordPrefetcher {
   ) {
     this.queue = queue
     this.rewinds = queue.rewinds
-    this.#unknownStarts = new Set(
-      queue.record?.unknownStarts?.filter(
-        (one) => route.has(one) && (queue.partitions.get(one)?.nextOffset ?? 0) === 0,
-      ),
-    )
+    this.#unknownStarts = new Set(listUnknownStarts(queue).filter((one) => route.has(one)))
     this.#readAhead = context.readAhead
     this.#readyReader = new ReadyRecordReader(queue, context.fetchPath, context.readAhead)
     this.#gaps = new GapClassifier(queue, context.fetchPath)
@@ -140,9 +137,7 @@ export class QueueRecordPrefetcher {
     const statuses = route && (await host.statuses(route.topic))
     this.#startsLookupAtMs = host.monotonicMs() + STARTS_LOOKUP_INTERVAL_MS
     return [...this.#unknownStarts].flatMap((partition) => {
-      const { finishedEnd, startOffset, localStartOffset } = statuses?.get(partition) ?? {}
-      // Only a partition with an archive has a local start offset.
-      const nextOffset = finishedEnd ?? (localStartOffset === undefined ? startOffset : undefined)
+      const nextOffset = findStart(statuses, partition)
       if (nextOffset === 0) this.#unknownStarts.delete(partition)
       if (nextOffset === undefined || nextOffset === 0) return []
       const next = { from: 0, nextOffset, offsets: [], keyHashes: [] }

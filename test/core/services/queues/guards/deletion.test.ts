@@ -117,3 +117,17 @@ test.each([0, 3])('a new queue waits until the end of %d archived finished jobs 
   loading.mockRestore()
   expect([offsetsOf(rig.restart().receive()), rig.describe().totals!.lost]).toEqual([[count], 0])
 })
+
+test('a new queue without receivers stops counting the archived finished jobs once their end is known', () => {
+  const rig = startArchived()
+  rig.add(3).receive(3, { isDone: true })
+  rig.add(1).pass(11_000)
+  const loading = spyOn(rig.broker.archives, 'handleLocally').mockResolvedValue({ kind: 'coordinator-loading' })
+  archivedLogOf(rig.leader)!.reload()
+  putAgain(rig)
+  rig.pass(60_000)
+  loading.mockRestore()
+  rig.pass(60_000)
+  expect(rig.describe().places).toMatchObject([{ nextOffset: 3 }])
+  expect([offsetsOf(rig.receive()), rig.describe().totals!.lost]).toEqual([[3], 0])
+})
