@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { Consumer, type Transport } from '../../../src/client/index.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { createScratchFolder, pollUntilTrue, waitUntil } from '../../support/broker-process.ts'
-import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
+import { repetitionCount } from '../../support/repetitions.ts'
 import { waitUntilArchived, fillArchivedTopic, readRecordNumbers } from './archived-topic.ts'
 
 const WAIT_TIMEOUT_MS = 60_000
@@ -35,28 +35,24 @@ afterAll(async () => {
   scratch.remove()
 })
 
-// archive-broker-crash.test.ts also kills a leader during an upload.
-test.skipIf(SKIPS_REPETITIONS)(
-  'every broker serves all records after partition leaders are killed during archive uploads',
-  async () => {
-    recordCount = await fillArchivedTopic(cluster.broker(1), 't', 0, 2_000)
-    for (let round = 0; round < 2; round++) {
-      const killed = await fetchLeaderId()
-      const other = cluster.up.find((id) => id !== killed)!
-      await cluster.kill(killed)
-      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => ![killed, null].includes(await fetchLeaderId()))
-      await pollUntilTrue(
-        Date.now() + WAIT_TIMEOUT_MS,
-        async () => (await readRecordNumbers(cluster.broker(other), 't')).length === recordCount,
-      )
-      await cluster.startBroker(killed)
-      await cluster.settled(3)
-      recordCount = await fillArchivedTopic(cluster.broker(other), 't', recordCount, 500)
-    }
-    await waitUntilArchived(cluster.broker(1), 't', recordCount - 500)
-    for (const id of cluster.up) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(range(recordCount))
-  },
-)
+test('every broker serves all records after partition leaders are killed during archive uploads', async () => {
+  recordCount = await fillArchivedTopic(cluster.broker(1), 't', 0, 2_000)
+  for (let round = 0; round < repetitionCount(2, 1); round++) {
+    const killed = await fetchLeaderId()
+    const other = cluster.up.find((id) => id !== killed)!
+    await cluster.kill(killed)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => ![killed, null].includes(await fetchLeaderId()))
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await readRecordNumbers(cluster.broker(other), 't')).length === recordCount,
+    )
+    await cluster.startBroker(killed)
+    await cluster.settled(3)
+    recordCount = await fillArchivedTopic(cluster.broker(other), 't', recordCount, 500)
+  }
+  await waitUntilArchived(cluster.broker(1), 't', recordCount - 500)
+  for (const id of cluster.up) expect(await readRecordNumbers(cluster.broker(id), 't')).toEqual(range(recordCount))
+})
 
 test.each<Transport>(['websocket', 'events', 'poll'])(
   'the client reads all archived records from the earliest offset over %s',

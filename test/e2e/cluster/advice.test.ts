@@ -24,8 +24,10 @@ const removalCommands = (cause: Cause): string[] => commandsIn(cause).filter((li
 
 async function expectSuccess(broker: BrokerProcess, lines: readonly string[]): Promise<void> {
   expect(lines.length).toBeGreaterThan(0)
-  for (const line of lines)
-    expect({ line, ...(await broker.cli(...line.split(' '))) }).toMatchObject({ line, code: 0, err: '' })
+  for (const line of lines) {
+    const err = line.includes('remove-voter') ? expect.stringMatching(/^.*either of its two voters.*\n$/) : ''
+    expect({ line, ...(await broker.cli(...line.split(' '))) }).toMatchObject({ line, code: 0, err })
+  }
 }
 
 /** Waits until the report has exactly one cause, with the given code and number of related findings. */

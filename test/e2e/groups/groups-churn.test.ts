@@ -4,7 +4,6 @@
 import { expect, test } from 'bun:test'
 import { runGroupChurn } from '../soak/group-run.ts'
 import { ARE_TIME_LIMITS_ENFORCED, expectWithinTimeLimit } from '../../support/time-limit.ts'
-import { repetitionCount } from '../../support/repetitions.ts'
 
 const SETTLE_MS_MAX = 2_000
 /** Longest allowed pause of a member. A long poll returns after one second; the remainder allows for a slow host. */
@@ -13,7 +12,7 @@ const GAP_MS_MAX = 6_000
 test('delivers every record at least once and in order during member churn and a broker crash, without stalling stable members', async () => {
   const figures = await runGroupChurn({
     seed: 1,
-    members: ARE_TIME_LIMITS_ENFORCED ? 200 : repetitionCount(80, 30),
+    members: ARE_TIME_LIMITS_ENFORCED ? 200 : 80,
     partitions: 64,
     churnMs: 10_000,
     delivery: 'at-least-once',

@@ -34,7 +34,7 @@ const REQUESTS = [
   },
   {
     name: 'a results topic without an index',
-    send: (broker) => prepareResultsTopic({ broker }, 't'),
+    send: (broker) => prepareResultsTopic({ broker }, 't', { caller: writer }),
     final: 'invalid',
   },
   {
