@@ -282,6 +282,19 @@ const OTHER_WAYS: [string, string, () => Promise<unknown>, object][] = [
     set('sqs.RedrivePolicy', RedrivePolicy),
   ],
   [
+    'a native change to an SQS queue',
+    'live',
+    () => call('PUT', '/v1/topics/live/queues/live', { attemptsMax: 9 }),
+    set('attemptsMax', 9),
+  ],
+  [
+    'the same SQS redrive policy after that change',
+    'live',
+    () =>
+      sqs().setQueueAttributes({ QueueUrl: `${cluster.urlOf(1)}/000000000000/live`, Attributes: { RedrivePolicy } }),
+    set('attemptsMax', 2),
+  ],
+  [
     'SQS SetQueueAttributes',
     'dead',
     () => sqs().setQueueAttributes({ ...dead(), Attributes: { VisibilityTimeout: '77' } }),

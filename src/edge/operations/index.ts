@@ -7,6 +7,7 @@ export {
   changeTopic,
   ensureTopic,
   submitTopicChange,
+  submitTrim,
   type TopicChangeReply,
   trimPartition,
 } from './changes/topic-changes.ts'

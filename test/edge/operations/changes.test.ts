@@ -206,3 +206,30 @@ test('a CSV file that becomes one record gets a warning, unless the request name
     rig.http('POST', `topics/t/records${query}`, 1, { 'content-type': 'text/csv' }).warnings
   expect([post(''), post('?format=raw')]).toMatchObject([[{ code: 'csv-unsplit' }], undefined])
 })
+
+test.each([
+  [0, true],
+  [4, false],
+])('a Kafka client that deletes four jobs, of which %d are finished, is reported: %p', (finished, isReported) => {
+  if (finished > 0) settle(finished, 'ack')
+  rig.send('DeleteRecords', { topics: [{ name: 't', partitions: [{ partitionIndex: 0, offset: 4 }] }] })
+  expect(rig.complaints.includes('harmful-change')).toBe(isReported)
+})
+
+test('deleting the native queue of an SQS queue warns, and CreateQueue restores it', () => {
+  const { QueueUrl } = rig.sqs('CreateQueue', { QueueName: 's' })
+  expect(codesOf(rig.http('DELETE', 'topics/s/queues/s'))).toContain('stops sqs-receivers')
+  rig.sqs('SendMessage', { QueueUrl, MessageBody: 'a' })
+  rig.sqs('CreateQueue', { QueueName: 's' })
+  expect(rig.sqs('ReceiveMessage', { QueueUrl, WaitTimeSeconds: 1 }).Messages).toMatchObject([{ Body: 'a' }])
+})
+
+test('deleting the topic of an SQS dead-letter queue warns that dead letters become unreachable', () => {
+  rig.sqs('CreateQueue', { QueueName: 'dead' })
+  const RedrivePolicy = JSON.stringify({
+    deadLetterTargetArn: 'arn:aws:sqs:eu-west-1:000000000000:dead',
+    maxReceiveCount: 1,
+  })
+  rig.sqs('CreateQueue', { QueueName: 's', Attributes: { RedrivePolicy } })
+  expect(codesOf(rig.http('DELETE', 'topics/dead'))).toContain('stops sqs-dead-letters')
+})

@@ -120,6 +120,15 @@ function* topicDeletion(topic: TopicState): Iterable<Harm> {
   yield { ...unfinishedHarm('loses its unfinished records.'), isImplied: true }
   yield { ...implied('deletes', 'delayed-records', 'The delayed records of the topic are discarded.'), on: ['delayed'] }
   yield resultsHarm(topic)
+  if (topic.isSqs)
+    yield {
+      kind: 'stops',
+      code: 'sqs-dead-letters',
+      on: ['dead-letters'],
+      message: (who) =>
+        `${who} recreates "${topic.name}" as an ordinary topic with its next dead letter, which SQS clients cannot ` +
+        'receive. Remove its redrive policy first, or use the SQS action DeleteQueue.',
+    }
   yield {
     kind: 'stops',
     code: 'schedule-dropped',

@@ -142,6 +142,15 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
       on: ['queue'],
       when: (use) => use.name === queue && hasRecords(use),
     }
+  if (topic.isSqs && queue === topic.name)
+    yield {
+      kind: 'stops',
+      code: 'sqs-receivers',
+      on: ['topic'],
+      message:
+        `SQS clients can still send to "${queue}", but cannot receive until one calls CreateQueue. ` +
+        'To delete the SQS queue, delete its topic.',
+    }
   yield implied('stops', 'queue-deleted', `The workers of queue "${queue}" receive no more jobs.`)
   yield {
     kind: 'repeats',

@@ -78,7 +78,8 @@ export async function cancelMessageMoveTask(call: SqsCall, parameters: Parameter
 function describeMove({ id, destination, ratePerS, total, moved }: SqsMoveTask): SqsCall['auditDetails'] {
   return {
     parameters: { destination: destination ?? '(the original queues)', ratePerS },
-    result: { task: id, total, moved },
+    // A running task stores its count only at intervals.
+    result: { task: id, total, movedAtLeast: moved },
   }
 }
 

@@ -3,7 +3,7 @@
 import { limits } from '../../../core/foundation/base/index.ts'
 import { FEATURE_LEVELS, hasFeature, type TopicCommand, type TopicImage } from '../../../core/cluster/metadata/index.ts'
 import { refusalToProblem, scheduleRefusalToProblem } from '../../wire/index.ts'
-import { submitTopicChange } from '../../operations/index.ts'
+import { describeChanges, submitTopicChange } from '../../operations/index.ts'
 import { invalidParameter, missingParameter, SqsError } from './errors.ts'
 import { fifoDelayMsOf, separateDelayed } from './fifo-delay.ts'
 import { isSqsText } from './message-attributes.ts'
@@ -35,6 +35,7 @@ const QUEUE_NAME = /^(?:[\w-]{1,80}|[\w-]{1,75}\.fifo)$/
 const DEDUPLICATION_MS = 300_000
 const PAGE_MAX = 1_000
 const CONCURRENT_LOOKUPS_MAX = 64
+const LOOKUP_WAIT_MS = 500
 const VISIBLE = 'ApproximateNumberOfMessages'
 const IN_FLIGHT = 'ApproximateNumberOfMessagesNotVisible'
 const DELAYED = 'ApproximateNumberOfMessagesDelayed'
@@ -86,8 +87,16 @@ export async function createQueue(call: SqsCall, parameters: Parameters): Promis
     await configure(call, queue, redrivePolicyOf(queue.sqs.attributes))
     await alterQueue(call, queue, { isComplete: true })
     for (const source of sourcesOf(call, name)) await configure(call, source, redrivePolicyOf(source.sqs.attributes))
-  }
+  } else await restoreNativeQueue(call, queue)
   return { QueueUrl: call.urlOf(name) }
+}
+
+/** The native API can delete the queue and leave its topic. An unavailable coordinator does not fail the request. */
+async function restoreNativeQueue(call: SqsCall, queue: SqsQueue): Promise<void> {
+  const reply = await Promise.race([call.deps.queues.count(addressOf(queue)), Bun.sleep(LOOKUP_WAIT_MS)])
+  if (reply?.kind !== 'unknown-queue') return
+  await configure(call, queue, redrivePolicyOf(queue.sqs.attributes), true)
+  call.auditDetails = { result: { queueRestored: true } }
 }
 
 function createTopic(
@@ -150,9 +159,14 @@ function redriveSettingsFor(
 }
 
 /** Creates or updates the native queue. */
-function configure(call: SqsCall, queue: SqsQueue, policy: ReturnType<typeof redrivePolicyOf>): Promise<void> {
+function configure(
+  call: SqsCall,
+  queue: SqsQueue,
+  policy: ReturnType<typeof redrivePolicyOf>,
+  isNew: boolean = !queue.sqs.isComplete,
+): Promise<void> {
   const isFifo = isFifoName(queue.name)
-  const isFair = !isFifo && !queue.sqs.isComplete && hasFeature(call.broker.image, 'queueBlocks')
+  const isFair = !isFifo && isNew && hasFeature(call.broker.image, 'queueBlocks')
   const request = {
     ...addressOf(queue),
     isFifo,
@@ -341,7 +355,7 @@ export async function setQueueAttributes(call: SqsCall, parameters: Parameters):
   const attributes = parseQueueAttributes(queue.name, given)
   checkFeatureLevel(call, queue.name, attributes)
   await checkDeadLetterQueue(call, queue.name, attributes)
-  if ('RedrivePolicy' in attributes) await configure(call, queue, redrivePolicyOf(attributes))
+  if ('RedrivePolicy' in attributes) await setRedrivePolicy(call, queue, redrivePolicyOf(attributes))
   const { MessageRetentionPeriod: seconds } = attributes
   const altered = await alterQueue(call, queue, {
     attributes,
@@ -351,6 +365,22 @@ export async function setQueueAttributes(call: SqsCall, parameters: Parameters):
   if (fifoDelayMsOf(altered) < fifoDelayMsOf(queue))
     await call.retry(true, async () => expectReply(await call.deps.queues.retryNow(addressOf(queue)), 'done', queue))
   return null
+}
+
+/** The same policy again is a change if the native API has altered the settings that implement it. */
+async function setRedrivePolicy(
+  call: SqsCall,
+  queue: SqsQueue,
+  policy: ReturnType<typeof redrivePolicyOf>,
+): Promise<void> {
+  const before = call.watch && (await call.deps.queues.count(addressOf(queue)))
+  await configure(call, queue, policy)
+  if (before === null) return
+  const { changes } = describeChanges(
+    { ...(before.kind === 'counted' && before.redrive) },
+    redriveSettingsFor(call, policy),
+  )
+  if (changes !== undefined) call.auditDetails = { changes }
 }
 
 export async function purgeQueue(call: SqsCall, parameters: Parameters): Promise<null> {

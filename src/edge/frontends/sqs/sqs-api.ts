@@ -5,7 +5,7 @@ import { parseReceiverName, Problem } from '../../wire/index.ts'
 import { hash } from 'node:crypto'
 import { limits, schema } from '../../../core/foundation/base/index.ts'
 import type { Counter, Meter } from '../../../core/foundation/ports/index.ts'
-import type { AuthenticatedCaller } from '../../auth/index.ts'
+import type { AuditDetails, AuthenticatedCaller } from '../../auth/index.ts'
 import {
   type DataPathDeps,
   disableIdleTimeout,
@@ -163,7 +163,7 @@ export class SqsApi {
     http.performed = { rule, topic, problem: problem ?? call?.writeProblem ?? null }
     using watch = call?.watch
     if (problem === null && watch && rule.audit !== undefined)
-      withAuditDetails(response, { ...(await watch.finish()), ...call?.auditDetails })
+      withAuditDetails(response, mergeAuditDetails((await watch.finish()) ?? {}, call?.auditDetails ?? {}))
     const isAudited = rule.audit !== undefined || isDenial(response.status)
     return isAudited ? withAuditedSettings(response, { sqs: action, ...(topic && { topic }) }) : response
   }
@@ -275,4 +275,11 @@ function decodeText(body: Uint8Array): string {
   } catch {
     throw new SqsError('MalformedInput', 'The request body is not valid UTF-8.')
   }
+}
+
+/** Adds what an action has reported to the changes of its topic. */
+function mergeAuditDetails(watched: AuditDetails, reported: AuditDetails): AuditDetails {
+  if (Object.keys(reported).length === 0) return watched
+  const { unchanged: _, ...rest } = watched
+  return { ...rest, ...reported, ...(reported.changes && { changes: { ...watched.changes, ...reported.changes } }) }
 }

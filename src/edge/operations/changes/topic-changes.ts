@@ -8,13 +8,16 @@ import {
   type TopicImage,
   isReservedName,
 } from '../../../core/cluster/metadata/index.ts'
-import type { Effect } from '../../../core/services/changes/index.ts'
+import type { Effect, PlanOptions } from '../../../core/services/changes/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { type Broker, coreOf } from '../broker.ts'
 import { type ChangeRequest, observedEffect, planOptionsOf } from './plans.ts'
 import { type ChangeWatch, settingsSetBy } from '../rules/audited-changes.ts'
 
 export type TopicChangeReply = Awaited<ReturnType<CoreBroker['submit']>>
+
+/** A reported plan names no use, because the readers of the health report have different grants. */
+const REPORTED_PLAN: PlanOptions = { isDryRun: false, maySee: () => false }
 
 /** Plans a change and, unless the request is a dry run, makes it. */
 export async function changeTopic(
@@ -36,8 +39,7 @@ export async function submitTopicChange(
   command: PreviewableTopicCommand,
   watch?: ChangeWatch | null,
 ): Promise<TopicChangeReply> {
-  // The readers of the health report have different grants.
-  const plan = await broker.changes.planCommand(command, { isDryRun: false, maySee: () => false })
+  const plan = await broker.changes.planCommand(command, REPORTED_PLAN)
   const reply = await submitPlanned(broker, command, plan, watch)
   if (reply.kind === plan.reply.kind) broker.changes.report(command.name, plan.effects)
   return reply
@@ -68,6 +70,23 @@ export function trimPartition(
   beforeOffset: number,
 ): ReturnType<CoreBroker['trim']> {
   return coreOf(broker).trim(topic, partition, beforeOffset)
+}
+
+/** Trims a partition for a client whose protocol has no warnings, and reports the effects as `submitTopicChange` does. */
+export async function submitTrim(
+  broker: Broker,
+  topic: string,
+  partition: number,
+  beforeOffset: number,
+): ReturnType<CoreBroker['trim']> {
+  const { changes } = broker
+  const effects = await changes.plan(
+    { kind: 'trim', topic: changes.stateOf(topic), partition, beforeOffset },
+    REPORTED_PLAN,
+  )
+  const trimmed = await trimPartition(broker, topic, partition, beforeOffset)
+  if (!('kind' in trimmed)) changes.report(topic, effects)
+  return trimmed
 }
 
 type AutoCreationRefusal =

@@ -3,7 +3,7 @@
 import { firstReusedOffset } from '../../../../core/foundation/base/index.ts'
 import { FetchSession } from '../../../../core/data/fetch/index.ts'
 import { Replica } from '../../../../core/data/replicas/index.ts'
-import { trimPartition, describeChanges } from '../../../operations/index.ts'
+import { submitTrim, describeChanges } from '../../../operations/index.ts'
 import { Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { partitionFailure } from '../protocol/refusals.ts'
@@ -146,7 +146,7 @@ async function trim(call: Call, topic: string, partition: number, offset: number
   if (offset < -1) return new Failure('OFFSET_OUT_OF_RANGE')
   if (leader.isCommitUnknown) return NOT_LEADER
   const from = leader.startOffset
-  const trimmed = await trimPartition(broker, topic, partition, offset === -1 ? leader.highWatermark : offset)
+  const trimmed = await submitTrim(broker, topic, partition, offset === -1 ? leader.highWatermark : offset)
   if ('kind' in trimmed) return partitionFailure(trimmed)
   call.auditChange(
     { topic, partition },
