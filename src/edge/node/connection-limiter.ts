@@ -1,7 +1,7 @@
 // Limits the number of client connections, so that file descriptors remain for log files and for connections to other
 // brokers.
 //
-// Bun accepts every connection, and its event loop spins if it runs out of descriptors, so the limit is below the
+// Bun accepts every connection, even if that takes the last descriptor of the process, so the limit is below the
 // descriptor limit. A connection over the limit is accepted, receives 503 `busy` for its first request, and is closed.
 // Connections admitted earlier are not affected. A connection that sends no request cannot receive an error, so while
 // the limit is exceeded it is shut down after two consecutive checks. (Bun waits twelve seconds for the first request

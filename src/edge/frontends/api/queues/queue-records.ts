@@ -175,7 +175,8 @@ async function acknowledgeBody(
     const receipts = parseReceipts(texts, caller)
     if (receipts instanceof Problem) return problemResponse(receipts)
     const settling = { ...address, receipts, settlement }
-    // The leases of a standalone broker wait for no commit, so it has nothing to save.
+    // The leases of a standalone broker wait for no commit. If it granted them before this sync, they could expire or
+    // use up an attempt before the worker has its jobs.
     if (body.length <= DEFERRED_BODY_BYTES_MAX && !broker.isStandalone) return { receipts: texts, deferred: settling }
     const done = await queues.settle(settling)
     if ('kind' in done) return queueErrorResponse(done, address.topic)
