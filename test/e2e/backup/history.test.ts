@@ -58,7 +58,7 @@ test('a deleted topic returns from an earlier point, whose restore names the pus
     const restore = ['restore', location, '--server', target.url, '--point', oldest.createdAt]
     const { stderr } = await runBackup(...restore, '--dry-run')
     expect(stderr).toMatch(/queue "send" of topic "mail" will push to http:\/\/[\w.:]+\n.*"shop"\) was revoked/)
-    expect(stderr).toContain('restart transactional Kafka producers')
+    expect(stderr.match(/restart .*Kafka/g)).toHaveLength(1)
     expect(await runBackup(...restore)).toMatchObject({ code: 0, stderr: expect.stringContaining(stderr) })
     expect(await readTopic(target, 'orders')).toHaveLength(200)
   } finally {

@@ -89,6 +89,9 @@ export function read(location: string, options: BackupOptions, topic: string): P
         'these records include any finished and cancelled jobs, and a queue on the target topic will run them again. ' +
           'Pause it first, or use naru backup restore, which keeps the state of queues',
       )
+    warn(
+      'a copy follows any newer records in the target topic, and its consumers read it again. Stop its clients first',
+    )
     const count = await printStoredRecords(readStoredTopic(context, stored))
     printSummary(`Read ${formatRecordCount(count)} of ${topic} as of ${context.formatTime(stored.manifest.createdAt)}.`)
   })
@@ -118,10 +121,6 @@ export function restore(location: string, options: BackupOptions): Promise<void>
     const run = new RestoreRun(context, cluster, point, options.keepExpired === true)
     const preview = await run.prepare(newest)
     warnOfEffects(preview)
-    if (point.topics.some(({ config }) => config.kafkaProducers === 'on'))
-      warn(
-        'after the restore, restart transactional Kafka producers, and Kafka consumers outside a group, which could skip records',
-      )
     if (options.dryRun === true)
       return report(
         options,

@@ -15,14 +15,14 @@ const REMOVABLE = [
   /^naru-(dead-|retry-|writer$)/,
   /^trace(parent|state)$/,
 ]
-/** Fewer characters cannot hold too many headers. */
-const SAFE_CHARS = limits.RECORD_HEADERS_MAX * '"a":"",'.length
 
 export class HeaderFitter {
   /** The number of records that have lost a header. */
   shortenedCount = 0
   /** The number of records whose own headers exceed the limits, as those of a Kafka producer can. They are unchanged. */
   oversizedCount = 0
+  /** The number of records in which a Kafka producer has repeated a header name. They are unchanged. */
+  repeatingCount = 0
 
   /** Takes complete lines of NDJSON records. */
   fit(lines: Uint8Array): string | Uint8Array {
@@ -37,13 +37,13 @@ export class HeaderFitter {
 
   #fitLine(line: string): string {
     const start = line.lastIndexOf(FIELD) + FIELD.length
-    const text =
-      start < FIELD.length || line.length - start < SAFE_CHARS ? undefined : LAST_FIELD.exec(line.slice(start))?.[1]
+    const text = start < FIELD.length ? undefined : LAST_FIELD.exec(line.slice(start))?.[1]
     if (text === undefined) return line
     const headers = Array.from(text.matchAll(HEADER), ([json, nameJson, valueJson]) => {
       const name = JSON.parse(nameJson) as string
       return { json, name, bytes: encodeRecordHeader(name, JSON.parse(valueJson) as string).length }
     })
+    if (new Set(headers.map(({ name }) => name)).size < headers.length) this.repeatingCount++
     const fits = (): boolean =>
       headers.length <= limits.RECORD_HEADERS_MAX &&
       headers.reduce((sum, { bytes }) => sum + bytes, 0) <= limits.RECORD_HEADERS_BYTES_MAX

@@ -41,7 +41,7 @@ export async function printStoredRecords(batches: ReturnType<typeof readStoredTo
     out.length = 0
   }
   await printRecords(fitter.fit(out.view()))
-  const { shortenedCount, oversizedCount } = fitter
+  const { shortenedCount, oversizedCount, repeatingCount } = fitter
   if (shortenedCount > 0)
     warn(
       `omitted some of the broker's own headers from ${formatRecordCount(shortenedCount)}, to stay within the limits on headers`,
@@ -49,6 +49,10 @@ export async function printStoredRecords(batches: ReturnType<typeof readStoredTo
   if (oversizedCount > 0)
     warn(
       `naru produce will reject the headers of ${formatRecordCount(oversizedCount)}. Shorten them, or use naru backup restore`,
+    )
+  if (repeatingCount > 0)
+    warn(
+      `naru produce keeps only the last value of a repeated header in ${formatRecordCount(repeatingCount)}. To keep all, use naru backup restore`,
     )
   return count
 }
