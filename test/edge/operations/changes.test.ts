@@ -175,6 +175,28 @@ test('a pause warns only if it can outlast the retention of its jobs', () => {
   expect(pause()).toEqual([])
 })
 
+test('a pause counts the age of the oldest job, and also warns when a queue is created paused', () => {
+  alter({ retentionMs: 100_000 })
+  rig.pass(50_000)
+  const responses = [
+    rig.http('POST', `topics/t/queues/q/pause?until=${rig.broker.nowMs() + 60_000}`),
+    rig.http('PUT', 'topics/t/queues/new', { paused: true }),
+  ]
+  for (const response of responses) expect(codesOf(response)).toContain('note pause-outlasts-retention')
+})
+
+test('a new queue warns of the finished jobs in an archive', () => {
+  alter({ keep: 'both', archive: 'copy' })
+  settle(4, 'ack')
+  expect(codesOf(rig.http('PUT', 'topics/t/queues/new'))).toContain('note backlog')
+})
+
+test('adding partitions warns that Kafka consumers can skip their first records', () => {
+  rig.write('t', ['a'])
+  rig.pass(100)
+  expect(codesOf(rig.http('POST', 'topics/t/partitions', { count: 2 }))).toContain('note kafka-late-discovery')
+})
+
 test('a purge warns of the delayed records that it leaves', () => {
   rig.http('POST', 'topics/t/records?delay=1h', [{ value: 1 }])
   rig.pass(60_000)
@@ -182,6 +204,7 @@ test('a purge warns of the delayed records that it leaves', () => {
 })
 
 test('a new push queue warns of the history that it sends', () => {
+  alter({ retentionMs: -1 })
   const create = (from: string) =>
     codesOf(rig.http('PUT', `topics/t/queues/${from}`, { from, paused: true, push: { url: 'http://127.0.0.1/' } }))
   expect([create('earliest'), create('latest')]).toEqual([['note backlog'], []])

@@ -22,7 +22,17 @@ export function partitionChangeWarning(change: 'grow' | 'retire', compacts: bool
 export function findPartitionHarms(topic: TopicState, change: PartitionChange): Iterable<Harm> {
   switch (change.kind) {
     case 'grow':
-      return [movedKeysHarm(topic, 'grow')]
+      return [
+        movedKeysHarm(topic, 'grow'),
+        {
+          ...note(
+            'kafka-late-discovery',
+            'Kafka consumers can take five minutes to find the new partitions. With auto.offset.reset=latest, they skip ' +
+              'the records written there until then. Restart the consumers before any producer writes again.',
+          ),
+          when: (_, usage) => usage.hasKafkaListener,
+        },
+      ]
     case 'resize':
       return [
         note(

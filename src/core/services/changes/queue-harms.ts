@@ -92,15 +92,16 @@ function* creation(topic: TopicState, { queue, after, startsLate }: QueueUpdate)
   yield* deletingDone(DEFAULT_QUEUE_SETTINGS, after, topic, queue)
   if (startsLate || after.tags.length > 0) yield* skipping(topic)
   if (startsLate) return
+  // A push queue delivers without a worker that someone has to start, and an archive has jobs that were finished long ago.
+  const isSurprising = after.push !== null || (topic.keep === 'both' && isArchived(topic))
   yield {
     kind: 'note',
     code: 'backlog',
     on: ['records'],
-    // A push queue delivers at once, without a worker that someone has to start.
-    isImplied: after.push === null,
+    isImplied: !isSurprising,
     message: (_, { count }) =>
       `The queue also delivers the records that the topic has (up to ${count}).` +
-      (after.push === null ? '' : ' To skip them, create it with "from": "latest", or purge it.'),
+      (isSurprising ? ' To skip them, create it with "from": "latest", or purge it.' : ''),
   }
   if (topic.keep !== 'recent')
     yield {
@@ -128,7 +129,8 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
       ...note(
         'delayed-records',
         'The delayed records of the topic still arrive after the purge. ' +
-          `To drop them too, run \`naru schedule cancel-waiting ${topic.name}\`.`,
+          '`naru queue cancel` cancels one for this queue. ' +
+          `\`naru schedule cancel-waiting ${topic.name}\` deletes them all, also for every other queue and reader of the topic.`,
       ),
       on: ['delayed'],
     }
@@ -199,7 +201,7 @@ function* filtering(before: QueueSettings, after: QueueSettings, topic: TopicSta
     yield {
       ...note(
         'skipped-records',
-        'The queue does not return to records that it has skipped. To deliver those, create a new queue.',
+        'The queue does not return to records that it has skipped. To deliver those, create a queue with only the added tags.',
       ),
       on: ['records'],
     }

@@ -6,6 +6,7 @@ import type { PushSecret } from '../../../../openapi/client/types.gen.ts'
 import { PUSH_SETTINGS } from '../../../core/services/queues/index.ts'
 import type { QueueView } from '../../wire/index.ts'
 import { ApiClient } from '../api-client.ts'
+import { addChangeOptions, type ChangeOptions, runChange } from '../changes.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { print, printJson, warn } from '../output.ts'
 import { addSettingOptions, formatNewerSettings, settingsFromOptions } from './setting-options.ts'
@@ -15,7 +16,7 @@ interface CommandOptions {
   json?: boolean
 }
 
-interface PushOptions extends CommandOptions {
+interface PushOptions extends ChangeOptions {
   header?: readonly string[]
   /** False if `--no-headers` is given. */
   headers: boolean
@@ -31,7 +32,7 @@ export function addPushCommands(
     'push <topic> <queue> <url>',
     'make a queue send each record to a URL, and print its signing secret once',
   )
-  addSettingOptions(push, PUSH_SETTINGS, { showsDefaults: true })
+  addSettingOptions(addChangeOptions(push), PUSH_SETTINGS, { showsDefaults: true })
     .option(
       '--header <name: value>',
       'header to add to each request (repeatable); replaces all previously configured headers',
@@ -54,22 +55,30 @@ export function addPushCommands(
       const { from, order } = options
       const headers = options.headers ? options.header && Object.fromEntries(options.header.map(splitHeader)) : {}
       const body = { from, order, push: { url, ...settingsFromOptions(PUSH_SETTINGS, options), headers } }
-      const view = await new ApiClient(options).call<QueueView>('PUT', queuePath(topic, queue), body)
-      if (options.json === true) return printJson(view)
-      const secret = view.push?.secret
-      warn(`queue ${queue} pushes to ${view.push?.url}; ${secret === undefined ? SECRET_UNCHANGED : SECRET_SHOWN_ONCE}`)
-      if (secret !== undefined) await print(`${secret}\n`)
+      await runChange<QueueView>(options, {
+        name: queue,
+        request: ['PUT', queuePath(topic, queue), body],
+        async print(view) {
+          if (options.json === true) return printJson(view)
+          const secret = view.push?.secret
+          warn(
+            `queue ${queue} pushes to ${view.push?.url}; ${secret === undefined ? SECRET_UNCHANGED : SECRET_SHOWN_ONCE}`,
+          )
+          if (secret !== undefined) await print(`${secret}\n`)
+        },
+      })
     })
 
-  sub(
-    'stop-push <topic> <queue>',
-    'stop sending the records of a queue to its URL, and delete its signing secret',
-  ).action(async (topic: string, queue: string, options: CommandOptions) => {
-    const client = new ApiClient(options)
+  addChangeOptions(
+    sub('stop-push <topic> <queue>', 'stop sending the records of a queue to its URL, and delete its signing secret'),
+  ).action(async (topic: string, queue: string, options: ChangeOptions) => {
     // Check that the queue exists. If its name is misspelled, the PUT request would create a new queue.
-    await client.call('GET', queuePath(topic, queue))
-    const view = await client.call<QueueView>('PUT', queuePath(topic, queue), { push: null })
-    return options.json === true ? printJson(view) : print(`queue ${queue} no longer pushes records\n`)
+    await new ApiClient(options).call('GET', queuePath(topic, queue))
+    await runChange<QueueView>(options, {
+      name: queue,
+      request: ['PUT', queuePath(topic, queue), { push: null }],
+      print: (view) => (options.json === true ? printJson(view) : print(`queue ${queue} no longer pushes records\n`)),
+    })
   })
 
   sub(

@@ -8,6 +8,7 @@ import {
   type PartitionChange,
   type PlanOptions,
   type QueueChange,
+  type TopicState,
 } from '../../../core/services/changes/index.ts'
 import type { QueuePreview } from '../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
@@ -40,7 +41,7 @@ export function planFor(
   return changes.plan({ ...change, topic: changes.stateOf(request.topic) }, planOptionsOf(request))
 }
 
-export function planQueueUpdate(
+export async function planQueueUpdate(
   broker: Broker,
   request: ChangeRequest,
   { before, queue }: QueuePreview,
@@ -51,10 +52,11 @@ export function planQueueUpdate(
   const takesDefault =
     before === null && !state.isSqs && broker.image.topicNamed(request.topic)?.config.keep === undefined
   const topic = { ...state, keep: (takesDefault ? broker.queueKeep : null) ?? state.keep }
-  return broker.changes.plan(
+  const effects = await broker.changes.plan(
     { kind: 'queue', topic, queue: queue.queue, before, after: queue.settings, startsLate, namesDeleteDone },
     planOptionsOf(request),
   )
+  return before === null && queue.settings.paused ? [...effects, ...planPause(topic)] : effects
 }
 
 export async function listUses({ changes }: Broker, caller: AuthenticatedCaller, topic: string): Promise<Usage> {
@@ -77,15 +79,14 @@ export function lateRetryWarning(topic: string): string {
   return `The retention of topic "${topic}" may delete a job before its next attempt is due. ${keepAdvice(topic)}`
 }
 
-/** Warns if a pause can outlast the retention of the queue's jobs. */
-export function planPause(broker: Broker, topic: string, until = Infinity): Effect[] {
-  const route = broker.routeOf(topic)
-  if ('kind' in route || until - broker.nowMs() <= retentionPeriodMs(route.config)) return []
-  const advice = route.topic.sqs === undefined ? ` ${keepAdvice(topic)}` : ''
+/** Warns if a pause can outlast the retention of the queue's jobs. `ageMs` is the age of the oldest job at its end. */
+export function planPause(topic: TopicState, ageMs = Infinity): Effect[] {
+  if (ageMs <= retentionPeriodMs(topic)) return []
+  const advice = topic.isSqs ? '' : ` ${keepAdvice(topic.name)}`
   return [
     observedEffect(
       'pause-outlasts-retention',
-      `The retention of topic "${topic}" also deletes the jobs of a paused queue.${advice}`,
+      `The retention of topic "${topic.name}" also deletes the jobs of a paused queue.${advice}`,
     ),
   ]
 }

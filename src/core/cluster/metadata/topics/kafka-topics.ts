@@ -15,7 +15,7 @@ import {
 
 export const KAFKA_PARTITIONS_MESSAGE =
   'cannot close partitions of a topic whose kafkaProducers setting is "on", because Kafka clients would keep writing to ' +
-  'them. Add partitions instead, or stop those clients and set it to "off".'
+  'them. Add partitions instead (naru topic grow), or stop those clients and set it to "off".'
 
 /** Older brokers cannot read a topic that has one of these settings. */
 export function validateKafkaSettingsLevel(image: ClusterImage, given: TopicConfigPatch): InvalidField[] {

@@ -1,11 +1,12 @@
 // The buttons that pause a queue, indefinitely or until a time, and resume it.
 
 import { useState } from 'preact/hooks'
-import type { Queue } from '../../../../../openapi/client/types.gen.ts'
+import type { Effect, Queue } from '../../../../../openapi/client/types.gen.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { sendJson } from '../api/request.ts'
 import { withQueryParams } from '../api/urls.ts'
 import { useAsyncAction } from '../parts/action.ts'
+import { EffectList } from '../parts/effects.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { formatDateTimeInput, parseDateTimeInput, timeZoneLabel } from '../parts/format.ts'
 import { ErrorNotice } from '../parts/notice.tsx'
@@ -17,10 +18,12 @@ export function PauseControls({ queue, onChange }: { queue: Queue; onChange: () 
   const path = queuePath(queue)
   /** The text of the time input, or null while the dialog is closed. */
   const [until, setUntil] = useState<string | null>(null)
-  const toggle = useAsyncAction(async () => {
-    await sendJson('POST', `${path}/${queue.paused ? 'resume' : 'pause'}`)
+  const [effects, setEffects] = useState<readonly Effect[]>([])
+  const send = async (to: string): Promise<void> => {
+    setEffects((await sendJson<Queue>('POST', to)).effects ?? [])
     onChange()
-  })
+  }
+  const toggle = useAsyncAction(() => send(`${path}/${queue.paused ? 'resume' : 'pause'}`))
   const untilMs = parseDateTimeInput(until ?? '')
   const pausePath = Number.isNaN(untilMs)
     ? null
@@ -35,6 +38,7 @@ export function PauseControls({ queue, onChange }: { queue: Queue; onChange: () 
           Pause until…
         </button>
       </span>
+      {queue.paused && <EffectList effects={effects} />}
       <ErrorNotice error={toggle.error} />
       {until !== null && (
         <FormDialog
@@ -43,9 +47,8 @@ export function PauseControls({ queue, onChange }: { queue: Queue; onChange: () 
           canSubmit={pausePath !== null}
           curl={pausePath === null ? null : buildCurlCommand(pausePath, { method: 'POST' })}
           onSubmit={async () => {
-            await sendJson('POST', pausePath!)
+            await send(pausePath!)
             setUntil(null)
-            onChange()
           }}
           onClose={() => setUntil(null)}
         >

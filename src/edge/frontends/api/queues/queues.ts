@@ -404,7 +404,8 @@ async function setPaused(
 ): Promise<Response> {
   const described = await broker.queues.setPaused(address, paused, until)
   if ('kind' in described) return queueErrorResponse(described, address.topic)
-  const effects = paused ? planPause(broker, address.topic, until) : []
+  const ageMs = (until ?? Infinity) - (described.oldestAt ?? broker.nowMs())
+  const effects = paused ? planPause(broker.changes.stateOf(address.topic), ageMs) : []
   return jsonResponse({ ...buildQueueView(broker, caller, address.topic, described), ...planFields(effects, false) })
 }
 
