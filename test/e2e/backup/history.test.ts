@@ -51,6 +51,7 @@ test('a deleted topic returns from an earlier point, whose restore names the pus
     expect(await contents()).toEqual(original)
   })
 
+  expect((await runBackup('read', location, 'mail')).stderr).toMatch(/Stop its clients first\n.*partitioner/)
   const [oldest] = JSON.parse((await runBackup('list', location, '--json')).stdout).points
   expect(oldest.deletedTopics).toEqual(['orders'])
   const target = await BrokerProcess.start({ data: join(scratch.folder, 'target') })

@@ -339,3 +339,12 @@ testRequiring('curl')('the receiver in the guide verifies a push and prints the 
   await runShell(script.join('\n').replace(':3000', `:${port}`).replace('http://localhost:7070', broker.url))
   expect(await firstOutput(receiver.stdout)).toBe(readDocExampleOutput('push-produce'))
 })
+
+test('the CLI warns of the history that a new queue pushes, and of a --from that comes too late', async () => {
+  using endpoint = new PushEndpoint()
+  await broker.produce('history', numbered(3))
+  expect((await broker.cli('queue', 'push', 'history', 'q', endpoint.url)).err).toContain('also delivers the records')
+  const create = async (queue: string) =>
+    (await broker.cli('queue', 'create', 'history', queue, '--from', 'latest')).err
+  expect([await create('q'), await create('new')]).toEqual([expect.stringContaining('--from has no effect'), ''])
+})

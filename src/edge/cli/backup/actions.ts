@@ -92,6 +92,11 @@ export function read(location: string, options: BackupOptions, topic: string): P
     warn(
       'a copy follows any newer records in the target topic, and its consumers read it again. Stop its clients first',
     )
+    const { config, partitioner = 'naru', partitionCount } = stored.topic
+    if (config.kafkaProducers === 'on' && partitioner === 'naru' && partitionCount > 1)
+      warn(
+        'give the target topic the partitioner of its Kafka producers, or a copy puts their keys in other partitions',
+      )
     const count = await printStoredRecords(readStoredTopic(context, stored))
     printSummary(`Read ${formatRecordCount(count)} of ${topic} as of ${context.formatTime(stored.manifest.createdAt)}.`)
   })

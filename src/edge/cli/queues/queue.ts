@@ -252,6 +252,12 @@ async function printDeletion(topic: string, queue: string, options: ChangeOption
 
 async function create(topic: string, queue: string, options: ChangeOptions & { from?: string }): Promise<void> {
   const body = { from: options.from, ...settingsFromOptions(QUEUE_SETTINGS, options) }
+  // The change itself reports any error.
+  if (
+    options.from !== undefined &&
+    (await new ApiClient(options).call('GET', queuePath(topic, queue)).catch(() => null)) !== null
+  )
+    warn(`queue ${queue} exists, so --from has no effect. To skip its jobs, run naru queue purge`)
   await runChange<QueueView>(options, {
     name: queue,
     request: ['PUT', queuePath(topic, queue), body],
