@@ -37,7 +37,7 @@ export interface RecordSliceOptions {
   /** Whether expired records are included instead of skipped. */
   readonly takesExpired: boolean
   /** Tests for records that are skipped and reported as gaps. */
-  readonly isCancelled?: (record: RecordFieldSpans) => boolean
+  readonly isCancelled?: (record: RecordFieldSpans, batches: Uint8Array, at: number) => boolean
 }
 
 /** Checks whether the TTL of the batch at byte position `at` has expired. */
@@ -202,7 +202,7 @@ export class RecordSlicer {
         offset >= this.nextOffset &&
         (offsets === null || offsets.has(offset)) &&
         (tagged === null || tagged.reader.matches(ordinal, tagged.mask))
-      if (!isWanted || wanted.isCancelled?.(record) === true) {
+      if (!isWanted || wanted.isCancelled?.(record, this.#batches, this.#at) === true) {
         if (isWanted) this.gaps?.push({ from: offset, until: offset + 1, isExpired: false, isCancelled: true })
         sieve.drop()
         continue

@@ -1,32 +1,48 @@
-// The header that tells queues to skip a delayed record. It starts with the topic id, so that it has no effect on a copy
-// in another topic, such as a dead letter.
+// The header that tells queues to skip a delayed record. It names the topic and the producer that delivered the record,
+// so that it has no effect on a copy, such as a dead letter or a record that a client produces again.
 
 import type { TopicId } from '../../foundation/base/index.ts'
-import { readRecordHeader, type RecordFieldSpans, setRecordHeaders } from '../../storage/record/index.ts'
+import {
+  producerEpochOf,
+  producerIdOf,
+  readRecordHeader,
+  type RecordFieldSpans,
+  setRecordHeaders,
+} from '../../storage/record/index.ts'
+import type { DeliveryPartitionRecord } from './machine/records.ts'
 
 const HEADER = 'naru-cancelled-in'
 
-export function markCancelled(record: RecordFieldSpans, topicId: TopicId, queues: readonly string[]): void {
-  setRecordHeaders(record, [[HEADER, `${topicId}/${queues.join()}`]])
+/**
+ * Marks a record with the queues that have cancelled it. If none has, removes a mark that was copied from an earlier
+ * delivery to the topic, which can have had the same producer.
+ */
+export function setCancellationHeader(
+  record: RecordFieldSpans,
+  { topicId, producerId, producerEpoch }: DeliveryPartitionRecord,
+  queues: readonly string[] | undefined,
+): void {
+  if (queues !== undefined)
+    setRecordHeaders(record, [[HEADER, formatPrefix(topicId, producerId, producerEpoch) + queues.join()]])
+  else if (readRecordHeader(record, HEADER)?.startsWith(topicId) === true) setRecordHeaders(record, [[HEADER, null]])
 }
 
-/** Returns a test for the records that a queue has cancelled before they were due. */
+/** Returns a test for the records that a queue has cancelled before they were due. A record's batch starts at `at`. */
 export function cancellationTest({
   topicId,
   queue,
 }: {
   readonly topicId: TopicId
   readonly queue: string
-}): (record: RecordFieldSpans) => boolean {
-  return (record) => {
+}): (record: RecordFieldSpans, batches: Uint8Array, at: number) => boolean {
+  return (record, batches, at) => {
     const value = readRecordHeader(record, HEADER)
-    return (
-      value !== null &&
-      value.startsWith(topicId) &&
-      value
-        .slice(topicId.length + 1)
-        .split(',')
-        .includes(queue)
-    )
+    if (value === null) return false
+    const prefix = formatPrefix(topicId, producerIdOf(batches, at), producerEpochOf(batches, at))
+    return value.startsWith(prefix) && value.slice(prefix.length).split(',').includes(queue)
   }
+}
+
+function formatPrefix(topicId: TopicId, producerId: number, producerEpoch: number): string {
+  return `${topicId}/${producerId}/${producerEpoch}/`
 }

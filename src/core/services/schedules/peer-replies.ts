@@ -48,6 +48,10 @@ export const SCHEDULE_REPLY_SCHEMAS: ReplySchemasByKind<
     moved: optional(listOf(objectWith({ index: isCount, deliverAt: isCount }), limits.SCHEDULED_PER_REQUEST_MAX)),
     receivedAt: optional(isCount),
   },
-  'scheduled-ended': { id: nullable(isBoundedPeerString), ended: nullable(isEnded) },
+  'scheduled-ended': {
+    id: nullable(isBoundedPeerString),
+    ended: nullable(isEnded),
+    isCancelledInQueue: optional(isBoolean),
+  },
   'too-many-scheduled': { scheduledMax: isCount, isDebounced: optional(isBoolean) },
 }

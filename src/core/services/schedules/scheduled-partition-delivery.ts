@@ -24,7 +24,7 @@ import { RemoteAppendStream } from '../../data/forwarding/index.ts'
 import { awaitCommittedAppend } from '../../data/produce/index.ts'
 import type { TopicRoutingTable } from '../../data/replicas/index.ts'
 import { type ScheduledBatchOutcome, classifyAppendResult } from './batch-outcome.ts'
-import { markCancelled } from './cancellation-header.ts'
+import { setCancellationHeader } from './cancellation-header.ts'
 import type { ScheduledDeliveryDependencies } from './delivery-host.ts'
 
 /** Limits of one round. The last record of a round may exceed the byte limit. */
@@ -281,7 +281,7 @@ export class ScheduledPartitionDelivery {
       for (const [i, position] of positions.entries()) {
         decodeScheduledRecord(this.#values.get(position)!, this.#record)
         const cancellation = this.#host.machine.cancellations.get(position)
-        if (cancellation !== undefined) markCancelled(this.#record, target.topicId, cancellation.queues)
+        setCancellationHeader(this.#record, target, cancellation?.queues)
         if (builder.add(this.#record, 0)) continue
         if (this.#allowsSeveralBatches) {
           finishBefore(i)

@@ -102,10 +102,12 @@ async function cancelJob(path: string, id: string | undefined, options: CancelOp
   for (const { before } of pages)
     if (before !== undefined) pages.push(await api.call('POST', `${path}/cancel`, { ...selection, before }))
   const result = pages.find(({ isCancelled }) => isCancelled)
-  if (result === undefined)
-    throw new CommandError(
-      pages.some(({ job }) => job !== null) ? 'the job has already finished' : 'the queue has no such job',
-    )
+  if (result === undefined) {
+    if (pages.some(({ job }) => job !== null)) throw new CommandError('the job has already finished')
+    const hint =
+      id === undefined ? '' : '. To cancel by scheduleId, use DELETE /v1/topics/{topic}/scheduled/{scheduleId}'
+    throw new CommandError(`the queue has no such job${hint}`)
+  }
   if (result.leavesDelayed) warn('another job with this id is delayed and will run. To cancel it too, pass --all')
   const count = options.all === true ? pages.reduce((sum, page) => sum + page.count!, 0) : undefined
   if (options.json === true) return printJson({ ...result, count, before: undefined })

@@ -16,6 +16,13 @@ export function scheduleRefusalToProblem(
     case 'scheduled-ended': {
       const { id, ended } = refusal
       const named = id === null ? null : { id }
+      if (refusal.isCancelledInQueue === true) {
+        return new Problem(
+          'already-cancelled',
+          'A queue has cancelled the job of this scheduled record, so it cannot be replaced. Use a different id for a new job. This id becomes available for reuse within one day after the record is due.',
+          { topic, ...named },
+        )
+      }
       if (ended?.isCancelled === true) {
         return new Problem(
           'already-cancelled',

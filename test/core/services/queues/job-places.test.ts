@@ -4,12 +4,19 @@ import { describe, expect, test } from 'bun:test'
 import { limits } from '../../../../src/core/foundation/base/index.ts'
 import type { QueueSettings } from '../../../../src/core/services/queues/index.ts'
 import type { DelayedProduceSession } from '../../../../src/core/services/schedules/index.ts'
-import { RecordFieldSpans, setRecordHeaders } from '../../../../src/core/storage/record/index.ts'
+import {
+  readRecordHeader,
+  RecordFieldSpans,
+  RecordReader,
+  setRecordHeaders,
+} from '../../../../src/core/storage/record/index.ts'
+import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { withLimits } from '../../../sim/small-limits.ts'
 import { buildProduceRequest } from '../../../support/broker-rig.ts'
 import { decodeDelivery, JOBS_QUEUE, QueueRig } from './queue-rig.ts'
 
 const ID = 'target'
+const MARK_HEADER = 'naru-cancelled-in'
 const WAIT_MS = 20_000
 const NACK = { kind: 'nack', delayMs: null, isDead: false, reason: null } as const
 
@@ -19,13 +26,20 @@ function succeed<Result extends object>(result: Result): Exclude<Result, { kind:
 }
 
 class JobRig extends QueueRig {
+  /** The result of the latest delayed `send`. */
+  scheduled: unknown
+
   static with(settings: Partial<QueueSettings> = {}, options: ConstructorParameters<typeof QueueRig>[0] = {}): JobRig {
     const rig = new JobRig(options).start().create('jobs').create('results', 1, { keyIndex: 'on' })
     return rig.put({ order: 'key', results: 'results', leaseMs: WAIT_MS, backoffMs: [0], ...settings })
   }
 
   /** Adds the job under test, which has the same key as those of `add`. */
-  send(delayMs = 0, scheduleId: string | null = null): this {
+  send(
+    delayMs = 0,
+    scheduleId: string | null = null,
+    { mark, debounce }: { mark?: string; debounce?: string } = {},
+  ): this {
     const [key, value] = [Buffer.from('job'), Buffer.from(ID)]
     const record = Object.assign(new RecordFieldSpans(), {
       key,
@@ -34,7 +48,10 @@ class JobRig extends QueueRig {
       value,
       valueEnd: value.length,
     })
-    setRecordHeaders(record, [['job-id', ID]])
+    setRecordHeaders(record, [
+      ['job-id', ID],
+      [MARK_HEADER, mark ?? null],
+    ])
     this.pass(5)
     if (delayMs === 0) {
       const session = this.open('jobs')
@@ -42,8 +59,14 @@ class JobRig extends QueueRig {
       this.run(session.finish())
     } else {
       const session = this.run(this.broker.schedules.open(buildProduceRequest('jobs'))) as DelayedProduceSession
-      session.add(record, scheduleId, session.nowMs + delayMs, delayMs)
-      this.run(session.finish())
+      session.add(
+        record,
+        scheduleId,
+        session.nowMs + delayMs,
+        delayMs,
+        debounce === undefined ? undefined : { id: debounce, deadline: session.nowMs + delayMs },
+      )
+      this.scheduled = this.run(session.finish())
     }
     return this
   }
@@ -152,10 +175,29 @@ test('a cancelled delayed job reaches another queue, also after a snapshot', () 
   expect(decodeDelivery(rig.run(rig.broker.queues.receive(other, request)))).toHaveLength(1)
 })
 
-test('a job that replaces a cancelled delayed job runs', () => {
-  const rig = JobRig.with().send(WAIT_MS, 'named')
+test.each([{}, { debounce: 'd' }])('the retry of a cancelled delayed job is rejected, with %j', (options) => {
+  const rig = JobRig.with().send(WAIT_MS, 'named', options)
   rig.cancel()
-  expect(rig.send(WAIT_MS, 'named').drain()).toBe(1)
+  expect(rig.restart().send(WAIT_MS, 'named', options).drain()).toBe(0)
+  expect(rig.scheduled).toMatchObject({ kind: 'scheduled-ended', id: 'named', isCancelledInQueue: true })
+})
+
+test('a debounced change that replaces a cancelled delayed job runs', () => {
+  const rig = JobRig.with().send(WAIT_MS, 'first', { debounce: 'd' })
+  rig.cancel()
+  expect([rig.send(WAIT_MS, 'second', { debounce: 'd' }).drain(), rig.values('jobs')]).toEqual([1, [ID]])
+})
+
+test.each([0, WAIT_MS])('a copy of a cancelled delayed job runs, with the delay %d', (delayMs) => {
+  const rig = JobRig.with().send(WAIT_MS)
+  rig.cancel()
+  expect(rig.drain()).toBe(0)
+  const reader = new RecordReader()
+  reader.open(rig.find().job!.batch, 0, bunCodec)
+  const mark = readRecordHeader(reader.next()!, MARK_HEADER)!
+  expect(mark).toBeString()
+  expect(rig.send(delayMs, null, { mark }).drain()).toBe(1)
+  expect(rig.find().job).not.toMatchObject({ outcome: 'cancelled' })
 })
 
 test('a delayed job is not cancelled beyond the limit', () => {

@@ -249,7 +249,8 @@ export class JobFinder {
           if (formatJobId(job) !== this.#request.id) continue
           const { offset } = record
           const keyHash = slice.keyHashes[slice.offsets.indexOf(offset)]
-          const isCancelled = cancellationTest({ topicId: this.#route.topic.id, queue: this.#request.queue })(record)
+          const queueName = { topicId: this.#route.topic.id, queue: this.#request.queue }
+          const isCancelled = cancellationTest(queueName)(record, batch, 0)
           const match = {
             rankedAt: Math.min(
               (isCancelled && Number(readRecordHeader(record, SCHEDULED_AT_HEADER))) || appendedAt,

@@ -134,7 +134,13 @@ export type ScheduleCommand =
 
 export type ScheduleRefusal =
   /** The record was already delivered or cancelled, or is being delivered. */
-  | { readonly kind: 'scheduled-ended'; readonly id: string | null; readonly ended: ScheduledOutcomeRecord | null }
+  | {
+      readonly kind: 'scheduled-ended'
+      readonly id: string | null
+      readonly ended: ScheduledOutcomeRecord | null
+      /** The record is still pending, but a queue has cancelled its job. */
+      readonly isCancelledInQueue?: boolean
+    }
   | { readonly kind: 'unknown-scheduled' }
   /** `isDebounced` is set if the limit is the one for debounced records. */
   | { readonly kind: 'too-many-scheduled'; readonly scheduledMax: number; readonly isDebounced?: boolean }

@@ -326,6 +326,16 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     return now < (this.#debounced.get(position)?.debounce.deadline ?? Infinity)
   }
 
+  /**
+   * Returns a refusal if a new record may not take the id of the record at this position. If a queue has cancelled that
+   * record, the new one could be a retry, which must not run, or a new job, which must not be skipped.
+   */
+  #validateIdReuse(id: string, position: number | undefined, now: number): ScheduleReply | null {
+    if (position === undefined) return null
+    if (this.cancellations.has(position)) return { kind: 'scheduled-ended', id, ended: null, isCancelledInQueue: true }
+    return this.#isReplaceable(position, now) ? null : { kind: 'scheduled-ended', id, ended: this.outcomeAt(position) }
+  }
+
   #decideSchedule(
     { topicId, parts, requestIds = [] }: ScheduleRecordsCommand,
     now: number,
@@ -336,9 +346,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     if (this.#waiting.size + count > scheduledMax) return replyOnly({ kind: 'too-many-scheduled', scheduledMax })
     for (const id of requestIds) {
       const position = this.positionOfId(topicId, id)
-      if (position !== undefined && !this.#isReplaceable(position, now)) {
-        return replyOnly({ kind: 'scheduled-ended', id, ended: this.outcomeAt(position) })
-      }
+      const refusal = this.#validateIdReuse(id, position, now)
+      if (refusal !== null) return replyOnly(refusal)
     }
     let hasReplaced = false
     const given = new Map<string, number>()
@@ -354,9 +363,8 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       for (const id of part.ids) {
         if (id !== null) {
           const earlier = given.get(id) ?? this.positionOfId(topicId, id)
-          if (earlier !== undefined && !given.has(id) && !this.#isReplaceable(earlier, now)) {
-            return replyOnly({ kind: 'scheduled-ended', id, ended: this.outcomeAt(earlier) })
-          }
+          const refusal = given.has(id) ? null : this.#validateIdReuse(id, earlier, now)
+          if (refusal !== null) return replyOnly(refusal)
           hasReplaced ||= earlier !== undefined && !given.has(id)
           if (earlier !== undefined) replaced.add(earlier)
           given.set(id, position)
