@@ -239,12 +239,14 @@ test.each([
   expect(rig.complaints.includes('harmful-change')).toBe(isReported)
 })
 
-test('deleting the native queue of an SQS queue warns, and CreateQueue restores it', () => {
+test('deleting the native queue of an SQS queue warns, and CreateQueue delivers no message again', () => {
   const { QueueUrl } = rig.sqs('CreateQueue', { QueueName: 's' })
-  expect(codesOf(rig.http('DELETE', 'topics/s/queues/s'))).toContain('stops sqs-receivers')
   rig.sqs('SendMessage', { QueueUrl, MessageBody: 'a' })
+  const [{ ReceiptHandle }] = rig.sqs('ReceiveMessage', { QueueUrl, WaitTimeSeconds: 1 }).Messages
+  rig.sqs('DeleteMessage', { QueueUrl, ReceiptHandle })
+  expect(codesOf(rig.http('DELETE', 'topics/s/queues/s'))).toContain('stops sqs-receivers')
   rig.sqs('CreateQueue', { QueueName: 's' })
-  expect(rig.sqs('ReceiveMessage', { QueueUrl, WaitTimeSeconds: 1 }).Messages).toMatchObject([{ Body: 'a' }])
+  expect(rig.sqs('ReceiveMessage', { QueueUrl, WaitTimeSeconds: 1 }).ok).toBe(false)
 })
 
 test('deleting the topic of an SQS dead-letter queue warns that dead letters become unreachable', () => {

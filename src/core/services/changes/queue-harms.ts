@@ -150,8 +150,8 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
       code: 'sqs-receivers',
       on: ['topic'],
       message:
-        `SQS clients can still send to "${queue}", but cannot receive until one calls CreateQueue. ` +
-        'To delete the SQS queue, delete its topic.',
+        `SQS clients can still send to "${queue}", but cannot receive, even after CreateQueue. ` +
+        'A new native queue would also deliver the deleted messages. To delete the SQS queue, delete its topic.',
     }
   yield implied('stops', 'queue-deleted', `The workers of queue "${queue}" receive no more jobs.`)
   yield {

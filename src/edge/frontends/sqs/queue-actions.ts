@@ -35,7 +35,6 @@ const QUEUE_NAME = /^(?:[\w-]{1,80}|[\w-]{1,75}\.fifo)$/
 const DEDUPLICATION_MS = 300_000
 const PAGE_MAX = 1_000
 const CONCURRENT_LOOKUPS_MAX = 64
-const LOOKUP_WAIT_MS = 500
 const VISIBLE = 'ApproximateNumberOfMessages'
 const IN_FLIGHT = 'ApproximateNumberOfMessagesNotVisible'
 const DELAYED = 'ApproximateNumberOfMessagesDelayed'
@@ -87,16 +86,8 @@ export async function createQueue(call: SqsCall, parameters: Parameters): Promis
     await configure(call, queue, redrivePolicyOf(queue.sqs.attributes))
     await alterQueue(call, queue, { isComplete: true })
     for (const source of sourcesOf(call, name)) await configure(call, source, redrivePolicyOf(source.sqs.attributes))
-  } else await restoreNativeQueue(call, queue)
+  }
   return { QueueUrl: call.urlOf(name) }
-}
-
-/** The native API can delete the queue and leave its topic. An unavailable coordinator does not fail the request. */
-async function restoreNativeQueue(call: SqsCall, queue: SqsQueue): Promise<void> {
-  const reply = await Promise.race([call.deps.queues.count(addressOf(queue)), Bun.sleep(LOOKUP_WAIT_MS)])
-  if (reply?.kind !== 'unknown-queue') return
-  await configure(call, queue, redrivePolicyOf(queue.sqs.attributes), true)
-  call.auditDetails = { result: { queueRestored: true } }
 }
 
 function createTopic(
@@ -159,14 +150,9 @@ function redriveSettingsFor(
 }
 
 /** Creates or updates the native queue. */
-function configure(
-  call: SqsCall,
-  queue: SqsQueue,
-  policy: ReturnType<typeof redrivePolicyOf>,
-  isNew: boolean = !queue.sqs.isComplete,
-): Promise<void> {
+function configure(call: SqsCall, queue: SqsQueue, policy: ReturnType<typeof redrivePolicyOf>): Promise<void> {
   const isFifo = isFifoName(queue.name)
-  const isFair = !isFifo && isNew && hasFeature(call.broker.image, 'queueBlocks')
+  const isFair = !isFifo && !queue.sqs.isComplete && hasFeature(call.broker.image, 'queueBlocks')
   const request = {
     ...addressOf(queue),
     isFifo,
