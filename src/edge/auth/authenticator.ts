@@ -61,7 +61,7 @@ export class RequestAuthenticator {
   readonly #marks: ForwardingSigner | null
   readonly #anonymous: AuthenticatedCaller
   readonly #callerCache = new Map<string, AuthenticatedCaller>()
-  readonly #watchers = new Set<() => void>()
+  readonly #watchers = new Map<() => void, AuthenticatedCaller>()
   #isMonitoringLease = false
   readonly #tokens: JwtVerifier | null
   /** The key that signs tickets for JWT callers. It is used on a standalone broker that has no admin key file. */
@@ -92,7 +92,7 @@ export class RequestAuthenticator {
     )
 
     if (tokens !== null) tokens.onKeysChanged = () => this.trustChanged()
-    source.onAccess = () => this.#notifyWatchers([...this.#watchers], 0)
+    source.onAccess = () => this.#notifyWatchers([...this.#watchers.keys()], 0)
   }
 
   /**
@@ -186,7 +186,7 @@ export class RequestAuthenticator {
   /** Re-evaluates all callers after the admin key, the issuer file or an issuer's keys changed. */
   trustChanged(): void {
     this.#trustEpoch++
-    this.#notifyWatchers([...this.#watchers], 0)
+    this.#notifyWatchers([...this.#watchers.keys()], 0)
   }
 
   #remember(authorization: string, caller: AuthenticatedCaller): void {
@@ -336,7 +336,7 @@ export class RequestAuthenticator {
    * Earlier changes are not reported. A handler that has awaited anything since it was authorized must check again.
    */
   watch(caller: AuthenticatedCaller, onChange: () => void): () => void {
-    this.#watchers.add(onChange)
+    this.#watchers.set(onChange, caller)
     this.#monitorLease()
     caller.allowance?.countLongLived(1)
     let cancel = (): void => {}
@@ -367,14 +367,19 @@ export class RequestAuthenticator {
     const hadLease = member.hasLease
     this.#clock.wakeAt(this.#clock.monotonic() + LEASE_CHECK_INTERVAL_MS, () => {
       this.#isMonitoringLease = false
-      if (hadLease && !member.hasLease) this.#notifyWatchers([...this.#watchers], 0)
+      if (hadLease && !member.hasLease) this.#notifyWatchers([...this.#watchers.keys()], 0)
       this.#monitorLease()
     })
   }
 
   #notifyWatchers(watchers: readonly (() => void)[], from: number): void {
     const next = from + WATCHERS_PER_TICK
-    for (const onChange of watchers.slice(from, next)) if (this.#watchers.has(onChange)) onChange()
+    for (const onChange of watchers.slice(from, next)) {
+      const caller = this.#watchers.get(onChange)
+      if (caller === undefined) continue
+      caller.renewQuota()
+      onChange()
+    }
     if (next < watchers.length) this.#clock.yieldToEventLoop(() => this.#notifyWatchers(watchers, next))
   }
 

@@ -102,6 +102,12 @@ export class AuthenticatedCaller implements ResourceOwner {
     return new AuthenticatedCaller(this.#authenticated, this.#currentPermissions, allowance)
   }
 
+  /** Applies a change of the key's quota. A socket that was opened anonymously keeps the anonymous quota. */
+  renewQuota(): void {
+    const { ended, quota } = this.permissions
+    if (ended === null && this.allowance?.owner === this.principal) this.allowance.renew(quota)
+  }
+
   /** Returns a copy of this caller for one request or connection, with its own `onTopicCreated`. */
   withCreationListener(onTopicCreated: (topic: string) => void): AuthenticatedCaller {
     const caller = this.withQuota(this.allowance)

@@ -35,6 +35,9 @@ interface Bucket {
 }
 
 export class PrincipalQuota {
+  /** The principal, followed by the address of an anonymous client. Empty for a webhook. */
+  readonly owner: string
+  readonly #defaults: QuotaLimits
   readonly #buckets: Readonly<Record<QuotaDimension, Bucket>>
   readonly #nowMs: () => number
   #rates: QuotaLimits
@@ -42,7 +45,9 @@ export class PrincipalQuota {
   #keyQuota: Quota | undefined
   #waitingCount = 0
 
-  constructor(rates: QuotaLimits, own: Quota | undefined, nowMs: () => number) {
+  constructor(rates: QuotaLimits, own: Quota | undefined, nowMs: () => number, owner = '') {
+    this.owner = owner
+    this.#defaults = rates
     const bucket = (perS: number): Bucket => ({ perS, left: perS * BURST_S, atMs: nowMs() })
     this.#rates = { ...rates, ...own }
     this.#keyQuota = own
@@ -61,10 +66,10 @@ export class PrincipalQuota {
   }
 
   /** Applies a changed key quota, including to requests in progress. */
-  renew(rates: QuotaLimits, own: Quota | undefined): void {
+  renew(own: Quota | undefined): void {
     if (own === this.#keyQuota) return
     this.#keyQuota = own
-    this.#rates = { ...rates, ...own }
+    this.#rates = { ...this.#defaults, ...own }
     this.#buckets.requests.perS = this.#rates.requestsPerS
     this.#buckets.produceBytes.perS = this.#rates.produceBytesPerS
     this.#buckets.fetchBytes.perS = this.#rates.fetchBytesPerS
@@ -184,10 +189,10 @@ export class QuotaRegistry {
 
   of(who: string, own?: Quota): PrincipalQuota {
     const known = this.#allowances.get(who)
-    known?.renew(this.#rates, own)
+    known?.renew(own)
     if (known !== undefined) return known
     if (this.#allowances.size >= ALLOWANCES_MAX) this.#evict()
-    const allowance = new PrincipalQuota(this.#rates, own, this.#nowMs)
+    const allowance = new PrincipalQuota(this.#rates, own, this.#nowMs, who)
     this.#allowances.set(who, allowance)
     return allowance
   }

@@ -215,6 +215,39 @@ test('WebSocket operations have a quota of their own', async () => {
   expect(results.filter(({ op }) => op === 'produced').length).toBeWithin(20, 300)
 })
 
+test('an open WebSocket follows the quota and the grants of its key, and its late errors are recorded', async () => {
+  const use = await prepare(ALL, { produceBytesPerS: 1, fetchBytesPerS: 1 })
+  const { topic } = use
+  const alterKey = (change: object) => call('PATCH', `/keys/${use.key.split('_')[1]}`, change)
+  const socket = new WebSocket(`${use.broker.url.replace('http', 'ws')}/v1/ws`, {
+    headers: { authorization: `Bearer ${use.key}` },
+  })
+  let received = ''
+  socket.onmessage = ({ data }) => (received += data)
+  const until = (text: string) => waitUntil(() => received.includes(text))
+  const send = (op: object) => socket.send(JSON.stringify({ id: crypto.randomUUID(), ...op }))
+  await until('welcome')
+  send({ op: 'subscribe', topics: [topic], from: 'earliest' })
+  await until('first')
+  send({ op: 'produce', topic, records: [{ value: LARGE }] })
+  await until('produced')
+  await alterKey({ quota: { produceBytesPerS: 1e9, fetchBytesPerS: 1e9 } })
+  await until(LARGE)
+  send({ op: 'produce', topic, records: [{ value: 'after the change' }] })
+  await until('after the change')
+
+  await call('DELETE', `/topics/${topic}/queues/${topic}`)
+  send({ op: 'receive', topic, queue: topic, credit: 1 })
+  await until('unknown-queue')
+  await waitUntil(async () =>
+    (await scrape(admin)).has('naru_refusals_total{transport="websocket",code="unknown-queue"}'),
+  )
+  const withdraw = () =>
+    alterKey({ grants: [{ actions: ['describe'], topics: [topic] }] }).then(() => until('not-allowed'))
+  expect(await audited(withdraw)).toContainEqual(expect.objectContaining({ action: 'socket subscribe', status: 403 }))
+  socket.close()
+})
+
 test('each change has one audit entry without secrets, and repeating it shows no change', async () => {
   const { topic, key } = await prepare()
   const [path, queue] = [`/topics/${topic}`, `/topics/${topic}/queues/q`]

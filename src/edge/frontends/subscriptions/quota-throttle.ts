@@ -4,6 +4,8 @@
 import type { PrincipalQuota } from '../../auth/index.ts'
 import type { PushContext } from './context.ts'
 
+const RECHECK_MS = 1_000
+
 export class PushQuotaThrottle {
   readonly #allowance: PrincipalQuota | null
   readonly #context: PushContext
@@ -26,11 +28,15 @@ export class PushQuotaThrottle {
     if (this.#allowance === null) return
     this.#allowance.take('fetchBytes', bytes)
     const waitMs = this.#allowance.waitMs('fetchBytes')
-    if (waitMs === 0 || this.#isThrottled) return
+    if (waitMs > 0 && !this.#isThrottled) void this.#pause(this.#allowance, waitMs)
+  }
+
+  /** The pause ends early if the quota is raised. */
+  async #pause(allowance: PrincipalQuota, waitMs: number): Promise<void> {
     this.#isThrottled = true
-    void this.#context.sleep(waitMs).then(() => {
-      this.#isThrottled = false
-      this.#onResume()
-    })
+    for (let leftMs = waitMs; leftMs > 0; leftMs = Math.min(leftMs - RECHECK_MS, allowance.waitMs('fetchBytes')))
+      await this.#context.sleep(Math.min(leftMs, RECHECK_MS))
+    this.#isThrottled = false
+    this.#onResume()
   }
 }

@@ -73,7 +73,7 @@ export class OperationRecorder {
     })
     series.requests[statusClass].add(1)
     if (seconds >= 0) series.seconds.observe(seconds)
-    if (refusal !== null) this.#countRefusal(rule, refusal, topic)
+    if (refusal !== null) this.countRefusal(rule, refusal, topic)
   }
 
   /** Writes a change or a denial to the audit log. */
@@ -105,7 +105,8 @@ export class OperationRecorder {
     return series
   }
 
-  #countRefusal({ quota }: OperationRule, { code }: Refusal, name: string): void {
+  /** Counts an error. Call it directly only for an operation that was counted when it began. */
+  countRefusal({ quota }: OperationRule, { code }: Refusal, name = ''): void {
     const { broker, meter, events } = this.#deps
     const transport = this.#transport
     const known = this.#refusals.getOrInsertComputed(code, () => ({

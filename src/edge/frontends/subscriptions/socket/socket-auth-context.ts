@@ -40,7 +40,18 @@ export class SocketAuthContext {
   finish(op: ClientOp | InvalidClientOp, problem: Problem | null, startedMs = Number.NaN): void {
     const { recorder, monotonicMs } = this.#context
     recorder.count(ruleOf(op), (monotonicMs() - startedMs) / 1_000, problem, op.op === 'produce' ? op.topic : '')
-    if (problem === null || !isDenial(problem.status)) return
+    if (problem !== null) this.#auditDenial(op, problem)
+  }
+
+  /** Records the error of a subscription that `op` has opened successfully. */
+  fail(op: ClientOp, problem: Problem): void {
+    this.#context.recorder.countRefusal(ruleOf(op), problem)
+    this.#auditDenial(op, problem)
+  }
+
+  #auditDenial(op: ClientOp | InvalidClientOp, problem: Problem): void {
+    if (!isDenial(problem.status)) return
+    const { recorder } = this.#context
     const { resource = {} } = problem.numbers as { resource?: Readonly<Record<string, string>> }
     recorder.audit({ ...this.#auditFields(op.op), resource, status: problem.status, code: problem.code })
   }

@@ -216,11 +216,11 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error instead and returns -1,
    * which pauses the subscription.
    */
-  sendChunk({ name }: ActiveSubscription, chunk: RecordChunk): number {
-    const frame = chunk.frame(name)
+  sendChunk(subscription: ActiveSubscription, chunk: RecordChunk): number {
+    const frame = chunk.frame(subscription.name)
     const bytes = chunk.bytesOf(frame)
     if (bytes > limits.SOCKET_FRAME_BYTES_MAX) {
-      this.#send(encodeErrorMessage({ sub: name }, recordTooLargeForFrameError(chunk, bytes)))
+      this.#sendError(subscription, recordTooLargeForFrameError(chunk, bytes))
       return -1
     }
     this.#send(this.#caller.chargeQuota(frame))
@@ -253,7 +253,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
 
   /** Ends one subscription with an error. The socket and its other subscriptions stay open. */
   sendEnd(subscription: ActiveSubscription, problem: Problem): void {
-    this.#send(encodeErrorMessage({ sub: subscription.name }, problem))
+    this.#sendError(subscription, problem)
     this.#subscriptions.delete(subscription.name)
     void this.#closeSubscription(subscription)
   }
@@ -264,13 +264,20 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    */
   fenced(member: PushGroupMember, problem: Problem): void {
     this.#context.members.delete(member)
-    this.#send(encodeErrorMessage({ sub: member.name }, problem))
+    this.#sendError(member, problem)
     this.#close(PushCloseCode.fenced, 'no longer a member of the group')
   }
 
   failed(subscription: ActiveSubscription, error: unknown): void {
     this.#context.onFailure(error)
     this.sendEnd(subscription, new Problem('internal', 'An unexpected error occurred. See the broker log for details.'))
+  }
+
+  #sendError(subscription: ActiveSubscription, problem: Problem): void {
+    // A member can be fenced while it is still joining.
+    const op = this.#openingOps.get(subscription)
+    if (op !== undefined) this.#caller.fail(op, problem)
+    this.#send(encodeErrorMessage({ sub: subscription.name }, problem))
   }
 
   // --- Client operations ---
