@@ -26,7 +26,8 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     {
       text:
         'There is no `__consumer_offsets` topic, no schema registry, and no record format before version 2. ' +
-        'kafka-node 5 needs those formats, so it can neither produce nor consume.',
+        'kafka-node 5 needs those formats, so it can neither produce nor consume. ' +
+        '`@platformatic/kafka` 1.11 needs newer request versions to consume, and 1.35 works.',
     },
   ],
   Topics: [
