@@ -52,7 +52,8 @@ export async function printStoredRecords(batches: ReturnType<typeof readStoredTo
     )
   if (repeatingCount > 0)
     warn(
-      `naru produce keeps only the last value of a repeated header in ${formatRecordCount(repeatingCount)}. To keep all, use naru backup restore`,
+      `naru produce keeps only the last value of a repeated header in ${formatRecordCount(repeatingCount)}. ` +
+        'To keep all, use naru backup restore',
     )
   return count
 }

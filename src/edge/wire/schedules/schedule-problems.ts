@@ -19,7 +19,9 @@ export function scheduleRefusalToProblem(
       if (refusal.isCancelledInQueue === true) {
         return new Problem(
           'already-cancelled',
-          'A queue has cancelled the job of this scheduled record, so it cannot be replaced. Other readers still get it unless you delete it. Use a different id for a new job. This id becomes available for reuse within one day after the record is due.',
+          'A queue has cancelled the job of this scheduled record, so it cannot be replaced. ' +
+            'Other readers still get it unless you delete it. Use a different id for a new job. ' +
+            'This id becomes available for reuse within one day after the record is due.',
           { topic, ...named },
         )
       }
