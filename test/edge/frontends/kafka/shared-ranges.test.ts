@@ -43,6 +43,12 @@ test.each(['none', 'zstd'] as const)(
   },
 )
 
+test('a range is not kept for a reader that has passed it', () => {
+  rig.write('t', ['a', 'b'])
+  rig.run(rig.listener.connect().fetch('t', 1))
+  expect([read().work, read().work, read().work]).toEqual([2, 2, 0])
+})
+
 test('a read_committed consumer does not get the aborted records of another', () => {
   rig.transact('t', ['x'], 'abort')
   share()

@@ -9,6 +9,8 @@ import { detachBuffer } from '../protocol/buffer-pool.ts'
 /** The memory that is charged for a range besides its chunks. */
 const ENTRY_BYTES = 512
 const AGE_MS_MAX = 1_000
+/** The number of readers that are remembered for each replica. */
+const READERS_MAX = 4
 
 export interface ConvertedRange {
   readonly chunks: readonly Uint8Array[]
@@ -19,10 +21,10 @@ export interface ConvertedRange {
   readonly nextOffset: number
 }
 
-interface Readers {
-  latest: object
-  latestAtMs: number
-  otherAtMs: number
+interface Read {
+  readonly reader: { readonly isClosed: boolean }
+  readonly offset: number
+  readonly atMs: number
 }
 
 export class ConvertedRanges {
@@ -35,7 +37,8 @@ export class ConvertedRanges {
     bytes: number
     endMs: number
   }>()
-  readonly #readers = new WeakMap<Replica, Readers>()
+  /** The latest read of each recent reader, newest first. */
+  readonly #reads = new WeakMap<Replica, Read[]>()
   #bytes = 0
   #hasTimer = false
 
@@ -43,14 +46,16 @@ export class ConvertedRanges {
     this.#clock = clock
   }
 
-  /** Notes a reader, and returns whether another has read the replica recently. A lone reader gains nothing by sharing. */
-  noteReader(replica: Replica, reader: object): boolean {
-    const nowMs = this.#clock.monotonic()
-    const readers = this.#readers.getOrInsert(replica, { latest: reader, latestAtMs: nowMs, otherAtMs: -Infinity })
-    if (readers.latest !== reader) readers.otherAtMs = readers.latestAtMs
-    readers.latest = reader
-    readers.latestAtMs = nowMs
-    return nowMs - readers.otherAtMs < AGE_MS_MAX
+  /**
+   * Notes a reader, and returns whether another may soon read from the same offset. Add ranges only then, because their
+   * buffers cannot be reused.
+   */
+  noteReader(replica: Replica, reader: Read['reader'], offset: number): boolean {
+    const atMs = this.#clock.monotonic()
+    const others =
+      this.#reads.get(replica)?.filter((one) => one.reader !== reader && atMs - one.atMs < AGE_MS_MAX) ?? []
+    this.#reads.set(replica, [{ reader, offset, atMs }, ...others].slice(0, READERS_MAX))
+    return others.some((one) => one.offset <= offset && !one.reader.isClosed)
   }
 
   find(replica: Replica, offset: number, isUncommitted: boolean): ConvertedRange | undefined {

@@ -77,8 +77,10 @@ export class PartitionFetch {
   /** The size of `#chunks`. It is part of the response's size, and so is reserved in the response memory. */
   #bytes = 0
   #recordCount = 0
-  /** Whether the current read shares its conversions with other consumers. */
+  /** Whether the topic allows consumers to share conversions. */
   #shares = false
+  /** Whether another reader is likely to need the ranges that this fetch converts. */
+  #isFollowed = false
 
   constructor(
     call: Call,
@@ -177,11 +179,8 @@ export class PartitionFetch {
     this.#offset = this.#knownGaps.skipDeleted(this.#offset, this.replica.startOffset)
     const config = broker.route(this.#topic.id)?.config
     // Compaction and sparse cleaning could remove a record of a shared range. Shared ranges have no append times.
-    this.#shares =
-      config?.cleanup === 'delete' &&
-      config.keep === 'recent' &&
-      !usesAppendTime(this.#topic) &&
-      context.converted.noteReader(this.replica, this.#call.session)
+    this.#shares = config?.cleanup === 'delete' && config.keep === 'recent' && !usesAppendTime(this.#topic)
+    this.#isFollowed = this.#shares && context.converted.noteReader(this.replica, this.#call.session, this.#offset)
     const session = await broker.openFetch({
       topics: [this.#topic.name],
       partition: this.replica.partition,
@@ -274,7 +273,7 @@ export class PartitionFetch {
       const { length } = outbound
       const chunks = outbound.take()
       this.#addChunks(chunks, length)
-      if (this.#shares && length > 0 && this.failure === null && !hasTtl(bytes))
+      if (this.#isFollowed && length > 0 && this.failure === null && !hasTtl(bytes))
         converted.add(this.replica, from, this.#isUncommitted, {
           chunks,
           bytes: length,
