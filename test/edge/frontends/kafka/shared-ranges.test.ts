@@ -49,6 +49,14 @@ test('a range is not kept for a reader that has passed it', () => {
   expect([read().work, read().work, read().work]).toEqual([2, 2, 0])
 })
 
+test('a range is not kept for a reader that has left', () => {
+  rig.write('t', ['a', 'b'])
+  const client = rig.listener.connect()
+  rig.run(client.fetch('t', 0))
+  client.close()
+  expect([read().work, read().work, read().work]).toEqual([2, 2, 0])
+})
+
 test('a read_committed consumer does not get the aborted records of another', () => {
   rig.transact('t', ['x'], 'abort')
   share()
