@@ -87,7 +87,7 @@ export function read(location: string, options: BackupOptions, topic: string): P
     if (stored.manifest.topics.some(({ name }) => name === QUEUES_TOPIC))
       warn(
         'these records include any finished and cancelled jobs, and a queue on the target topic will run them again. ' +
-          'Pause it first, or use naru backup restore, which keeps the state of queues',
+          'Create the queue after the copy, with --from latest, or use naru backup restore, which keeps the state of queues',
       )
     warn(
       'a copy follows any newer records in the target topic, and its consumers read it again. Stop its clients first',
