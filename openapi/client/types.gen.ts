@@ -3072,6 +3072,10 @@ export type Scheduled = {
      * Debounce id. Present only if the record is debounced.
      */
     debounce?: string;
+    /**
+     * The queues that have cancelled this job and will skip it. Absent if there are none.
+     */
+    cancelledIn?: Array<string>;
 };
 
 export type ScheduledAllCancelled = {

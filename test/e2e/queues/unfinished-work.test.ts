@@ -56,6 +56,23 @@ test('a job can be cancelled in every state, and its lookup and result say so', 
   expect(await receive('states', 'limit=9')).toMatchObject([{ value: 'next' }])
 })
 
+test('every view of a delayed job shows the queues that have cancelled it', async () => {
+  await admin.putQueue('later', 'q', {})
+  const delayed = ['gone', 'kept'].map((id) => ({ headers: { 'job-id': id }, scheduleId: id, value: id }))
+  await broker.call('POST', '/v1/topics/later/records?delay=1h', delayed)
+  await admin.cancelJob('later', 'q', 'gone')
+  const printed = async (...args: string[]) => (await broker.cli(...args)).out.trim().split('\n')
+  for (const records of [
+    (await broker.call<{ scheduled: object[] }>('GET', '/v1/topics/later/scheduled')).scheduled,
+    await Promise.all(delayed.map(({ scheduleId }) => broker.call('GET', `/v1/topics/later/scheduled/${scheduleId}`))),
+    (await printed('queue', 'jobs', 'later', 'q', '--state', 'delayed')).map((line) => JSON.parse(line)),
+  ])
+    expect(records.map(({ cancelledIn }) => cancelledIn)).toEqual([['q'], undefined])
+  const [heading, ...rows] = await printed('schedule', 'waiting', 'later')
+  expect(heading).toEndWith('CANCELLED IN')
+  expect(rows.map((row) => row.endsWith('q'))).toEqual([true, false])
+})
+
 test('the signal of a running job aborts when the job is cancelled', async () => {
   await admin.putQueue('running', 'q', { leaseMs: 3_000 })
   await add('running', 'slow')

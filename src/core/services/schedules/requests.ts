@@ -88,6 +88,8 @@ export interface PendingScheduledRecord extends ScheduledRecordMetadata {
   readonly place: number
   /** A stored batch that contains only this record. */
   readonly batch: Uint8Array
+  /** The queues that have cancelled the record as a job. Never empty. */
+  readonly cancelledIn: readonly string[] | undefined
 }
 
 export type DelayedJobRequest =

@@ -264,7 +264,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     if (fields.topicId !== topicId || (id === null && fields.id !== null)) return { kind: 'unknown-scheduled' }
     // A debounced record without an id leaves no outcome, so it may have been either delivered or replaced.
     if (fields.debounce !== undefined && !isWaiting && !machine.isBound(position)) return { kind: 'unknown-scheduled' }
-    return isWaiting ? this.#toPendingRecord(position, value) : { kind: 'scheduled-ended', id, ended: null }
+    return isWaiting ? this.#toPendingRecord(machine, position, value) : { kind: 'scheduled-ended', id, ended: null }
   }
 
   /** Cancels a scheduled record, which is then never delivered. The call is idempotent. */
@@ -441,7 +441,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
         if (value === null) continue
         bytes += value.length
         if (bytes > LISTED_BYTES && scheduled.length > 0) return { scheduled, after: listed[at + i - 1] }
-        scheduled.push(this.#toPendingRecord(some[i], value))
+        scheduled.push(this.#toPendingRecord(coordinator.machine, some[i], value))
       }
     }
     return { scheduled, after: waiting.length > limit ? listed.at(-1)! : null }
@@ -470,11 +470,12 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     return waiting
   }
 
-  #toPendingRecord(position: number, value: Uint8Array): PendingScheduledRecord {
+  #toPendingRecord(machine: ScheduleMachine, position: number, value: Uint8Array): PendingScheduledRecord {
     return {
       ...decodeScheduledRecordMetadata(value),
       place: position,
       batch: buildScheduledRecordBatch(value, this.#options.codec),
+      cancelledIn: machine.cancellations.get(position)?.queues,
     }
   }
 

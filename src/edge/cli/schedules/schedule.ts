@@ -62,9 +62,15 @@ export function addScheduleCommand(program: Command): void {
       const { waiting, isMore } = await listDelayedRecords(options, topic, limit)
       if (isMore) warn(`showing only the first ${waiting.length} delayed records. Increase --limit to see more.`)
       if (options.json === true) return printJson(waiting)
+      const hasCancelled = waiting.some(({ cancelledIn }) => cancelledIn !== undefined)
       return printTable(
-        ['ID', 'DELIVERY', 'KEY'],
-        waiting.map(({ id, deliverAt, key }) => [id, formatTime(deliverAt), key ?? '']),
+        ['ID', 'DELIVERY', 'KEY', ...(hasCancelled ? ['CANCELLED IN'] : [])],
+        waiting.map(({ id, deliverAt, key, cancelledIn = [] }) => [
+          id,
+          formatTime(deliverAt),
+          key ?? '',
+          ...(hasCancelled ? [cancelledIn.join()] : []),
+        ]),
       )
     })
 

@@ -128,13 +128,13 @@ export function isDelayedRetryId(id: string): boolean {
   return RETRY_COPY_ID_PATTERN.test(id)
 }
 
-/** Serializes a scheduled record as `{id, topic, deliverAt, scheduledAt, debounce?, partition?, key?, value, headers, tags?}`. */
+/** Serializes a scheduled record as the API's `Scheduled` object. */
 export function formatScheduledRecordJson(
   found: PendingScheduledRecord,
   topic: string,
   records: RecordsJsonWriter,
 ): string {
-  const { deliverAt, scheduledAt, partition, debounce, batch } = found
+  const { deliverAt, scheduledAt, partition, debounce, cancelledIn, batch } = found
   const fields = {
     id: found.id ?? `~${found.place.toString(36)}`,
     topic,
@@ -142,6 +142,7 @@ export function formatScheduledRecordJson(
     scheduledAt,
     debounce: debounce?.id,
     ...(partition === null ? null : { partition }),
+    cancelledIn,
   }
   return `${JSON.stringify(fields).slice(0, -1)},${formatRecordContentJson(batch, records)}`
 }

@@ -22,7 +22,7 @@ import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { ValuePreview } from './record-table.tsx'
 
-type DelayedRecord = ConsoleRecord & Pick<ScheduledRecord, 'id' | 'deliverAt' | 'debounce'>
+type DelayedRecord = ConsoleRecord & Pick<ScheduledRecord, 'id' | 'deliverAt' | 'debounce' | 'cancelledIn'>
 
 const ROWS_MAX = 500
 /** The count is polled rarely, because the broker scans all delayed records of the topic for it. */
@@ -48,6 +48,15 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
             title: 'Debounce id',
             kind: 'code clipped' as const,
             cell: ({ debounce }: DelayedRecord) => debounce ?? null,
+          },
+        ]
+      : []),
+    ...(answer.scheduled.some(({ cancelledIn }) => cancelledIn !== undefined)
+      ? [
+          {
+            title: 'Cancelled in',
+            kind: 'code clipped' as const,
+            cell: ({ cancelledIn }: DelayedRecord) => cancelledIn?.join(', ') ?? null,
           },
         ]
       : []),

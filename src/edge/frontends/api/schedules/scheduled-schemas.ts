@@ -18,6 +18,10 @@ export const ScheduledRecordSchema = FetchedRecordSchema.omit({ offset: true, ti
     scheduledAt: z.int().describe('Time when the record was scheduled, in Unix milliseconds.'),
     debounce: z.string().optional().describe('Debounce id. Present only if the record is debounced.'),
     partition: z.int().optional().describe('Target partition. Present only if the producer chose one.'),
+    cancelledIn: z
+      .array(z.string())
+      .optional()
+      .describe('The queues that have cancelled this job and will skip it. Absent if there are none.'),
   })
   .openapi('Scheduled')
 
