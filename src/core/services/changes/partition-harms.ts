@@ -28,7 +28,8 @@ export function findPartitionHarms(topic: TopicState, change: PartitionChange): 
           ...note(
             'kafka-late-discovery',
             'Kafka consumers can take five minutes to find the new partitions. With auto.offset.reset=latest, they skip ' +
-              'the records written there until then. Restart the consumers before any producer writes again.',
+              'the records written there until then. Before any producer writes again, stop each group, and run ' +
+              'naru group reset GROUP --topic TOPIC --partition NUMBER --to earliest for each new partition.',
           ),
           when: (_, usage) => usage.hasKafkaListener,
         },
