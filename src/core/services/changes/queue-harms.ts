@@ -171,7 +171,7 @@ function* skipping({ name, keep }: TopicState): Iterable<Harm> {
   if (keep === 'recent') return
   yield note(
     'skipped-records',
-    `The queue does not return to records that it has skipped. Topic "${name}" deletes them after its retentionMs, ` +
+    `The queue does not return to records that it has skipped. Topic "${name}" deletes them when their retention ends, ` +
       'unless another queue has them as jobs by then.',
   )
 }
