@@ -413,6 +413,8 @@ BEYOND_OPENAPI = [
     "cannot be used with this Content-Type",
     "follow=true requires Accept",
     "each record has its own key, tags, timestamp and headers",
+    "from=state and its cursors cannot be used with",
+    "cannot be used with until",
     "cannot be used with follow=true",
     "cannot be used with format=record",
     "the key exceeds the limit",

@@ -15,6 +15,12 @@ const ROOT = join(import.meta.dir, '../..')
 /** These releases documented `preview` sizes up to 8 MiB, but rejected those above 64 KiB. */
 const PREVIEW_BOUND = /^operation GET \S+ query preview: pattern narrowed$/
 
+/** These releases documented any text as a `pointer`, but rejected everything except a JSON Pointer. */
+const SEARCH_POINTER = /^operation GET \S+\/search query pointer: pattern narrowed$/
+
+/** These releases documented relative times such as `-1h` as the end of a pause, but rejected them. */
+const PAUSE_END = /^operation POST \S+\/pause query until: pattern narrowed$/
+
 /** Differences that break no correct program. Each entry needs a reason, and must match a difference. */
 const ACCEPTED: Partial<Record<string, readonly RegExp[]>> = {
   // This release documented each NDJSON line as a record. A line is the bare value unless `format=record` is given.
@@ -26,8 +32,12 @@ const ACCEPTED: Partial<Record<string, readonly RegExp[]>> = {
     /^operation POST \S+\/records query format: default changed from "value"/,
     /^operation POST \S+\/records query at: pattern narrowed/,
     PREVIEW_BOUND,
+    SEARCH_POINTER,
   ],
-  '0.2.0': [PREVIEW_BOUND],
+  '0.2.0': [PREVIEW_BOUND, SEARCH_POINTER],
+  '0.3.0': [SEARCH_POINTER, PAUSE_END],
+  '0.4.0': [SEARCH_POINTER, PAUSE_END],
+  '0.5.0': [SEARCH_POINTER, PAUSE_END],
 }
 
 let current: Surface

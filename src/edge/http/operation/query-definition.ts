@@ -9,6 +9,7 @@ import {
   parseTimeParam,
   Problem,
   sizeTextSchema,
+  AbsoluteTimeTextSchema,
   TimeTextSchema,
 } from '../../wire/index.ts'
 import type { QueryParams } from '../query.ts'
@@ -174,7 +175,7 @@ export function sizeParameter<Default extends number | undefined = undefined>(
 export function timeParameter(about: string, { isFuture = false } = {}): ParameterDefinition<number | undefined> {
   return {
     about,
-    shape: TimeTextSchema.openapi({ example: '@2026-12-24T08:00:00Z' }),
+    shape: (isFuture ? AbsoluteTimeTextSchema : TimeTextSchema).openapi({ example: '@2026-12-24T08:00:00Z' }),
     parse: (query, name, { broker }) => {
       const text = query.get(name)
       return text === undefined

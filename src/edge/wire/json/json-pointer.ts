@@ -20,7 +20,7 @@ const OPEN_ARRAY = 0x5b
 const CLOSE_ARRAY = 0x5d
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
-const STEPS_MAX = 32
+export const POINTER_STEPS_MAX = 32
 const INDEX = /^(?:0|[1-9][0-9]{0,8})$/
 const encoder = new TextEncoder()
 
@@ -29,7 +29,7 @@ export function parseJsonPointer(pointer: string): string[] | null {
   if (pointer === '') return []
   if (!pointer.startsWith('/') || /~(?![01])/.test(pointer) || !pointer.isWellFormed()) return null
   const steps = pointer.slice(1).split('/')
-  return steps.length > STEPS_MAX ? null : steps.map((step) => step.replaceAll('~1', '/').replaceAll('~0', '~'))
+  return steps.length > POINTER_STEPS_MAX ? null : steps.map((step) => step.replaceAll('~1', '/').replaceAll('~0', '~'))
 }
 
 /** A node in the trie of pointers. Each reference token leads to a child node. */

@@ -4,6 +4,7 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../core/foundation/base/index.ts'
+import { POINTER_STEPS_MAX } from '../json/json-pointer.ts'
 
 /** Matches an integer of up to fifteen digits. A JavaScript number represents all such integers exactly. */
 const SAFE = '(0|[1-9][0-9]{0,14})'
@@ -96,6 +97,7 @@ export const ReadCursorSchema = fullMatch(`(${CURSOR})(_s\\.(0|[1-9][0-9]{0,5})(
 /** A time, for which the `@` prefix is optional. */
 export const TimeTextSchema = fullMatch(`@?(${TIME})`)
 export const AbsoluteTimeTextSchema = fullMatch(`@?(${ABSOLUTE_TIME})`)
+export const JsonPointerTextSchema = fullMatch(`(/([^/~]|~[01])*){0,${POINTER_STEPS_MAX}}`)
 export const UntilPositionSchema = fullMatch(`(latest|@(${TIME})|${CURSOR})`)
 export const TopicNameListSchema = fullMatch(`${NAME}(,${NAME}){0,${limits.FETCH_TOPICS_MAX - 1}}`)
 export const TagListTextSchema = fullMatch(

@@ -15,6 +15,7 @@ import {
 } from '../../../../http/index.ts'
 import {
   CursorTextSchema,
+  JsonPointerTextSchema,
   ReadCursorSchema,
   ReadStartSchema,
   StartPositionTextSchema,
@@ -136,6 +137,7 @@ export const SEARCH_QUERY = {
   pointer: textParameter(
     'JSON Pointer to a field in JSON values, such as /user/id. Records match if that field has the value in ' +
       '`equals`.',
+    JsonPointerTextSchema,
   ),
   equals: textParameter(
     'Value to compare with the JSON field that the `pointer` parameter selects. Write a string without ' +
