@@ -133,6 +133,7 @@ export class ScheduleClients {
   readonly #all = new Map<string, TrackedDelayedRecord>()
   readonly #nowMs: () => number
   readonly #hasJumped: () => boolean
+  #hasCoordinatorMoved = false
 
   constructor(random: SimRandom, nowMs: () => number, hasJumped: () => boolean) {
     this.#nowMs = nowMs
@@ -160,9 +161,16 @@ export class ScheduleClients {
     if (values === null) return brokers[0].image.topicNamed(TOPIC) === null
     this.#check(values)
     const there = new Set(values)
+    const deliveredCount = there.size
     for (const broker of brokers) {
       const waiting = await readPendingValues(broker, TOPIC, Infinity)
       if (waiting === null) return false
+      // Two brokers list the records if the coordinator has moved between the reads. The next check must find only one.
+      if (waiting.length > 0 && there.size > deliveredCount) {
+        assertGuarantee(!this.#hasCoordinatorMoved, 'S4: two brokers keep listing the scheduled records')
+        this.#hasCoordinatorMoved = true
+        return false
+      }
       for (const value of waiting) {
         assertGuarantee(!there.has(value), `S4: ${value} was delivered, but is still scheduled`)
         there.add(value)
