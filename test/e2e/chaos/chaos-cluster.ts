@@ -56,6 +56,7 @@ export class ChaosCluster {
   /** Returns the offset below which every consumer has read the partition, so that those records may be trimmed. */
   readUpTo: (partition: number) => number = () => 0
   readonly #stands = new Map<number, BrokerSlot>()
+  readonly #ports = new Set<number>()
   readonly #secretFile: string
   readonly #flags: readonly string[]
   readonly #wiped = new Set<number>()
@@ -81,7 +82,7 @@ export class ChaosCluster {
       await this.#add({
         folder: join(place, 'data'),
         volume,
-        port: findFreePort(),
+        port: this.#takePort(),
         rack: RACKS[(id - 1) % RACKS.length],
         process: null,
         isPaused: false,
@@ -96,9 +97,17 @@ export class ChaosCluster {
     )
   }
 
+  /** The port of a broker that is not running is free, so the system may offer it again. */
+  #takePort(): number {
+    let port = findFreePort()
+    while (this.#ports.has(port)) port = findFreePort()
+    this.#ports.add(port)
+    return port
+  }
+
   async #add(stand: BrokerSlot): Promise<number> {
     const id = ++this.#idMax
-    await this.wires.add(id, () => (stand.process === null ? 0 : stand.port))
+    await this.wires.add(id, () => (stand.process === null ? 0 : stand.port), this.#takePort())
     this.#stands.set(id, stand)
     return id
   }
@@ -207,7 +216,7 @@ export class ChaosCluster {
     })
     if ((await child.exited) !== 0) throw new Error(`rejoin: ${await child.stderr.text()}`)
     this.#stands.delete(id)
-    return this.#add({ ...stand, port: findFreePort() })
+    return this.#add({ ...stand, port: this.#takePort() })
   }
 
   /** Sends a request to the running brokers in turn until one succeeds. Throws with the last error after `withinMs`. */

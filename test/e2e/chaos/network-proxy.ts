@@ -22,10 +22,11 @@ export class NetworkFaultProxy {
   readonly #connections = new Set<Connection>()
 
   /** Opens a proxy port for broker `id` that forwards to the port returned by `target`. */
-  async add(id: number, target: () => number): Promise<void> {
+  async add(id: number, target: () => number, port = 0): Promise<void> {
     const door = new ProxyListener((dialer) => {
       this.#join(dialer, id, target())
     })
+    door.port = port
     await door.open()
     this.#doors.set(id, door)
   }
