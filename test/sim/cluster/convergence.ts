@@ -7,6 +7,8 @@ import { decodeBatchRecords } from '../../support/broker-rig.ts'
 import type { ClusterSimulation } from './cluster.ts'
 import { ClusterInvariantError, formatPartitionImage } from './replication-checker.ts'
 
+const REPLICATION_TIMEOUT_MS = 5_000
+
 export class ConvergenceChecker {
   readonly #cluster: ClusterSimulation
 
@@ -129,6 +131,22 @@ export class ConvergenceChecker {
     }
   }
 
+  /** Time passes during the reads, so a leader can append a record that it had buffered, such as a job's attempt. */
+  #readAtSameEnd(lives: readonly Partition[], start: number): Uint8Array[][] {
+    const endAt = (end: number): boolean => lives.every(({ endOffset }) => endOffset === end)
+    for (;;) {
+      this.#cluster.until(
+        'the replicas have the same end',
+        REPLICATION_TIMEOUT_MS,
+        () => endAt(lives[0].endOffset),
+        () => this.why,
+      )
+      const end = lives[0].endOffset
+      const contents = lives.map((live) => readReplicaBatches(this.#cluster, live, start))
+      if (endAt(end)) return contents
+    }
+  }
+
   check(): void {
     for (const topic of this.#cluster.image!.topics()) {
       // Replicas remove finished jobs independently. `KeptJobClients` compares their records.
@@ -142,7 +160,7 @@ export class ConvergenceChecker {
         const mayForget = start > 0 && (this.#cluster.swarm.shape.isLazy || this.#cluster.hasSeen('disk-full'))
         // Replicas compact independently, so compare only the latest record of each key.
         const told = topic.config.cleanup === 'compact' ? formatLatestByKey : hexOf
-        const contents = lives.map((live) => told(readReplicaBatches(this.#cluster, live, start)))
+        const contents = this.#readAtSameEnd(lives, start).map(told)
         for (const [i, live] of lives.entries()) {
           const place = `${topic.name}/${one.partition}: replicas ${one.replicas[0]} and ${one.replicas[i]}`
           if (contents[i] !== contents[0]) throw new ClusterInvariantError(`P3: ${place} differ`)
