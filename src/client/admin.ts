@@ -2,6 +2,7 @@
 // authentication, failover and retries.
 
 import * as api from '../../openapi/client/index.ts'
+import { guardDryRuns } from './admin-dry-run.ts'
 import { type ApiKeySource, BrokerSelector, type Send } from './brokers.ts'
 import { cancelJobById } from './job-cancellation.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
@@ -25,7 +26,10 @@ export interface AdminOptions extends WarningOptions {
 
 /** Options of the methods that change a topic or queue. Their results list the `effects` of the change. */
 export interface ChangeOptions {
-  /** Validates the change and lists its effects, but changes nothing. */
+  /**
+   * Validates the change and lists its effects, but changes nothing. A method that cannot plan its change rejects this
+   * option with a `TypeError`.
+   */
   dryRun?: boolean | undefined
 }
 
@@ -57,6 +61,10 @@ export class Admin {
   readonly #brokers: BrokerSelector
   readonly #timeoutMs: number
   readonly #stopping = new StopController()
+
+  static {
+    guardDryRuns(this.prototype)
+  }
 
   /** @throws {TypeError} If an option is invalid. */
   constructor(options: AdminOptions) {
@@ -111,9 +119,15 @@ export class Admin {
     })
   }
 
+  /** Deletes a topic or, with `dryRun`, plans its deletion. The result lists the effects. */
+  deleteTopic(topic: string, options: ChangeOptions): Promise<api.DeleteTopicResponse>
   /** Deletes a topic with its records and queues. */
-  async deleteTopic(topic: string): Promise<void> {
-    await this.#once((request) => api.deleteTopic({ ...request, path: { topic } }))
+  deleteTopic(topic: string): Promise<void>
+  async deleteTopic(topic: string, options?: ChangeOptions): Promise<unknown> {
+    const result = await this.#once((request) =>
+      api.deleteTopic({ ...request, query: queryOf(options), path: { topic } }),
+    )
+    return options && result
   }
 
   /** Returns what deleting a topic, or one of its queues, would do. It changes nothing. */
@@ -313,9 +327,15 @@ export class Admin {
     )
   }
 
+  /** Deletes a queue or, with `dryRun`, plans its deletion. The result lists the effects. */
+  deleteQueue(topic: string, queue: string, options: ChangeOptions): Promise<api.DeleteQueueResponse>
   /** Deletes a queue. Other readers still get its records. */
-  async deleteQueue(topic: string, queue: string): Promise<void> {
-    await this.#once((request) => api.deleteQueue({ ...request, path: { topic, queue } }))
+  deleteQueue(topic: string, queue: string): Promise<void>
+  async deleteQueue(topic: string, queue: string, options?: ChangeOptions): Promise<unknown> {
+    const result = await this.#once((request) =>
+      api.deleteQueue({ ...request, query: queryOf(options), path: { topic, queue } }),
+    )
+    return options && result
   }
 
   // --- delayed records ---

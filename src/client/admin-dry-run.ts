@@ -1,0 +1,46 @@
+// Ensures that no method of the admin client ignores `dryRun`. JavaScript lets a caller pass the option to any method, in
+// any position. A method rejects it unless the method only reads, or is listed here as one that plans.
+
+/** The methods that can plan their change, each with the index of its `ChangeOptions` argument. */
+const OPTIONS_INDEX: Readonly<Record<string, number | undefined>> = {
+  createTopic: 2,
+  alterTopic: 2,
+  resizeTopic: 2,
+  addPartitions: 2,
+  deleteTopic: 1,
+  putQueue: 3,
+  setQueueOrder: 3,
+  purgeQueue: 2,
+  deleteQueue: 2,
+}
+const CHANGES_NOTHING = /^(?:(?:get|list|find|count|plan)[A-Z].*|close|constructor)$/
+
+type Method = (this: unknown, ...args: unknown[]) => Promise<unknown>
+
+/** Makes each changing method of a class reject, before it sends anything, if it would ignore a request for a dry run. */
+export function guardDryRuns(prototype: object): void {
+  const methods = prototype as Record<string, Method>
+  for (const name of Object.getOwnPropertyNames(prototype)) {
+    if (CHANGES_NOTHING.test(name)) continue
+    const method = methods[name]
+    methods[name] = function (...args) {
+      const reason = findRefusal(name, args)
+      return reason === null
+        ? method.apply(this, args)
+        : Promise.reject(new TypeError(`${reason}. Nothing was changed.`))
+    }
+  }
+}
+
+function findRefusal(name: string, args: readonly unknown[]): string | null {
+  const optionsIndex = OPTIONS_INDEX[name]
+  for (const [index, argument] of args.entries()) {
+    const dryRun = (argument as { dryRun?: unknown } | null | undefined)?.dryRun
+    // The value may come from an environment variable.
+    if (!dryRun || dryRun === 'false' || dryRun === '0') continue
+    if (optionsIndex === undefined) return `${name} does not support the "dryRun" option`
+    if (index !== optionsIndex) return `Pass the "dryRun" option as argument ${optionsIndex + 1} of ${name}`
+    if (dryRun !== true) return `The "dryRun" option must be a boolean, but its type is ${typeof dryRun}`
+  }
+  return null
+}
