@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto'
 import { limits } from '../../../core/foundation/base/index.ts'
-import type { DeliveryReceipt, QueueDelivery } from '../../../core/services/queues/index.ts'
+import { receiptsOf, type DeliveryReceipt, type QueueDelivery } from '../../../core/services/queues/index.ts'
 import { readRecordHeader } from '../../../core/storage/record/index.ts'
 import { formatLeaseToken, formatReceipt } from '../../wire/index.ts'
 import { BATCH_ENTRIES_MAX } from './batch.ts'
@@ -113,7 +113,10 @@ export async function lease(
       },
     })
     expectReply(delivery, 'delivery', queue)
-    throwIfProblem(call.refusalOf(queue.name))
+    const refusal = call.refusalOf(queue.name)
+    if (refusal !== null && delivery.parts.length > 0)
+      await deps.queues.settle({ ...addressOf(queue), receipts: receiptsOf(delivery), settlement: { kind: 'release' } })
+    throwIfProblem(refusal)
     return delivery
   } finally {
     unwatch()

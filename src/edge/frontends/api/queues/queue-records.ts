@@ -4,11 +4,12 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../../core/foundation/base/index.ts'
-import type {
-  QueueDelivery,
-  QueueServiceRefusal,
-  QueueReceiveRequest,
-  SettledReceipts,
+import {
+  receiptsOf,
+  type QueueDelivery,
+  type QueueServiceRefusal,
+  type QueueReceiveRequest,
+  type SettledReceipts,
 } from '../../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import { parseAckBody, type RoutedQueueCalls, watchClient } from '../../../operations/index.ts'
@@ -147,7 +148,11 @@ export async function receiveFromQueue(
       Object.assign(acknowledged, { lost: delivery.lost, cancelled: delivery.cancelled })
     if (delivery.kind !== 'delivery') return refuse(queueRefusalToProblem(delivery, topic))
     const refusal = denied()
-    if (refusal !== null) return refuse(refusal)
+    if (refusal !== null) {
+      const receipts = receiptsOf(delivery)
+      if (receipts.length > 0) await path.queues.settle({ topic, queue, receipts, settlement: { kind: 'release' } })
+      return refuse(refusal)
+    }
     return deliveryResponse(path, topic, delivery, receiveCall, share, call.caller, acknowledged)
   } finally {
     unwatch()

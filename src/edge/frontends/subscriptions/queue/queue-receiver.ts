@@ -8,6 +8,7 @@
 
 import { limits } from '../../../../core/foundation/base/index.ts'
 import {
+  receiptsOf,
   CONNECTION_LOST_REASON,
   type QueueDelivery,
   type DeliveryReceipt,
@@ -225,12 +226,7 @@ export class PushQueueReceiver implements ActiveSubscription {
     this.#isDraining = isAlone
     if (isAlone) this.#dropExpiredLeases()
     this.#hasDeclined = isAlone && this.#unacknowledged.size > 0
-    if (this.#hasDeclined) {
-      const receipts = parts.flatMap(({ partition, lease, attempts }) => {
-        return Array.from(attempts.keys(), (offset) => ({ partition, offset, lease }))
-      })
-      return void this.#applySettlement(receipts, RELEASE)
-    }
+    if (this.#hasDeclined) return void this.#applySettlement(receiptsOf({ parts }), RELEASE)
     const out = new ByteWriter()
     const count = writeQueueRecords(
       this.#records,
