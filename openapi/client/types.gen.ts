@@ -5175,6 +5175,10 @@ export type Key = {
      * True if the key can sign requests to the SQS API.
      */
     sqs?: boolean;
+    /**
+     * Present in the response to a change if the key has already expired.
+     */
+    warnings?: Array<string>;
 };
 
 export type NewKey = Key & {

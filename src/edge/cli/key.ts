@@ -9,7 +9,7 @@ import { generateApiKey } from '../auth/index.ts'
 import { cryptoRandom } from '../host/index.ts'
 import { type ApiKeyView, parseDurationMs, type WhoAmIView } from '../wire/index.ts'
 import { parseDurationOption, parseIsoTime } from './duration.ts'
-import { CommandError, isTerminal, print, printJson, printTable, tryPrint, UsageError } from './output.ts'
+import { CommandError, isTerminal, print, printJson, printTable, tryPrint, UsageError, warn } from './output.ts'
 import { ApiClient } from './api-client.ts'
 import { createRemoteSubcommandFactory } from './remote-command.ts'
 
@@ -115,6 +115,7 @@ export function addKeyCommand(program: Command): void {
         )
         throw new CommandError(`${error.message}. ${outcome}`)
       })
+      for (const warning of created.warnings ?? []) warn(warning)
       if (options.sqs === true) process.stderr.write(`The access key id for SQS clients is ${created.id}\n`)
       const { access } = await remote.call<WhoAmIView>('GET', '/v1/whoami')
       if (access === 'open') {
@@ -254,10 +255,11 @@ async function rotateKey(remote: ApiClient, id: string, request: object): Promis
   await printSecret(KEY_PREFIX).catch((error: Error) => {
     throw new CommandError(`${error.message}. Key ${id} was not rotated, and its secret remains valid.`)
   })
-  const { key } = await remote.call<NewKey>('POST', `${path}/rotate`, request)
+  const { key, warnings = [] } = await remote.call<NewKey>('POST', `${path}/rotate`, request)
   await printSecret(`${key.slice(KEY_PREFIX.length)}\n`).catch((error: Error) => {
     throw new CommandError(`${error.message}. Key ${id} was rotated, but its new secret is lost. Rotate it again.`)
   })
+  for (const warning of warnings) warn(warning)
 }
 
 async function listAll(remote: ApiClient): Promise<ApiKeyView[]> {

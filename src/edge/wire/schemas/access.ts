@@ -121,6 +121,10 @@ export const ApiKeySchema = z
     createdBy: z.string().describe('Principal that created the key.'),
     quota: QuotaSchema.optional(),
     sqs: z.boolean().optional().describe('True if the key can sign requests to the SQS API.'),
+    warnings: z
+      .array(z.string())
+      .optional()
+      .describe('Present in the response to a change if the key has already expired.'),
   })
   .openapi('Key')
 

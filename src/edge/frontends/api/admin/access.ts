@@ -405,8 +405,17 @@ async function submitKeyCommand(
   const late = text === null ? await awaitAccessPropagation(path, caller) : null
   if (late !== null) return late
   if (reply.kind === 'key-gone') return jsonResponse({ id: reply.id })
-  if (text === null) return jsonResponse(keyView(reply.key))
-  return jsonResponse({ ...keyView(reply.key), key: text }, 201, { location: `/v1/keys/${reply.key.id}` })
+  const view = { ...keyView(reply.key), ...warnIfExpired(reply.key, path.broker.nowMs()) }
+  if (text === null) return jsonResponse(view)
+  return jsonResponse({ ...view, key: text }, 201, { location: `/v1/keys/${reply.key.id}` })
+}
+
+function warnIfExpired({ id, expiresAt }: ApiKeyImage, nowMs: number): Pick<ApiKeyView, 'warnings'> {
+  if (expiresAt === null || expiresAt > nowMs) return {}
+  const warning =
+    `Key ${id} expired at ${new Date(expiresAt).toJSON()}, so brokers reject its secret. To use the key, send ` +
+    `PATCH /v1/keys/${id} with an "expiresAt" that is null or a future time in Unix milliseconds (not seconds).`
+  return { warnings: [warning] }
 }
 
 /**
