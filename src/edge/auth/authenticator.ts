@@ -43,6 +43,13 @@ export interface AuthenticatorDeps {
   nowMs(): number
 }
 
+/** A long-lived request. While its credential has an expiry time, a timer is set for that time. */
+interface Watcher {
+  readonly caller: AuthenticatedCaller
+  readonly onChange: () => void
+  cancelTimer: (() => void) | null
+}
+
 /** Maximum number of callers cached by Authorization header. The cache is cleared when it is full. */
 const CALLER_CACHE_MAX = 10_000
 /** Number of watchers notified per event-loop tick. */
@@ -61,7 +68,7 @@ export class RequestAuthenticator {
   readonly #marks: ForwardingSigner | null
   readonly #anonymous: AuthenticatedCaller
   readonly #callerCache = new Map<string, AuthenticatedCaller>()
-  readonly #watchers = new Map<() => void, AuthenticatedCaller>()
+  readonly #watchers = new Set<Watcher>()
   #isMonitoringLease = false
   readonly #tokens: JwtVerifier | null
   /** The key that signs tickets for JWT callers. It is used on a standalone broker that has no admin key file. */
@@ -92,7 +99,7 @@ export class RequestAuthenticator {
     )
 
     if (tokens !== null) tokens.onKeysChanged = () => this.trustChanged()
-    source.onAccess = () => this.#notifyWatchers([...this.#watchers.keys()], 0)
+    source.onAccess = () => this.#notifyWatchers([...this.#watchers], 0)
   }
 
   /**
@@ -186,7 +193,7 @@ export class RequestAuthenticator {
   /** Re-evaluates all callers after the admin key, the issuer file or an issuer's keys changed. */
   trustChanged(): void {
     this.#trustEpoch++
-    this.#notifyWatchers([...this.#watchers.keys()], 0)
+    this.#notifyWatchers([...this.#watchers], 0)
   }
 
   #remember(authorization: string, caller: AuthenticatedCaller): void {
@@ -216,14 +223,14 @@ export class RequestAuthenticator {
     )
   }
 
-  /** Issues a ticket on behalf of the caller for topics that it may access. */
+  /** Issues a ticket for topics that the caller may access. It ends with the secret that the caller has presented. */
   issueTicket(
-    { identity }: AuthenticatedCaller,
+    { identity, permissions }: AuthenticatedCaller,
     topics: readonly string[],
     expiresAt: number,
     scope: TicketScope | null = null,
   ): string {
-    const [hash] = this.#hashesOf(this.#source.image.access, identity, this.#source.nowMs())
+    const hash = permissions.secretHash ?? this.#hashesOf(this.#source.image.access, identity, this.#source.nowMs())[0]
     return encodeTicket({ identity, topics, expiresAt, scope }, hash)
   }
 
@@ -232,7 +239,8 @@ export class RequestAuthenticator {
     const issuer = this.#identityPermissions(access, identity, nowMs)
     if (issuer.ended !== null) return issuer
     if (ticket.expiresAt <= nowMs) return invalidPermissions('token-expired', 'The ticket has expired')
-    if (!this.#hashesOf(access, identity, nowMs).some((hash) => isTicketSignatureValid(text, hash))) {
+    const signer = this.#hashesOf(access, identity, nowMs).find((hash) => isTicketSignatureValid(text, hash))
+    if (signer === undefined) {
       return invalidPermissions(
         'token-invalid',
         'The ticket (a short-lived credential) has an invalid signature, or was created with an API key that has ' +
@@ -243,10 +251,12 @@ export class RequestAuthenticator {
       actions: [action],
       topics: topics.filter((topic) => issuer.isFree || isTopicActionAllowed(issuer.grants, action, topic)),
     }))
-    const expiresAt = Math.min(ticket.expiresAt, issuer.expiresAt ?? ticket.expiresAt)
+    const secret = access.keys.get(identity.slice('key:'.length))?.secrets.find(({ hash }) => hash === signer)
+    const expiresAt = Math.min(ticket.expiresAt, issuer.expiresAt ?? Infinity, secret?.until ?? Infinity)
     return {
       grants,
-      quota: scope === null ? undefined : issuer.quota,
+      quota: issuer.quota,
+      isQuotaWaived: scope === null,
       isFree: false,
       expiresAt,
       ended: null,
@@ -336,24 +346,42 @@ export class RequestAuthenticator {
    * Earlier changes are not reported. A handler that has awaited anything since it was authorized must check again.
    */
   watch(caller: AuthenticatedCaller, onChange: () => void): () => void {
-    this.#watchers.set(onChange, caller)
+    const watcher: Watcher = { caller, onChange, cancelTimer: null }
+    this.#watchers.add(watcher)
     this.#monitorLease()
     caller.allowance?.countLongLived(1)
-    let cancel = (): void => {}
-    const arm = (): void => {
-      const { expiresAt } = caller.permissions
-      if (expiresAt === null) return
-      const waitMs = Math.min(Math.max(expiresAt - this.#source.nowMs(), 0), TIMER_MS_MAX)
-      cancel = this.#clock.wakeAt(this.#clock.monotonic() + waitMs, () => {
-        onChange()
-        if (this.#watchers.has(onChange) && caller.permissions.ended === null) arm()
-      })
-    }
-    arm()
+    this.#resetTimer(watcher)
     return () => {
-      if (this.#watchers.delete(onChange)) caller.allowance?.countLongLived(-1)
-      cancel()
+      if (this.#watchers.delete(watcher)) caller.allowance?.countLongLived(-1)
+      watcher.cancelTimer?.()
     }
+  }
+
+  #resetTimer(watcher: Watcher): void {
+    const wakeAfter = (waitMs: number, wake: () => void): void => {
+      watcher.cancelTimer = this.#clock.wakeAt(
+        this.#clock.monotonic() + Math.min(Math.max(waitMs, 0), TIMER_MS_MAX),
+        wake,
+      )
+    }
+    watcher.cancelTimer?.()
+    watcher.cancelTimer = null
+    const { permissions } = watcher.caller
+    if (permissions.expiresAt !== null)
+      wakeAfter(permissions.expiresAt - this.#source.nowMs(), () => this.#notify(watcher))
+    // The expiry time is unknown until the broker has its lease again, and may have passed by then.
+    else if (permissions === OUT_OF_CONTACT)
+      wakeAfter(LEASE_CHECK_INTERVAL_MS, () =>
+        watcher.caller.permissions.ended?.status === 401 ? this.#notify(watcher) : this.#resetTimer(watcher),
+      )
+  }
+
+  #notify(watcher: Watcher): void {
+    if (!this.#watchers.has(watcher)) return
+    // The timer comes first. Otherwise a credential could expire between the two steps, and neither would notice.
+    this.#resetTimer(watcher)
+    watcher.caller.renewQuota()
+    watcher.onChange()
   }
 
   /**
@@ -367,19 +395,14 @@ export class RequestAuthenticator {
     const hadLease = member.hasLease
     this.#clock.wakeAt(this.#clock.monotonic() + LEASE_CHECK_INTERVAL_MS, () => {
       this.#isMonitoringLease = false
-      if (hadLease && !member.hasLease) this.#notifyWatchers([...this.#watchers.keys()], 0)
+      if (hadLease && !member.hasLease) this.#notifyWatchers([...this.#watchers], 0)
       this.#monitorLease()
     })
   }
 
-  #notifyWatchers(watchers: readonly (() => void)[], from: number): void {
+  #notifyWatchers(watchers: readonly Watcher[], from: number): void {
     const next = from + WATCHERS_PER_TICK
-    for (const onChange of watchers.slice(from, next)) {
-      const caller = this.#watchers.get(onChange)
-      if (caller === undefined) continue
-      caller.renewQuota()
-      onChange()
-    }
+    for (const watcher of watchers.slice(from, next)) this.#notify(watcher)
     if (next < watchers.length) this.#clock.yieldToEventLoop(() => this.#notifyWatchers(watchers, next))
   }
 
@@ -463,7 +486,7 @@ export class RequestAuthenticator {
  * Extracts the credential from a `Bearer` or `Basic` header. With `Basic`, it is the password, or the user name if the
  * password is empty. Returns null for any other header.
  */
-function parseCredential(authorization: string): string | null {
+export function parseCredential(authorization: string): string | null {
   const [, scheme, token] = /^(bearer|basic) +([!-~]+)$/i.exec(authorization) ?? []
   if (scheme === undefined) return null
   if (scheme.toLowerCase() === 'bearer') return token
@@ -494,7 +517,7 @@ function apiKeyPermissions({ mode, keys }: AccessImage, { id, hash }: ParsedApiK
     return invalidPermissions('token-invalid', 'The API key is unknown or has been revoked')
   const expiresAt = earliestExpiry(key, secret.until)
   if (expiresAt !== null && expiresAt <= nowMs) return invalidPermissions('token-expired', 'The API key has expired')
-  return validPermissions(mode, key.grants, expiresAt, key.quota)
+  return { ...validPermissions(mode, key.grants, expiresAt, key.quota), secretHash: hash }
 }
 
 /**

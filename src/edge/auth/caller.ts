@@ -39,6 +39,10 @@ export interface CallerPermissions {
   readonly ended: Problem | null
   /** The quota set on the API key itself, if any. */
   readonly quota?: Quota | undefined
+  /** True for a plain ticket, whose reads do not count against `quota`. */
+  readonly isQuotaWaived?: boolean
+  /** The hash of the API key's secret, if the client has presented that secret to this broker. */
+  readonly secretHash?: string
   /**
    * Caches the authorization checks that have passed, because the same few checks recur. The code that runs a check
    * chooses the object that serves as its cache key.

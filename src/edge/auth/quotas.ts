@@ -35,7 +35,7 @@ interface Bucket {
 }
 
 export class PrincipalQuota {
-  /** The principal, followed by the address of an anonymous client. Empty for a webhook. */
+  /** The principal, followed by the address of an anonymous client or by `tickets`. Empty for a webhook. */
   readonly owner: string
   readonly #defaults: QuotaLimits
   readonly #buckets: Readonly<Record<QuotaDimension, Bucket>>
@@ -153,7 +153,12 @@ const UNIT_LABELS = {
 interface MeteredCaller {
   readonly principal: string
   readonly isAnonymous: boolean
-  readonly permissions: { readonly quota?: Quota | undefined; readonly isFree: boolean }
+  readonly permissions: {
+    readonly quota?: Quota | undefined
+    readonly isQuotaWaived?: boolean
+    readonly isFree: boolean
+    readonly ended: Problem | null
+  }
 }
 
 export class QuotaRegistry {
@@ -181,12 +186,17 @@ export class QuotaRegistry {
   /** Returns null if no quota applies. The admin key is exempt, so that an operator can always regain access. */
   ofCaller(caller: MeteredCaller, addressOf: () => string): PrincipalQuota | null {
     if (caller.principal === ADMIN_PRINCIPAL) return null
-    const { quota, isFree } = caller.permissions
+    const { quota, isQuotaWaived, isFree, ended } = caller.permissions
     // Check whether any quota applies before looking up the client address, because the lookup requires a system call.
     if (!this.needsTracking(quota, isFree)) return null
-    return this.of(caller.isAnonymous ? `${caller.principal} ${addressOf()}` : caller.principal, quota)
+    if (caller.isAnonymous) return this.of(`${caller.principal} ${addressOf()}`)
+    if (isQuotaWaived === true && quota !== undefined) return this.of(`${caller.principal} tickets`)
+    // A credential that has ended does not know the key's quota, which the key's other secrets still use.
+    if (ended !== null) return this.#allowances.get(caller.principal) ?? null
+    return this.of(caller.principal, quota)
   }
 
+  /** Returns the usage of `who`, and applies `own` to all of its connections. */
   of(who: string, own?: Quota): PrincipalQuota {
     const known = this.#allowances.get(who)
     known?.renew(own)

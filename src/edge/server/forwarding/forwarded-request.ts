@@ -19,6 +19,7 @@ import {
   restoreIdleTimeout,
   formatTraceparent,
   FORWARDED_HEADER,
+  QueryParams,
 } from '../../http/index.ts'
 import { type BodyMemoryBudget, Deadline, type DeadlineList } from '../../operations/index.ts'
 import { ResponseRelay } from './relay.ts'
@@ -117,6 +118,7 @@ export class ForwardedRequest extends Deadline {
   async run(onEnd: () => void): Promise<Response> {
     const { request, headers } = this.#call
     const share = this.#context.bodyMemory.reserve()
+    const unwatch = this.#watchLongPoll()
     let hasResponse = false
     try {
       const body = await this.#readBody(share)
@@ -129,11 +131,25 @@ export class ForwardedRequest extends Deadline {
     } catch (error) {
       return problemResponse(this.#refusal ?? this.#connectionProblem(error))
     } finally {
+      unwatch?.()
       share.end()
       if (!hasResponse || this.#relay === null) {
         this.#end(onEnd)
       }
     }
+  }
+
+  /** Ends a long poll with its credential. The leader knows the API key, but not which of its secrets the client has. */
+  #watchLongPoll(): (() => void) | null {
+    const { caller, queryText } = this.#call
+    if (QueryParams.valueIn(queryText, 'wait') === null) return null
+    const check = (): void => {
+      const { ended } = caller.permissions
+      if (ended?.status === 401) this.#abandon(this.#isWrite && this.#isSent ? ended.with({}, 'unknown') : ended)
+    }
+    check()
+    // A forwarded request does not count against the `waiting` quota.
+    return this.#context.gate.watch(caller.withQuota(null), check)
   }
 
   /** Prepares the request for a broker shutdown, which will happen within `drainMs`. */
