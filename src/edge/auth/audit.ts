@@ -28,6 +28,8 @@ export interface AuditEntry extends AuditDetails {
   readonly code?: string
   /** The request id, which also appears in the broker log and the response. */
   readonly requestId?: string
+  /** The id of the API key in a credential that was rejected. The client has not proven that it has this key. */
+  readonly presentedKey?: string
 }
 
 /**

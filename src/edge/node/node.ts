@@ -226,10 +226,12 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   const gate = new RequestAuthenticator(broker, clock, adminKey, link?.marks, tokens)
   const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)
   const budgets = memoryBudgetsFor(availableMemoryBytes(), config.requestBytesMax)
+  const quotas = createQuotas(config, systemClock)
   const push = startPush(
     {
       broker,
       gate,
+      quotas: quotas.quotas,
       audit,
       proxies,
       clock,
@@ -258,7 +260,6 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     pushConnections: { used: push.connectionCount, max: config.pushConnectionsMax },
   }))
   const spans = createSpanExporter(config, broker, events, metrics)
-  const quotas = createQuotas(config, systemClock)
   const { bodyMemory } = server.open(broker, {
     monitor,
     searches,
@@ -488,7 +489,7 @@ async function startBroker(
 function startPush(
   parts: Pick<
     PushServerOptions,
-    'broker' | 'gate' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'peers' | 'bufferedBytesMax'
+    'broker' | 'gate' | 'quotas' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'peers' | 'bufferedBytesMax'
   >,
   config: Config,
 ): PushServer {

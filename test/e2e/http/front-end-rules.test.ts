@@ -355,3 +355,54 @@ test('revoking a key lists the schedules that it has defined', async () => {
   const { out, err } = await admin.broker.cli('key', 'revoke', use.key.split('_')[1], '--key-file', keyFile)
   expect(out + err).toContain('naru schedule delete left')
 })
+
+test.each(['revoked', 'expired'])(
+  'audits the id of a key that is %s, on every transport and in a ticket',
+  async (how) => {
+    const use = await prepare()
+    const id = use.key.split('_')[1]
+    const { url } = (await (await request(use, 'POST', '/v1/tickets', { topics: [use.topic] })).json()) as {
+      url: string
+    }
+    await (how === 'revoked' ? call('DELETE', `/keys/${id}`) : call('PATCH', `/keys/${id}`, { expiresAt: 1 }))
+    const acts = [
+      ...FRONT_ENDS.map((frontEnd) => () => frontEnd.write!(use, 'x').catch(() => false)),
+      () => fetch(use.broker.url + url),
+      () => exchange(admin, [{ op: 'hello', token: use.key }]),
+    ]
+    for (const act of acts) expect(await audited(act)).toMatchObject([{ presentedKey: id }])
+  },
+)
+
+test('warns when a key that is created, changed or rotated has already expired', async () => {
+  const warned = { warnings: [expect.stringContaining('expired at 1970')] }
+  const grants = [{ actions: ['read'], topics: ['t'] }]
+  const created = await call('POST', '/keys', {
+    name: 'seconds',
+    grants,
+    expiresAt: Math.floor(Date.now() / 1_000) + 60,
+  })
+  const path = `/keys/${created.id}`
+  expect([created, await call('POST', `${path}/rotate`), await call('PATCH', path, { name: 'n' })]).toMatchObject([
+    warned,
+    warned,
+    warned,
+  ])
+  expect(await call('PATCH', path, { expiresAt: null })).not.toHaveProperty('warnings')
+})
+
+test("applies a key's quota to a WebSocket on which the key replaces a plain ticket", async () => {
+  const use = await prepare(ALL, { produceBytesPerS: 10 })
+  const { ticket } = (await (await request(use, 'POST', '/v1/tickets', { topics: [use.topic] })).json()) as {
+    ticket: string
+  }
+  await FRONT_ENDS[0].write!(use, LARGE)
+  const socket = new WebSocket(`${use.broker.url.replace('http', 'ws')}/v1/ws?ticket=${ticket}`)
+  const next = () => new Promise<string>((resolve) => (socket.onmessage = ({ data }) => resolve(data)))
+  await next()
+  socket.send(JSON.stringify({ op: 'hello', token: use.key }))
+  await next()
+  socket.send(JSON.stringify({ op: 'produce', id: 'p', topic: use.topic, records: [{ value: 1 }] }))
+  expect(await next()).toContain('"quota"')
+  socket.close()
+})

@@ -5,6 +5,8 @@ import {
   RequestAuthenticator,
   parseApiKey,
   generateApiKey,
+  QuotaRegistry,
+  describePresentedKey,
 } from '../../../src/edge/auth/index.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
 import { SimClock } from '../../sim/clock.ts'
@@ -146,4 +148,81 @@ test('a broker without a cluster lease rejects API keys with no-leader but accep
   expect([world.who(`Bearer ${key}`), world.who(`Bearer ${world.adminText}`)]).toEqual(['no-leader', 'key:admin-file'])
   world.member.hasLease = true
   expect(world.who(`Bearer ${key}`)).toBe(`key:${id}`)
+})
+
+/** Creates a key with a quota, and the ways in which its first secret can end at the time 3,000. */
+function createEndingKey() {
+  const world = new GateFixture()
+  const [text, quota] = [generateKeyText(), { produceBytesPerS: 100 }]
+  const { id, hash } = parseApiKey(text)!
+  const secrets = [{ hash, until: null }]
+  world.put({ id, secrets, quota })
+  const caller = world.gate.authenticate(`Bearer ${text}`) as AuthenticatedCaller
+  const ticket = (scope: Parameters<RequestAuthenticator['issueTicket']>[3]) =>
+    world.gate.authenticateTicket(world.gate.issueTicket(caller, ['t'], 60_000, scope)) as AuthenticatedCaller
+  const credentials = {
+    key: () => caller,
+    'plain ticket': () => ticket(null),
+    'scoped ticket': () => ticket({ actions: ['write'], keys: null, tags: null, subject: null }),
+  }
+  const endings = {
+    expiry: () => world.put({ id, secrets, quota, expiresAt: 3_000 }),
+    rotation: () =>
+      world.put({
+        id,
+        quota,
+        secrets: [
+          { hash: parseApiKey(generateKeyText(id))!.hash, until: null },
+          { hash, until: 3_000 },
+        ],
+      }),
+  }
+  const pass = (ms: number): void => {
+    world.now += ms
+    world.clock.pass(ms)
+  }
+  return { world, credentials, endings, pass }
+}
+
+for (const credential of ['key', 'plain ticket', 'scoped ticket'] as const) {
+  for (const ending of ['expiry', 'rotation'] as const) {
+    test.each(['before the request', 'during the request', 'without a cluster lease'])(
+      `ends the watched request of a ${credential} on time after a key ${ending} that was set %s`,
+      (when) => {
+        const { world, credentials, endings, pass } = createEndingKey()
+        if (when === 'before the request') endings[ending]()
+        const caller = credentials[credential]()
+        let hasEnded = false
+        world.gate.watch(caller, () => (hasEnded = caller.permissions.ended?.status === 401))
+        world.member.hasLease = when !== 'without a cluster lease'
+        if (when !== 'before the request') endings[ending]()
+        world.onAccess()
+        world.member.hasLease = true
+        pass(1_999)
+        expect(hasEnded).toBe(false)
+        pass(1)
+        expect(hasEnded).toBe(true)
+      },
+    )
+  }
+
+  test(`the quota of a key stays when its ${credential} is used, renewed or has ended`, () => {
+    const { credentials, endings, pass } = createEndingKey()
+    const quotas = new QuotaRegistry({ requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 0, waiting: 0 }, () => 0)
+    const ofKey = quotas.ofCaller(credentials.key(), () => '')!
+    const caller = credentials[credential]()
+    const allowance = quotas.ofCaller(caller, () => '')!
+    caller.withQuota(allowance).renewQuota()
+    expect(allowance.rates.produceBytesPerS).toBe(credential === 'plain ticket' ? 0 : 100)
+    endings.rotation()
+    pass(2_000)
+    quotas.ofCaller(caller, () => '')
+    expect(ofKey.rates.produceBytesPerS).toBe(100)
+  })
+}
+
+test('does not report a secret that was sent in the place of a key id', () => {
+  expect(describePresentedKey(`AWS4-HMAC-SHA256 Credential=${generateKeyText()}/20270101/x/sqs/aws4_request`)).toEqual(
+    {},
+  )
 })

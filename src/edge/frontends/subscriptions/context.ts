@@ -1,6 +1,6 @@
 // The dependencies and state shared by all client WebSockets and event streams.
 
-import type { RequestAuthenticator } from '../../auth/index.ts'
+import type { QuotaRegistry, RequestAuthenticator } from '../../auth/index.ts'
 import type {
   BodyMemoryBudget,
   CoordinatorRouter,
@@ -22,6 +22,7 @@ export interface PushContext {
   readonly groups: GroupCoordinatorClient
   readonly queues: QueueCoordinatorClient
   readonly gate: RequestAuthenticator
+  readonly quotas?: QuotaRegistry | undefined
   readonly recorder: OperationRecorder
   readonly nodeId: number
   /** The memory budget for produce operations, which they share with HTTP request bodies. */

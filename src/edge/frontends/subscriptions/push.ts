@@ -10,7 +10,13 @@ import {
   type PeerNetwork,
 } from '../../../core/foundation/ports/index.ts'
 import { BATCHES_SUBPROTOCOL } from '../../../core/storage/record/index.ts'
-import type { AuditLog, AuthenticatedCaller, RequestAuthenticator, TrustedProxies } from '../../auth/index.ts'
+import type {
+  AuditLog,
+  AuthenticatedCaller,
+  QuotaRegistry,
+  RequestAuthenticator,
+  TrustedProxies,
+} from '../../auth/index.ts'
 import {
   fetchSessionCursor,
   COMMON_RESPONSE_HEADERS,
@@ -48,6 +54,7 @@ import type { PushContext } from './context.ts'
 export interface PushServerOptions {
   readonly broker: Broker
   readonly gate: RequestAuthenticator
+  readonly quotas?: QuotaRegistry | undefined
   /** The audit log in which denied requests are recorded. */
   readonly audit?: AuditLog | null
   /** The reverse proxies whose forwarding headers identify the client. Null if there are none. */
@@ -129,6 +136,7 @@ export class PushServer {
       groups: new GroupCoordinatorClient(broker, router),
       queues: new QueueCoordinatorClient(broker, router),
       gate,
+      quotas: options.quotas,
       recorder: new OperationRecorder('websocket', options),
       nodeId,
       bodyMemory: new BodyMemoryBudget(new DeadlineList()),

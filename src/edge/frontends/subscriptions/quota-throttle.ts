@@ -7,13 +7,13 @@ import type { PushContext } from './context.ts'
 const RECHECK_MS = 1_000
 
 export class PushQuotaThrottle {
-  readonly #allowance: PrincipalQuota | null
+  allowance: PrincipalQuota | null
   readonly #context: PushContext
   readonly #onResume: () => void
   #isThrottled = false
 
   constructor(allowance: PrincipalQuota | null, context: PushContext, onResume: () => void) {
-    this.#allowance = allowance
+    this.allowance = allowance
     this.#context = context
     this.#onResume = onResume
   }
@@ -25,10 +25,10 @@ export class PushQuotaThrottle {
 
   /** Charges sent bytes to the quota, and pauses sending if it is exceeded. */
   spend(bytes: number): void {
-    if (this.#allowance === null) return
-    this.#allowance.take('fetchBytes', bytes)
-    const waitMs = this.#allowance.waitMs('fetchBytes')
-    if (waitMs > 0 && !this.#isThrottled) void this.#pause(this.#allowance, waitMs)
+    if (this.allowance === null) return
+    this.allowance.take('fetchBytes', bytes)
+    const waitMs = this.allowance.waitMs('fetchBytes')
+    if (waitMs > 0 && !this.#isThrottled) void this.#pause(this.allowance, waitMs)
   }
 
   /** The pause ends early if the quota is raised. */

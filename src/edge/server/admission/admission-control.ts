@@ -3,16 +3,17 @@
 // is checked again asynchronously.
 
 import type { EventLogger, Meter } from '../../../core/foundation/ports/index.ts'
-import type {
-  AuditLog,
-  RequestAuthenticator,
-  AuthenticatedCaller,
-  PrincipalQuota,
-  QuotaRegistry,
-  AuthFailureThrottle,
-  TrustedProxies,
-  AuditDetails,
-  AuditEntry,
+import {
+  type AuditLog,
+  type RequestAuthenticator,
+  type AuthenticatedCaller,
+  type PrincipalQuota,
+  type QuotaRegistry,
+  type AuthFailureThrottle,
+  type TrustedProxies,
+  type AuditDetails,
+  type AuditEntry,
+  describePresentedKey,
 } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
 import {
@@ -41,6 +42,7 @@ import {
   authorizeRequest,
   authorizeAfterRefresh,
   extractCredential,
+  extractTicketParam,
   type AuthRequestInfo,
 } from './authorize.ts'
 
@@ -158,7 +160,7 @@ export class AdmissionController {
 
   #describe(
     found: RouteMatch | null,
-    { request, caller, connection }: HttpRequestContext,
+    { request, caller, connection, headers }: HttpRequestContext,
     response: Response,
     settings: Record<string, string> | null,
   ): AuditEntry {
@@ -166,6 +168,9 @@ export class AdmissionController {
     const code = problemOfResponse(response)?.code ?? null
     const location = response.headers.get('location')
     const requestId = response.headers.get(REQUEST_ID_HEADER)
+    const isUnauthenticated = isDenial(status) && caller === this.#deps.gate.unauthorizedCaller
+    const credential =
+      isUnauthenticated && (extractCredential(headers) ?? extractTicketParam(request.url.split('?')[1] ?? ''))
     return {
       principal: caller.principal,
       address: this.#clientAddressOf({ request, connection }),
@@ -174,6 +179,7 @@ export class AdmissionController {
       status,
       ...(code !== null && { code }),
       ...(requestId !== null && { requestId }),
+      ...(typeof credential === 'string' && describePresentedKey(credential)),
     }
   }
 

@@ -2,7 +2,7 @@
 // authenticate again to extend its session, but only as the same principal.
 
 import { ANONYMOUS_PRINCIPAL } from '../../../../core/cluster/metadata/index.ts'
-import type { AuthenticatedCaller, AuthFailureThrottle } from '../../../auth/index.ts'
+import { type AuthenticatedCaller, type AuthFailureThrottle, describePresentedKey } from '../../../auth/index.ts'
 import { Problem } from '../../../wire/index.ts'
 import { ErrorCode, Failure, SUCCESS } from '../protocol/errors.ts'
 import type { KafkaResponse } from '../protocol/frames.ts'
@@ -72,7 +72,15 @@ export class SaslExchange {
     if ((code !== 'token-invalid' && code !== 'token-expired') || !broker.member.hasLease)
       throw new ProtocolError(detail)
     const action = 'kafka:SaslAuthenticate'
-    recorder.audit({ principal: ANONYMOUS_PRINCIPAL, address, action, resource: {}, status: 401, code })
+    recorder.audit({
+      principal: ANONYMOUS_PRINCIPAL,
+      address,
+      action,
+      resource: {},
+      status: 401,
+      code,
+      ...describePresentedKey(authorization),
+    })
     if (strangers.waitMs(address) > 0)
       return new Failure('SASL_AUTHENTICATION_FAILED', 'Too many invalid credentials came from this address')
     if (code === 'token-invalid') strangers.recordFailure(address, authorization)

@@ -2,7 +2,7 @@
 // credential with a newer one for the same principal without reconnecting.
 
 import { limits } from '../../../../core/foundation/base/index.ts'
-import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import { type AuthenticatedCaller, describePresentedKey } from '../../../auth/index.ts'
 import type { JoinCommand } from '../../../../core/services/groups/index.ts'
 import { Problem } from '../../../wire/index.ts'
 import { isDenial } from '../../../operations/index.ts'
@@ -53,7 +53,8 @@ export class SocketAuthContext {
     if (!isDenial(problem.status)) return
     const { recorder } = this.#context
     const { resource = {} } = problem.numbers as { resource?: Readonly<Record<string, string>> }
-    recorder.audit({ ...this.#auditFields(op.op), resource, status: problem.status, code: problem.code })
+    const presented = op.op === 'hello' && describePresentedKey(op.token ?? '')
+    recorder.audit({ ...this.#auditFields(op.op), resource, status: problem.status, code: problem.code, ...presented })
   }
 
   #audited(caller: AuthenticatedCaller): AuthenticatedCaller {
@@ -92,7 +93,7 @@ export class SocketAuthContext {
    * and keeps the previous credential.
    */
   async reauthenticate(token: string): Promise<string | Problem> {
-    const { gate } = this.#context
+    const { gate, quotas } = this.#context
     const caller = await gate.authenticateWithRefresh(`Bearer ${token}`)
     if (caller instanceof Problem) return caller
     const { principal, isAnonymous } = this.#current
@@ -105,7 +106,10 @@ export class SocketAuthContext {
     }
     if (!this.#isEnded) {
       this.#unwatch()
-      this.#current = this.#audited(caller.withQuota(this.#current.allowance))
+      // A key that replaces one of its tickets does not inherit the ticket's exemption from the key's quota.
+      const own = this.#current.isTicket && !isAnonymous ? quotas?.ofCaller(caller, () => this.#address) : null
+      this.#current = this.#audited(caller.withQuota(own ?? this.#current.allowance))
+      this.#throttle.allowance = this.#current.allowance
       this.#unwatch = gate.watch(this.#current, this.#onAccessChanged)
       this.#onAccessChanged()
     }
