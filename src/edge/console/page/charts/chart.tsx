@@ -94,7 +94,7 @@ function dataOf({ times, values }: ChartSeries): uPlot.AlignedData {
 function optionsOf(element: HTMLElement, count: number, unit: Unit): uPlot.Options {
   const { format, steps }: { format: (value: number) => string; steps?: number[] } = UNITS[unit]
   const style = getComputedStyle(element)
-  const colour = (name: string): string => style.getPropertyValue(name)
+  const colour = (name: string): string => resolveColour(element, name)
   const axis = { stroke: colour('--muted'), font: `11px ${style.fontFamily}`, ticks: { show: false } }
   const grid = { stroke: colour('--line'), width: 1 }
   return {
@@ -120,6 +120,16 @@ function optionsOf(element: HTMLElement, count: number, unit: Unit): uPlot.Optio
       })),
     ],
   }
+}
+
+/** Returns the colour of a theme variable. The variable's own value is a `light-dark()`, which a canvas cannot use. */
+function resolveColour(element: HTMLElement, variable: string): string {
+  const probe = document.createElement('span')
+  probe.style.color = `var(${variable})`
+  element.append(probe)
+  const { color } = getComputedStyle(probe)
+  probe.remove()
+  return color
 }
 
 /** Formats the ticks of the time axis. Seconds appear only if some tick is not at a full minute. */
