@@ -8,6 +8,7 @@ import { sendJson } from '../api/request.ts'
 import { TimeSeriesChart } from '../charts/chart.tsx'
 import { buildChartSeries, useStats } from '../charts/series.ts'
 import { useAsyncAction } from '../parts/action.ts'
+import { liveNow } from '../parts/clock.ts'
 import { ConfirmButton } from '../parts/confirm-button.tsx'
 import { LabeledValue } from '../parts/figure.tsx'
 import { formatBytes, formatCount, formatCountWithNoun, formatDuration } from '../parts/format.ts'
@@ -56,7 +57,7 @@ function BrokerStatus({ broker }: { broker: Broker }) {
       {process && (
         <>
           <LabeledValue name="Version" value={process.version} />
-          <LabeledValue name="Uptime" value={formatDuration(Date.now() - Date.parse(process.startedAt))} />
+          <LabeledValue name="Uptime" value={formatDuration(liveNow() - Date.parse(process.startedAt))} />
           <LabeledValue
             name="Disk free"
             value={`${formatBytes(process.disk.freeBytes)} of ${formatBytes(process.disk.totalBytes)}`}

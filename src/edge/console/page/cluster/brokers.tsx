@@ -4,6 +4,7 @@
 import type { Broker, BrokerList } from '../../../../../openapi/client/types.gen.ts'
 import { apiPath } from '../api/urls.ts'
 import { usePolledResource } from '../api/polling.ts'
+import { liveNow } from '../parts/clock.ts'
 import { formatBytes, formatCount, formatDuration } from '../parts/format.ts'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { buildRouteLink } from '../router.ts'
@@ -57,5 +58,5 @@ function formatMemory({ memoryBytes }: Process): string {
 }
 
 function formatUptime({ startedAt }: Process): string {
-  return formatDuration(Date.now() - Date.parse(startedAt))
+  return formatDuration(liveNow() - Date.parse(startedAt))
 }

@@ -5,6 +5,7 @@ import { isInternalName } from '../../../../core/foundation/base/index.ts'
 import { Fragment } from 'preact'
 import { useState } from 'preact/hooks'
 import type { Finding, HealthCause, HealthNotice, HealthReport } from '../../../../../openapi/client/types.gen.ts'
+import { liveNow } from '../parts/clock.ts'
 import { formatDuration } from '../parts/format.ts'
 import { buildRouteLink } from '../router.ts'
 import { FINDING_KINDS, findingTarget } from './finding-targets.ts'
@@ -93,7 +94,7 @@ function SimilarCauses({ causes }: { causes: readonly HealthCause[] }) {
           <small class="muted">
             {isSingle &&
               since !== undefined &&
-              `for ${formatDuration(Math.max(Date.now() - Date.parse(since), 1_000))} · `}
+              `for ${formatDuration(Math.max(liveNow() - Date.parse(since), 1_000))} · `}
             <a href={`.${runbook}`}>Runbook</a>
           </small>
         </p>

@@ -2,6 +2,7 @@
 // check them.
 
 import type { Group, GroupPartition } from '../../../../../openapi/client/types.gen.ts'
+import { liveNow } from '../parts/clock.ts'
 import { formatTimeAgo, formatCount, formatCountWithNoun, formatDuration } from '../parts/format.ts'
 
 /** A member that has lag and has not committed for this long is reported as possibly stuck. */
@@ -14,7 +15,7 @@ export function totalLag(partitions: readonly GroupPartition[]): number {
   return partitions.reduce((sum, { lag }) => sum + (lag ?? 0), 0)
 }
 
-export function explainGroupLag(group: Group, now = Date.now()): string[] {
+export function explainGroupLag(group: Group, now = liveNow()): string[] {
   const { members, partitions, emptySince } = group
   // The members of other Kafka groups, such as those of Connect, share tasks instead of partitions.
   if (group.kafka !== undefined && group.kafka.protocolType !== 'consumer') return []

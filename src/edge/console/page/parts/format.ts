@@ -2,6 +2,7 @@
 // them.
 
 import { selectedTimeZone } from '../preferences.ts'
+import { liveNow } from './clock.ts'
 
 export function formatCount(value: number): string {
   return value.toLocaleString('en')
@@ -49,12 +50,12 @@ export function formatExactDuration(ms: number): string {
   return unit === undefined ? `${formatCount(ms)} ms` : `${formatCount(ms / unit[1])} ${unit[0]}`
 }
 
-export function formatTimeAgo(then: number, now = Date.now()): string {
+export function formatTimeAgo(then: number, now = liveNow()): string {
   const ms = now - then
   return ms < 1_000 ? 'just now' : `${formatDuration(ms)} ago`
 }
 
-export function formatTimeUntil(then: number, now = Date.now()): string {
+export function formatTimeUntil(then: number, now = liveNow()): string {
   return then - now < 1_000 ? 'now' : `in ${formatDuration(then - now)}`
 }
 

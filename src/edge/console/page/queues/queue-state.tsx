@@ -1,6 +1,7 @@
 // Names the states of a job, and formats the counts and the status of a queue for the queue lists and the queue screen.
 
 import type { JobCounts, Queue } from '../../../../../openapi/client/types.gen.ts'
+import { liveNow } from '../parts/clock.ts'
 import { formatCount } from '../parts/format.ts'
 
 /** The states of a job, by the name of their tab. */
@@ -41,7 +42,7 @@ export function isPushFailing({ push }: Queue): boolean {
   if (push.status.state === 'down' || push.pauseReason !== undefined) return true
   const { lastFailureAt, lastSuccessAt } = push.status
   if (lastFailureAt === null) return false
-  return lastFailureAt >= (lastSuccessAt ?? '') || Date.now() - Date.parse(lastFailureAt) < RECENT_FAILURE_MS
+  return lastFailureAt >= (lastSuccessAt ?? '') || liveNow() - Date.parse(lastFailureAt) < RECENT_FAILURE_MS
 }
 
 export function queueStatus(queue: Queue): { label: string; tone: 'good' | 'muted' | 'warn' | 'bad' } {

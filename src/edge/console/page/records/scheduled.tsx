@@ -9,6 +9,7 @@ import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { recordKeyText, parseRecordsResponse, type ConsoleRecord } from '../api/record.ts'
 import { useAsyncAction } from '../parts/action.ts'
+import { liveNow } from '../parts/clock.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { ConfirmDialog } from '../parts/confirm.tsx'
 import {
@@ -41,7 +42,7 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
   if (answer.scheduled.length === 0) return <NothingScheduled topic={topic} noun={noun} />
   const columns: readonly TableColumn<DelayedRecord>[] = [
     { title: `Delivery time (${timeZoneLabel()})`, cell: ({ deliverAt }) => formatDateTime(deliverAt).slice(0, -4) },
-    { title: 'Due in', kind: 'number', cell: ({ deliverAt }) => formatDuration(Math.max(deliverAt - Date.now(), 0)) },
+    { title: 'Due in', kind: 'number', cell: ({ deliverAt }) => formatDuration(Math.max(deliverAt - liveNow(), 0)) },
     ...(answer.scheduled.some(({ debounce }) => debounce !== undefined)
       ? [
           {

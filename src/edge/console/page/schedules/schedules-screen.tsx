@@ -8,6 +8,7 @@ import { usePolledResource } from '../api/polling.ts'
 import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { useAsyncAction } from '../parts/action.ts'
+import { liveNow } from '../parts/clock.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { ConfirmDialog } from '../parts/confirm.tsx'
 import { formatDateTime, formatDuration, timeZoneLabel } from '../parts/format.ts'
@@ -108,7 +109,7 @@ function NextRun({ schedule: { state, nextTimes } }: { schedule: ConsoleSchedule
   const times = nextTimes.map((time) => formatDateTime(time).slice(0, -4))
   return (
     <span title={times.join('\n')}>
-      {times[0]}, in {formatDuration(Math.max(nextTimes[0] - Date.now(), 0))}
+      {times[0]}, in {formatDuration(Math.max(nextTimes[0] - liveNow(), 0))}
     </span>
   )
 }

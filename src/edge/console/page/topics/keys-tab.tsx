@@ -6,6 +6,7 @@ import { usePolledResource } from '../api/polling.ts'
 import type { ConsoleRecord } from '../api/record.ts'
 import { ApiError, fetchHeaders } from '../api/request.ts'
 import { apiPath, withQueryParams } from '../api/urls.ts'
+import { liveNow } from '../parts/clock.ts'
 import { CopyButton } from '../parts/code-line.tsx'
 import { escapeBidiControls } from '../parts/format.ts'
 import { Icon } from '../parts/icon.tsx'
@@ -20,6 +21,7 @@ import { currentRoute, linkWithQuery, replaceRouteQuery } from '../router.ts'
 
 type ListedKey = RecordKeyList['keys'][number]
 
+const UNLISTED_KEY_REFRESH_MS = 5_000
 const PAGE_KEYS = 100
 
 const COLUMNS: readonly TableColumn<ListedKey>[] = [
@@ -117,10 +119,11 @@ async function fetchKeyValue(topic: string, name: string, isEncoded: boolean): P
   }
 }
 
-/** Shows the value of a key, and loads it again when the key's ETag in the list changes. */
+/** Shows the value of a key, and loads it again when the key's ETag in the list changes, or periodically if it is not listed. */
 function KeyPanel(props: { topic: string; name: string; isEncoded: boolean; listedEtag: string | undefined }) {
   const { topic, name, isEncoded, listedEtag } = props
   const [{ value, problem }, setRead] = useState<{ value?: KeyValue | null; problem?: Error }>({})
+  const version = listedEtag ?? Math.floor(liveNow() / UNLISTED_KEY_REFRESH_MS)
   useEffect(() => {
     let isCurrent = true
     fetchKeyValue(topic, name, isEncoded).then(
@@ -128,7 +131,7 @@ function KeyPanel(props: { topic: string; name: string; isEncoded: boolean; list
       (error: Error) => isCurrent && setRead({ problem: error }),
     )
     return () => (isCurrent = false)
-  }, [topic, listedEtag])
+  }, [topic, version])
   return (
     <aside class="panel" aria-label="Key">
       <header>

@@ -1,14 +1,15 @@
 // Lists who uses a topic, above the settings that can affect them.
 
 import { Fragment } from 'preact'
-import { useEffect, useState } from 'preact/hooks'
 import type { TopicUse, TopicUses } from '../../../../../openapi/client/types.gen.ts'
-import { fetchJson } from '../api/request.ts'
+import { usePolledResource } from '../api/polling.ts'
 import { apiPath } from '../api/urls.ts'
 import { formatCount } from '../parts/format.ts'
 import { linkToQueue } from '../queues/queue-paths.ts'
 import { buildRouteLink } from '../router.ts'
 
+/** The interval is long, because every broker takes part in the response. */
+const POLL_INTERVAL_MS = 60_000
 const SHOWN_USES_MAX = 30
 const LABELS: Partial<Record<TopicUse['kind'], string>> = {
   kafka: 'Kafka producers',
@@ -23,12 +24,8 @@ const LABELS: Partial<Record<TopicUse['kind'], string>> = {
 }
 
 export function TopicUseList({ topic }: { topic: string }) {
-  const [usage, setUsage] = useState<TopicUses | null>(null)
-  // Every broker takes part in the answer, so it is not polled. An older broker lacks the route.
-  useEffect(
-    () => void fetchJson<TopicUses>(apiPath`v1/topics/${topic}/uses`).then(setUsage, () => setUsage(null)),
-    [topic],
-  )
+  // Errors are not shown, because an older broker lacks the route.
+  const usage = usePolledResource<TopicUses>(apiPath`v1/topics/${topic}/uses`, POLL_INTERVAL_MS).answer
   const uses = usage?.uses.filter(({ kind }) => kind !== 'records') ?? []
   if (uses.length === 0) return null
   return (

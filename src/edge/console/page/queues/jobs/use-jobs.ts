@@ -5,18 +5,24 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import type { JobList } from '../../../../../../openapi/client/types.gen.ts'
 import { type ConsoleRecord, parseRecordsResponse } from '../../api/record.ts'
 import { fetchText } from '../../api/request.ts'
+import { lastTickAt } from '../../parts/clock.ts'
 
 export type Job = ConsoleRecord &
   Pick<JobList['jobs'][number], 'id' | 'failedAt' | 'attempts' | 'reason' | 'until' | 'receiver'>
 
 const PAGE_JOBS = 100
 const REQUESTS_PER_LOAD_MAX = 20
+/** A list is refreshed after this time for each request that it takes, so a long list costs no more than a short one. */
+const REFRESH_MS_PER_REQUEST = 3_000
 
 interface LoadedJobs {
   readonly path: string
   /** Null until the first load has ended. */
   readonly jobs: readonly Job[] | null
   readonly after: string | null
+  /** The number of pages that the user has asked for, and the number of requests that they took. */
+  readonly pages: number
+  readonly requests: number
   readonly problem: Error | null
 }
 
@@ -27,39 +33,29 @@ export interface JobPages extends LoadedJobs {
 }
 
 /**
- * Lists the jobs at `path`, which must have a query. The list is loaded again when `version` changes, unless it took
- * more than one request.
+ * Lists the jobs at `path`, which must have a query, and refreshes all loaded pages periodically. A list that takes one
+ * request is also refreshed as soon as `version` changes.
  */
 export function useJobs(path: string, version: string): JobPages {
-  const empty: LoadedJobs = { path, jobs: null, after: null, problem: null }
+  const empty: LoadedJobs = { path, jobs: null, after: null, pages: 0, requests: 0, problem: null }
   const [state, setState] = useState(empty)
   const [isLoading, setLoading] = useState(true)
-  const loads = useRef({ latest: 0, requests: 0, version }).current
+  const loads = useRef({ latest: 0, version }).current
   const loaded = state.path === path ? state : empty
-  const load = async (from: LoadedJobs): Promise<void> => {
+  const load = async (from: LoadedJobs, pages = from.pages + 1): Promise<void> => {
     const id = ++loads.latest
-    const jobs = [...(from.jobs ?? [])]
-    const wanted = jobs.length + PAGE_JOBS
-    let { after } = from
-    if (after === null) Object.assign(loads, { requests: 0, version })
+    const isCurrent = (): boolean => id === loads.latest
+    if (from === empty) loads.version = version
     setLoading(true)
+    let list = from
     try {
-      for (let left = REQUESTS_PER_LOAD_MAX; left > 0 && jobs.length < wanted; left--) {
-        const text = await fetchText(
-          `${path}&limit=${PAGE_JOBS}${after === null ? '' : `&after=${encodeURIComponent(after)}`}`,
-        )
-        if (id !== loads.latest) return
-        const page = parseRecordsResponse<{ jobs: Job[]; after: string | null }>(text)
-        loads.requests++
-        jobs.push(...page.jobs)
-        after = page.after
-        if (after === null) break
-      }
-      setState({ path, jobs, after, problem: null })
+      do list = await appendPage(list, isCurrent)
+      while (list.pages < pages && list.after !== null)
     } catch (error) {
-      if (id !== loads.latest) return
-      setState({ ...loaded, problem: error as Error })
+      list = { ...loaded, problem: error as Error }
     }
+    if (!isCurrent()) return
+    setState(list)
     setLoading(false)
   }
   useEffect(() => {
@@ -67,7 +63,33 @@ export function useJobs(path: string, version: string): JobPages {
     return () => void loads.latest++
   }, [path])
   useEffect(() => {
-    if (!isLoading && loads.requests <= 1 && loads.version !== version) void load(empty)
+    if (!isLoading && loaded.requests <= 1 && loads.version !== version) void load(empty)
   }, [version, isLoading])
+  useEffect(() => {
+    if (isLoading) return
+    const dueAt = Date.now() + REFRESH_MS_PER_REQUEST * Math.max(loaded.requests, 1)
+    const id = loads.latest
+    return lastTickAt.subscribe((now) => {
+      if (now >= dueAt && id === loads.latest) void load(empty, loaded.pages)
+    })
+  }, [state, isLoading])
   return { ...loaded, isLoading, loadMore: () => void load(loaded), reload: () => void load(empty) }
+}
+
+/** Returns `list` with one more page. It makes no further request once `isCurrent` returns false. */
+async function appendPage(list: LoadedJobs, isCurrent: () => boolean): Promise<LoadedJobs> {
+  const jobs = [...(list.jobs ?? [])]
+  const wanted = jobs.length + PAGE_JOBS
+  let { after, requests } = list
+  for (let left = REQUESTS_PER_LOAD_MAX; left > 0 && jobs.length < wanted && isCurrent(); left--) {
+    const text = await fetchText(
+      `${list.path}&limit=${PAGE_JOBS}${after === null ? '' : `&after=${encodeURIComponent(after)}`}`,
+    )
+    const page = parseRecordsResponse<{ jobs: Job[]; after: string | null }>(text)
+    requests++
+    jobs.push(...page.jobs)
+    after = page.after
+    if (after === null) break
+  }
+  return { path: list.path, jobs, after, pages: list.pages + 1, requests, problem: null }
 }
