@@ -84,6 +84,10 @@ export function renderTopicAndQueueSettingsPage(): string {
         ],
       ],
     ),
+    '`--strict` and `NARU_STRICT` cover `naru apply`, the `naru topic` commands `create`, `alter`, `resize`, `grow`, ' +
+      '`retire`, `trim` and `delete`, and the `naru queue` commands `create`, `order`, `push`, `stop-push`, `purge` and ' +
+      '`delete`. **They do not guard any other command.** The commands for groups, keys, schedules and webhooks, and ' +
+      '`naru queue discard`, behave the same with and without `NARU_STRICT`.',
     'Names that the caller may not list are omitted. If a broker does not answer in time, or the cluster is below feature ' +
       'level 10, the plan has the effect `uses-unknown`. A dry run does not check capacity limits.',
   )
