@@ -29,6 +29,11 @@ export function isSimulation(file: string): boolean {
   return file.startsWith('test/sim/')
 }
 
+/** Returns true for the unit tests that use a simulated clock, disk and network. */
+export function usesVirtualHost(file: string): boolean {
+  return /^test\/(core|edge\/(wire|frontends\/(kafka|subscriptions)))\//.test(file)
+}
+
 export function needsExecutable(file: string): boolean {
   return /^test\/(client|compat|conformance|e2e)\//.test(file)
 }

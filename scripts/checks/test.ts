@@ -9,7 +9,16 @@ import { join, relative } from 'node:path'
 import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../../test/support/host.ts'
 import { SKIPS_REPETITIONS } from '../../test/support/repetitions.ts'
 import { TEST_TIMEOUT_MS } from '../../test/support/test-timeout.ts'
-import { isInTier, isSimulation, needsExecutable, type Part, PARTS, selectByPath, type Tier } from './test-tiers.ts'
+import {
+  isInTier,
+  isSimulation,
+  needsExecutable,
+  type Part,
+  PARTS,
+  selectByPath,
+  type Tier,
+  usesVirtualHost,
+} from './test-tiers.ts'
 
 const ROOT = join(import.meta.dir, '../..')
 const BINARY = join(ROOT, 'dist/naru')
@@ -112,8 +121,6 @@ const skips: { reason: string; source: string }[] = []
 const UNIT_FILES = FILES.filter((file) => !needsExecutable(file) && !isSimulation(file))
 /** The full tier divides the cores between two steps, because each further process compiles the broker again. */
 const UNIT_LANES = tier === 'full' ? Math.ceil(BUSY_LANES / 2) : BUSY_LANES
-const usesVirtualHost = (file: string): boolean =>
-  /^test\/(core|edge\/(wire|frontends\/(kafka|subscriptions)))\//.test(file)
 /** These files leave no timers or sockets behind, so they share modules instead of compiling the broker once each. */
 const CORE_TESTS: Step = {
   name: 'unit tests without a host',
