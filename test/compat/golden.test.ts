@@ -10,6 +10,7 @@ import { findFreePort } from '../support/free-port.ts'
 import { CAN_SET_CLOCK, fakeClockEnvironment } from '../support/fake-time.ts'
 import { CLUSTER_RELEASES, LATER_RELEASES, type Release } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
+import { expectBackupHistory } from './golden/backup-history.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
 import { expectLevel6ShortLivedState, expectLevel6WorkContinues } from './golden/level-6-contents.ts'
@@ -25,6 +26,11 @@ import {
   expectLevel8WorkContinues,
 } from './golden/level-8-contents.ts'
 import { expectKafkaProducerState, expectLevel9Contents, expectLevel9WorkContinues } from './golden/level-9-contents.ts'
+import {
+  expectCancelledDelayedJob,
+  expectLevel10Contents,
+  expectLevel10WorkContinues,
+} from './golden/level-10-contents.ts'
 import { repetitions } from '../support/repetitions.ts'
 
 const HOUR_MS = 3_600_000
@@ -83,6 +89,13 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
       await Promise.all(brokers.map(expectLevel9Contents))
       await expectLevel9WorkContinues(brokers.at(-1)!)
       if (isRecent && !isRestored) await expectKafkaProducerState(brokers, manifest.level9)
+    }
+    if (release.featureLevel >= 10) {
+      await expectLevel10Contents(brokers)
+      if (isRecent) await expectCancelledDelayedJob(brokers.at(-1)!)
+      await expectLevel10WorkContinues(brokers.at(-1)!)
+      if (size === 'one' && end === 'stopped' && !isRestored)
+        await expectBackupHistory(brokers[0], join(folder, 'backup'))
     }
   } finally {
     await Promise.all(brokers.map((broker) => broker.kill()))

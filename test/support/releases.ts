@@ -17,6 +17,7 @@ export const RELEASES: readonly Release[] = [
   { version: '0.3.0', commit: '9edb2536', featureLevel: 7 },
   { version: '0.4.0', commit: '1d69dcf8', featureLevel: 8 },
   { version: '0.5.0', commit: 'd59f4b23', featureLevel: 9 },
+  { version: '0.6.0', commit: 'c4ad3c0a', featureLevel: 10 },
 ]
 
 /** The release that predates feature levels, replication and queues. */

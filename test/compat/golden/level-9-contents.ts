@@ -4,13 +4,9 @@
 import { expect } from 'bun:test'
 import type { BrokerProcess } from '../../support/broker-process.ts'
 import { encodeBatch } from '../../support/kafka/batches.ts'
-import {
-  addPartitionsRequest,
-  firstError,
-  type Session,
-  transactionalProduceRequest,
-} from '../../support/kafka/transactions.ts'
-import { kafkaPortOf, produceRequest, WireClient } from '../../support/kafka/wire-client.ts'
+import { addPartitionsRequest, type Session, transactionalProduceRequest } from '../../support/kafka/transactions.ts'
+import { produceRequest } from '../../support/kafka/wire-client.ts'
+import { sendKafka } from './kafka-requests.ts'
 import { expectEventually, readValues, type Records } from './reading.ts'
 
 export interface Level9Manifest {
@@ -103,20 +99,4 @@ function produceFirstBatch(brokers: BrokerProcess[], producerId: number) {
     'Produce',
     produceRequest('kafka-plain', encodeBatch(['a', 'b'], { producerId, sequence: 0 }), 0),
   )
-}
-
-/** Versions that every release with a Kafka listener serves. */
-const VERSIONS = { InitProducerId: 4, Produce: 9, OffsetCommit: 8, AddPartitionsToTxn: 3, EndTxn: 3 }
-
-/** Sends a request to each broker in turn, until the leader or coordinator accepts it. */
-async function sendKafka(brokers: BrokerProcess[], api: keyof typeof VERSIONS, body) {
-  let turn = 0
-  let response
-  const send = async () => {
-    using client = WireClient.connect(kafkaPortOf(brokers[turn++ % brokers.length]))
-    response = await client.send(api, body, VERSIONS[api])
-    return firstError(response)
-  }
-  await expectEventually(send, { errorCode: 0 })
-  return response
 }

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { releasedBinary } from '../../support/released.ts'
 import { LATER_RELEASES } from '../../support/releases.ts'
+import { writeBackupHistory } from './backup-history.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './brokers.ts'
 import { writeContents } from './contents.ts'
 
@@ -34,9 +35,10 @@ for (const [size, end] of SHAPES) {
       const { voters } = await brokers[0].call<{ voters: number[] }>('GET', '/v1/cluster')
       return voters.length === brokers.length
     })
+    const hasBackup = release.featureLevel >= 6 && size === 'one' && end === 'stopped'
+    if (hasBackup && release.featureLevel >= 10) await writeBackupHistory(brokers[0], join(folder, 'backup'))
     await Bun.write(join(folder, 'manifest.json'), JSON.stringify(await writeContents(brokers, release.featureLevel)))
-    if (release.featureLevel >= 6 && size === 'one' && end === 'stopped')
-      await $`${binary} backup create ${join(folder, 'backup')} --server ${brokers[0].url}`.quiet()
+    if (hasBackup) await $`${binary} backup create ${join(folder, 'backup')} --server ${brokers[0].url}`.quiet()
     await Promise.all(brokers.map((broker) => (end === 'stopped' ? broker.stop() : broker.kill())))
     await $`tar -C ${folder} --owner=0 --group=0 -cSf - . | gzip -9n > ${tarballPath(release, size, end)}`
   } finally {

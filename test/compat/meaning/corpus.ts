@@ -247,8 +247,16 @@ function* controlCases(): Iterable<Case> {
   const cancel = json('POST', `${QUEUE}/cancel`, { partition: 0, offset: 0 })
   const order = json('POST', `${QUEUE}/order`, { order: 'key' })
   yield { name: 'cancel and reorder', steps: [SEED, json('PUT', QUEUE, {}), cancel, cancel, order] }
+  const job = { value: 1, headers: { 'job-id': 'a' } }
+  const cancelAll = json('POST', `${QUEUE}/cancel`, { id: 'a', all: true })
+  yield { name: 'cancel by id', steps: [json('POST', RECORDS, [job, job]), json('PUT', QUEUE, {}), cancelAll, receive] }
+  for (const path of [TOPIC, QUEUE]) {
+    const dryRun = { method: 'DELETE', path: `${path}?dryRun=true` }
+    yield { name: `plan the deletion of ${path}`, steps: [SEED, json('PUT', QUEUE, {}), dryRun, receive] }
+  }
   for (const config of [{ keep: 'both' }, { keep: 'unfinished' }, { compactionLagMs: 1_000 }, { kafkaProducers: 'on' }])
     yield { name: `configure ${JSON.stringify(config)}`, steps: [json('PATCH', TOPIC, { config })] }
+  yield { name: 'set a partitioner', steps: [json('PATCH', TOPIC, { partitioner: 'murmur2' }), SEED] }
   const poll = { method: 'POST', path: `${MEMBER}/poll?limit=2` }
   const offsets = [{ topic: 'TOPIC', partition: 0, nextOffset: 2 }]
   const commit = (body: object): HttpStep => json('PUT', '/v1/groups/TOPIC/offsets', { ...body, offsets })
