@@ -61,6 +61,13 @@ describe.each(Object.entries(GAPS))('after %s', (_, appendGap) => {
     expect(fetchAt(3, version)).toMatchObject({ bytes: Buffer.alloc(0), hasWaited: true })
   })
 
+  test('rskafka, which cannot decode a marker, gets an empty batch', () => {
+    rig.send('ApiVersions', { clientSoftwareName: 'rskafka', clientSoftwareVersion: '0.6.0' }, 3)
+    const { bytes, ...seen } = fetchAt(1, 4)
+    expect(seen).toEqual({ error: null, values: [], nextOffset: 3, hasWaited: true })
+    expect({ attributes: bytes[22], count: bytes.readInt32BE(57) }).toEqual({ attributes: 0, count: 0 })
+  })
+
   test.each([
     [0, 0],
     [1, 3],

@@ -5,6 +5,8 @@
 // - In versions 5 to 10, an empty batch. kafka-go would deliver a marker as a record.
 // - In version 4, a batch whose only record is a marker below the gap, which the client discards as already read.
 //   kafka-python 2.0 would deliver any other marker, and crashes on an empty batch.
+//
+// rskafka also sends version 4, but cannot decode any marker. It names itself in ApiVersions, and gets an empty batch.
 
 import { assert } from '../../../../core/foundation/base/index.ts'
 import { BatchField, KafkaAttribute } from './batch-format.ts'
@@ -22,11 +24,16 @@ export interface Gap {
   readonly until: number
 }
 
-export function createGapBatch({ from, until }: Gap, leaderEpoch: number, fetchVersion: number): Uint8Array {
+export function createGapBatch(
+  { from, until }: Gap,
+  leaderEpoch: number,
+  fetchVersion: number,
+  softwareName: string | undefined,
+): Uint8Array {
   assert(from < until, 'a gap batch must advance the consumer')
   if (fetchVersion >= MARKER_FETCH_VERSION_MIN) return createBatch('marker', until - 1, until - 1, leaderEpoch)
   const lastOffset = Math.min(until - 1, from + DELTA_MAX)
-  return fetchVersion >= EMPTY_BATCH_FETCH_VERSION_MIN
+  return fetchVersion >= EMPTY_BATCH_FETCH_VERSION_MIN || softwareName === 'rskafka'
     ? createBatch('empty', from, lastOffset, leaderEpoch)
     : createBatch('marker', from - 1, lastOffset, leaderEpoch)
 }

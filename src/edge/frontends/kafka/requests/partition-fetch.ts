@@ -144,7 +144,8 @@ export class PartitionFetch {
     this.#knownGaps.note(gap, replica.startOffset)
     // Only a marker may follow records. Otherwise the next fetch passes the gap.
     if (this.#bytes > 0 && this.markerBytes === 0) return []
-    return [createGapBatch(gap, replica.epochAt(gap.until - 1), this.#call.header.version)]
+    const { header, session } = this.#call
+    return [createGapBatch(gap, replica.epochAt(gap.until - 1), header.version, session.softwareName)]
   }
 
   get #knownGaps(): KnownGaps {
