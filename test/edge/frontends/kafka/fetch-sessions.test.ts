@@ -90,3 +90,9 @@ test('at the memory limit, clients are served without a session until another se
   rig.pass(100)
   expect(openMany(3).findIndex(({ sessionId }) => sessionId === 0)).toBe(2)
 })
+
+test.each([-1, 0])('a full fetch without partitions returns at once with the epoch %d', (sessionEpoch) => {
+  expect(open().next({ sessionEpoch })).toEqual([])
+  expect(open().next({ sessionEpoch, ...listing([]) })).toEqual([])
+  expect(open().next({ sessionEpoch, ...listing([0]) })).toEqual(['0: 0', 'waited'])
+})

@@ -19,8 +19,11 @@ const SESSION_NOT_FOUND = new Failure('FETCH_SESSION_ID_NOT_FOUND')
 /** A survey may yield after this many partitions. */
 const SURVEY_STEP = 256
 
-export async function fetch(request: FetchRequest, call: Call): Promise<FetchResponse> {
-  const isFull = request.sessionEpoch <= 0
+export async function fetch(given: FetchRequest, call: Call): Promise<FetchResponse> {
+  const isFull = given.sessionEpoch <= 0
+  // A full fetch without partitions has nothing to wait for. A closing Java consumer sends one to end its session.
+  const isEmpty = isFull && given.topics.every(({ partitions }) => partitions.length === 0)
+  const request = isEmpty ? { ...given, maxWaitMs: 0 } : given
   const session = isFull ? replaceSession(request, call) : findSession(request, call)
   if (session instanceof Failure) return session
   if (session === null) return fetchListed(request, call)
