@@ -112,3 +112,14 @@ test('a producer continues after it has given up a first batch that was too larg
 test('a new group each minute stays below the notice of the limit until the first has become idle', () => {
   expect(limits.GROUP_IDLE_MS / 60_000).toBeLessThan(CAPACITY_NOTICE_SHARE * limits.GROUPS_MAX)
 })
+
+test("clearing a broker's throttle succeeds, and setting one fails", () => {
+  const alter = (...operations: number[]): string | null => {
+    const names = ['leader.replication.throttled.rate', 'follower.replication.throttled.rate']
+    const configs = operations.map((configOperation, i) => ({ name: names[i], configOperation, value: '1' }))
+    return rig.errorFrom('IncrementalAlterConfigs', { resources: [{ resourceType: 4, resourceName: '1', configs }] })
+  }
+  expect([alter(1, 1), alter(1, 0)]).toEqual([null, 'INVALID_REQUEST'])
+  rig.actAs('reader', [{ actions: ['read'], topics: ['t'] }])
+  expect(alter(1, 1)).toBe('CLUSTER_AUTHORIZATION_FAILED')
+})

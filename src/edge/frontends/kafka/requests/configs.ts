@@ -158,7 +158,7 @@ function applyOperation(operation: number, value: string | null, current?: Descr
   return [...(operation === Operation.append ? items.union(given) : items.difference(given))].join()
 }
 
-async function alterResources<Setting extends GivenSetting>(
+async function alterResources<Setting extends GivenSetting & { configOperation?: number }>(
   { resources, validateOnly }: { resources: (Resource & { configs: Setting[] })[]; validateOnly: boolean },
   call: Call,
   changesOf: (configs: Setting[], topic: TopicImage) => GivenSetting[] | Failure,
@@ -168,7 +168,10 @@ async function alterResources<Setting extends GivenSetting>(
     resourceType,
     resourceName: name,
     configs,
-  }: (typeof resources)[number]): Promise<TopicImage | Failure> => {
+  }: (typeof resources)[number]): Promise<TopicImage | Failure | null> => {
+    // A broker has no dynamic settings, so deleting one changes nothing. The reassignment tool clears throttles this way.
+    const onlyDeletes = configs.length > 0 && configs.every((one) => one.configOperation === Operation.delete)
+    if (resourceType === ResourceType.broker && onlyDeletes) return call.clusterDenial('getBroker')
     if (resourceType !== ResourceType.topic)
       return new Failure('INVALID_REQUEST', 'Only the settings of topics can be changed')
     if (distinctBy(configs, (one) => one.name).length < configs.length)
