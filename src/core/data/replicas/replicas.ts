@@ -9,7 +9,6 @@ import {
   type CorruptReplica,
   hasFeature,
   type PartitionImage,
-  resolveTopicConfig,
   type TopicConfigPatch,
   type TopicImage,
 } from '../../cluster/metadata/index.ts'
@@ -28,6 +27,7 @@ import { CreatedPartitionRegistry } from './partition-registry.ts'
 import { PartitionFolders } from './partition-folders.ts'
 import type { ReplicaContext } from './replica.ts'
 import { TopicRoutingTable } from './routing.ts'
+import { resolveReplicaConfig } from './replica-config.ts'
 import type { DataFolderRollbackStatus } from './start-history.ts'
 import { WatermarkCheckpoint } from './watermark-checkpoint.ts'
 
@@ -414,7 +414,7 @@ export class ReplicaManager {
     if (openCount < 0 && wanted.every(({ partition }) => localPartitions.has(partition)))
       this.#unopened.delete(topic.id)
     else this.#unopened.set(topic.id, topic)
-    const { config } = resolveTopicConfig(topic.config, this.#options.topicDefaults)
+    const config = resolveReplicaConfig(topic, this.#options.topicDefaults)
     for (const one of localPartitions.values()) one.configure(config)
     this.#configureKeyIndexes(topic, localPartitions.values())
     if (partitions.length === 0) {
@@ -563,7 +563,7 @@ export class ReplicaManager {
       const live = await Partition.open({
         nodeId,
         folder: this.#folders.inUse(topic.id, partition),
-        config: resolveTopicConfig(topic.config, topicDefaults).config,
+        config: resolveReplicaConfig(topic, topicDefaults),
         context: world,
         leaderEpoch,
         beginOffset: topic.begins?.[partition],

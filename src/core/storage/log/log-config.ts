@@ -7,6 +7,8 @@ export interface LogConfig {
   readonly cleanup: 'delete' | 'compact' | 'both'
   /** How long a tombstone is retained after compaction first processes it. */
   readonly deleteRetentionMs: number
+  /** If true, compaction retains a tombstone until a later record is compacted too. */
+  readonly keepsFinalTombstone?: boolean
   /** Maximum age of records, or -1 for no limit. */
   readonly retentionMs: number
   /** Size limit of the log, or -1 for no limit. */

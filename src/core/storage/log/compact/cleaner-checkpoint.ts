@@ -3,6 +3,8 @@
 //
 //   0 u32 CRC of the remaining bytes · 4 u64 end · 12 i64 nextHorizon, ms
 //
+// `nextHorizon` is negated if `isFinalTombstone` is set. To an older version, that makes one compaction due.
+//
 // The file is not synced. If it is lost or corrupt, the next compaction starts at the beginning of the log. It is
 // durably removed before a truncation, so that it never applies to records that were appended afterwards.
 //
@@ -16,6 +18,8 @@ export interface CleanerCheckpointFields {
   readonly end: number
   /** The earliest time at which a tombstone below `end` may be removed, or `NO_DELETE_HORIZON` if there is none. */
   readonly nextHorizon: number
+  /** Set if the only record that awaits its removal is a final tombstone. See `CompactionPlan.keepsFinalTombstone`. */
+  readonly isFinalTombstone?: true
 }
 
 export const NO_DELETE_HORIZON = Number.MAX_SAFE_INTEGER
@@ -49,7 +53,7 @@ export class CleanerCheckpoint {
     this.#fields = fields
     const bytes = new Uint8Array(FILE_BYTES)
     writeU64(bytes, 4, fields.end)
-    writeU64(bytes, 12, fields.nextHorizon)
+    writeU64(bytes, 12, fields.isFinalTombstone ? -fields.nextHorizon : fields.nextHorizon)
     writeU32(bytes, 0, this.#codec.crc32(bytes.subarray(4)))
     try {
       const file = this.#disk.open(this.#path, 'create')
@@ -81,6 +85,7 @@ export class CleanerCheckpoint {
       if (!(error instanceof DiskError)) throw error
     }
     if (count < FILE_BYTES || readU32(bytes, 0) !== this.#codec.crc32(bytes.subarray(4))) return EMPTY_CHECKPOINT
-    return { end: readU64(bytes, 4), nextHorizon: readI64(bytes, 12) }
+    const horizon = readI64(bytes, 12)
+    return { end: readU64(bytes, 4), nextHorizon: Math.abs(horizon), ...(horizon < 0 && { isFinalTombstone: true }) }
   }
 }

@@ -103,7 +103,7 @@ export class Compactor implements CompactionTarget {
    */
   isDue(upTo: number, stableEnd = Number.POSITIVE_INFINITY, overdueEnd = 0): boolean {
     if (this.#log.config.cleanup === 'delete' || !this.isReady) return false
-    const { end, nextHorizon } = this.#checkpoint.fields
+    const { end, nextHorizon, isFinalTombstone } = this.#checkpoint.fields
     let clean = 0
     let dirty = 0
     for (const { segment, end: segmentEnd } of this.sealedBelow(upTo)) {
@@ -111,6 +111,7 @@ export class Compactor implements CompactionTarget {
       else dirty += segment.bytes
     }
     if (dirty > 0 && (dirty >= clean || end < overdueEnd)) return true
+    if (dirty === 0 && isFinalTombstone && this.#log.config.keepsFinalTombstone === true) return false
     return clean > 0 && end <= stableEnd && this.#isReached(nextHorizon)
   }
 
@@ -141,6 +142,7 @@ export class Compactor implements CompactionTarget {
       stableEnd,
       nowMs: clock.now(),
       deleteRetentionMs: this.#log.config.deleteRetentionMs,
+      keepsFinalTombstone: this.#log.config.keepsFinalTombstone === true,
       identityFromMs: this.#log.appendedAtMax - identityMs,
       markersEnd,
       markersFromMs: this.#log.appendedAtMax - Math.max(identityMs, limits.TRANSACTION_MS_MAX),

@@ -1,0 +1,19 @@
+// Derives the configuration of a topic's replicas from its settings and from what its Kafka clients expect.
+
+import {
+  resolveTopicConfig,
+  type TopicConfig,
+  type TopicConfigPatch,
+  type TopicImage,
+} from '../../cluster/metadata/index.ts'
+import type { PartitionConfig } from '../../storage/partition/index.ts'
+
+export function resolveReplicaConfig(topic: TopicImage, defaults: TopicConfigPatch): TopicConfig & PartitionConfig {
+  const { config } = resolveTopicConfig(topic.config, defaults)
+  return {
+    ...config,
+    // Kafka leaves the last segment of an idle partition open unless `max.compaction.lag.ms` is set, so its last record
+    // stays. Clients such as Faust wait for that record when they restore a table.
+    keepsFinalTombstone: config.kafkaProducers === 'on' && config.compactionLagMsMax < 0,
+  }
+}

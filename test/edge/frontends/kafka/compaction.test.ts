@@ -1,0 +1,65 @@
+// Tests that the compacted topics of Kafka clients behave as they do on Kafka while they are idle.
+
+import { beforeEach, expect, spyOn, test } from 'bun:test'
+import { Compactor } from '../../../../src/core/storage/log/compact/compactor.ts'
+import { KafkaRig } from './kafka-rig.ts'
+
+const IDLE_MS = 20 * 60_000
+
+let rig: KafkaRig
+beforeEach(() => {
+  rig = new KafkaRig().start().create('t', 1, { cleanup: 'compact', segmentMs: 1_000, deleteRetentionMs: 300_000 })
+})
+
+function set(name: string, value: string): void {
+  const resources = [{ resourceType: 2, resourceName: 't', configs: [{ name, value }] }]
+  expect(rig.errorFrom('IncrementalAlterConfigs', { resources })).toBeNull()
+}
+
+function write(keys: readonly string[], value: string | null): void {
+  expect(
+    rig.write(
+      't',
+      keys.map((key) => ({ key, value })),
+    ),
+  ).toBeNumber()
+}
+
+function countCompactions(during: () => void): number {
+  using run = spyOn(Compactor.prototype, 'run')
+  during()
+  const { id } = rig.broker.image.topicNamed('t')!
+  return (run.mock.contexts as Compactor[]).filter(({ folder }) => folder.includes(id)).length
+}
+
+function readAfterIdling(): string[] {
+  rig.pass(IDLE_MS)
+  return rig.read('t').records.map(({ key, value }) => `${key}=${value}`)
+}
+
+test.each([
+  ['nothing', () => {}],
+  ['a transaction marker', () => rig.transact('t', [], 'commit')],
+])('only the final tombstone stays if %s follows it', (_, append) => {
+  write(['a', 'b', 'c'], '1')
+  write(['c', 'b'], null)
+  append()
+  expect(readAfterIdling()).toEqual(['a=1', 'b=null'])
+})
+
+test.each([
+  ['another record follows', () => write(['a'], '1')],
+  ['the topic asks for erasure', () => set('max.compaction.lag.ms', '60000')],
+  [
+    'Kafka producers have left',
+    () => rig.submit({ kind: 'alter-topic', name: 't', config: { kafkaProducers: 'off' } }),
+  ],
+])('the final tombstone causes no compaction, even after a restart, until %s', (_, release) => {
+  write(['a', 'b'], '1')
+  write(['b'], null)
+  expect(countCompactions(() => rig.pass(IDLE_MS))).toBe(1)
+  rig.restart()
+  expect(countCompactions(() => expect(readAfterIdling()).toEqual(['a=1', 'b=null']))).toBe(0)
+  release()
+  expect(readAfterIdling()).toEqual(['a=1'])
+})
