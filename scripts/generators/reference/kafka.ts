@@ -163,6 +163,12 @@ export function renderKafkaPage(): string {
       ['Kafka', '[Naru](topic-and-queue-settings.md)'],
       Array.from(MAPPED_SETTINGS, ([name, { key }]) => [inlineCode(name), inlineCode(key)]),
     ),
+    'A partition is compacted when half of the bytes in its closed segments are new. A lower ' +
+      '`min.cleanable.dirty.ratio` starts a compaction earlier, and a higher one is ignored. Each compaction makes the ' +
+      'next backup copy the partition again. An early compaction therefore waits ten seconds for each MiB of the ' +
+      'partition (about three hours for 1 GiB), counted from the previous compaction or the start of the broker. To ' +
+      'bound how long a deleted value stays, set `max.compaction.lag.ms`. Only Kafka clients can set the ratio, and ' +
+      '`naru export` omits it.',
     '## Partitioners',
     'A topic maps keys to partitions with one of these functions. Kafka clients choose partitions themselves, ' +
       'so the topic must follow them.',

@@ -130,6 +130,7 @@ export { retentionPeriodMs, retentionSizeBytes } from './topics/keeping.ts'
 export {
   KAFKA_MESSAGE_BYTES_MAX,
   KAFKA_SETTING_CHARS_MAX,
+  DIRTY_RATIO_SETTING,
   KAFKA_TOPIC_SCHEMA,
   kafkaFieldsOf,
 } from './kafka-topic-fields.ts'

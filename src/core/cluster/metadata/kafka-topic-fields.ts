@@ -5,6 +5,7 @@ import { isPartitioner, limits, type Partitioner, schema } from '../../foundatio
 
 const { isCount, isObject, listOf, objectWith, optional, stringUpTo } = schema
 
+export const DIRTY_RATIO_SETTING = 'min.cleanable.dirty.ratio'
 export const KAFKA_SETTING_CHARS_MAX = 256
 export const PARTITIONER_CHANGES_MAX = 16
 export const KAFKA_SETTINGS_MAX = 64

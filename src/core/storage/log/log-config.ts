@@ -9,6 +9,8 @@ export interface LogConfig {
   readonly deleteRetentionMs: number
   /** If true, compaction retains a tombstone until a later record is compacted too. */
   readonly keepsFinalTombstone?: boolean
+  /** The share of uncompacted bytes above which a compaction may run early. At one half, it is due in any case. */
+  readonly dirtyRatioMin?: number
   /** Maximum age of records, or -1 for no limit. */
   readonly retentionMs: number
   /** Size limit of the log, or -1 for no limit. */

@@ -63,3 +63,33 @@ test.each([
   release()
   expect(readAfterIdling()).toEqual(['a=1'])
 })
+
+const KEYS = Array.from({ length: 1_000 }, (_, i) => `key-${i}`)
+
+test.each([
+  ['0', 900],
+  ['0.01', 900],
+  ['0.3', 1_000],
+])('with min.cleanable.dirty.ratio=%s, deleting 100 of 1,000 keys leaves %d values', (ratio, count) => {
+  write(KEYS, 'value')
+  rig.pass(IDLE_MS)
+  set('min.cleanable.dirty.ratio', ratio)
+  write(KEYS.slice(0, 100), null)
+  expect(readAfterIdling().filter((record) => record.endsWith('=value'))).toHaveLength(count)
+})
+
+test('a ratio of 0 compacts a partition of 18 MiB at most every three minutes, and never while it is idle', () => {
+  set('min.cleanable.dirty.ratio', '0')
+  set('compression.type', 'uncompressed')
+  for (const key of KEYS.slice(0, 36)) write([key], 'x'.repeat(512 * 1024))
+  rig.pass(IDLE_MS)
+  const count = countCompactions(() => {
+    for (let ms = 0; ms < 9 * 60_000; ms += 10_000) {
+      write(['hot'], '1')
+      rig.pass(10_000)
+    }
+  })
+  expect(count).toBeOneOf([2, 3])
+  rig.pass(IDLE_MS)
+  expect(countCompactions(() => rig.pass(IDLE_MS))).toBe(0)
+})

@@ -3,7 +3,7 @@
 // the log only to swap segments.
 //
 // Compaction is due when the dirty segments are at least as large as the clean ones, or when tombstones can be removed.
-// A failed compaction is retried with exponential backoff.
+// A low `dirtyRatioMin` adds early compactions, at a limited rate. A failed compaction is retried with exponential backoff.
 
 import { assert, Backoff, limits } from '../../../foundation/base/index.ts'
 import type { LogCorruption } from '../corruption.ts'
@@ -22,6 +22,8 @@ import {
 
 const RETRY_MS_MIN = 60_000
 const RETRY_MS_MAX = 60 * 60_000
+/** The pause before an early compaction. Each one reads the whole log, and makes the next backup copy it again. */
+const EARLY_PAUSE_MS_PER_MIB = 10_000
 
 export interface CompactableLog {
   readonly folder: string
@@ -65,11 +67,14 @@ export class Compactor implements CompactionTarget {
   #begunEnd = 0
   readonly #backoff = new Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
   #notBeforeMs = Number.NEGATIVE_INFINITY
+  /** When the last run ended, or the log was opened. */
+  #idleSinceMs: number
 
   constructor(log: CompactableLog, context: LogContext, reader: LogReader) {
     this.#log = log
     this.#context = context
     this.#reader = reader
+    this.#idleSinceMs = context.clock.monotonic()
     this.#checkpoint = new CleanerCheckpoint(context, log.folder)
   }
 
@@ -110,9 +115,15 @@ export class Compactor implements CompactionTarget {
       if (segmentEnd <= end) clean += segment.bytes
       else dirty += segment.bytes
     }
-    if (dirty > 0 && (dirty >= clean || end < overdueEnd)) return true
+    if (dirty > 0 && (dirty >= clean || end < overdueEnd || this.#isDueEarly(dirty, clean + dirty))) return true
     if (dirty === 0 && isFinalTombstone && this.#log.config.keepsFinalTombstone === true) return false
     return clean > 0 && end <= stableEnd && this.#isReached(nextHorizon)
+  }
+
+  #isDueEarly(dirtyBytes: number, totalBytes: number): boolean {
+    const { dirtyRatioMin = 1 } = this.#log.config
+    const pauseMs = (totalBytes / 2 ** 20) * EARLY_PAUSE_MS_PER_MIB
+    return dirtyBytes > dirtyRatioMin * totalBytes && this.#context.clock.monotonic() >= this.#idleSinceMs + pauseMs
   }
 
   /**
@@ -168,6 +179,7 @@ export class Compactor implements CompactionTarget {
       return outcome
     } finally {
       this.#running = null
+      this.#idleSinceMs = clock.monotonic()
     }
   }
 
