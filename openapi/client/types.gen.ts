@@ -4736,6 +4736,10 @@ export type BackupCut = {
             [key: string]: string;
         };
         /**
+         * The times at which `message.timestamp.type` was changed, in Unix milliseconds.
+         */
+        timestampTypeChanges?: Array<number>;
+        /**
          * Attributes, tags and move tasks, if the topic is an SQS queue.
          */
         sqs?: {

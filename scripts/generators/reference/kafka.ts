@@ -1,5 +1,6 @@
 // The reference page for the Kafka listener, with the table of its differences from Apache Kafka.
 
+import { TIMESTAMP_TYPE_CHANGES_MAX } from '../../../src/core/cluster/metadata/kafka-topic-fields.ts'
 import { APIS } from '../../../src/edge/frontends/kafka/protocol/messages.gen.ts'
 import { MAPPED_SETTINGS } from '../../../src/edge/frontends/kafka/requests/topic-settings.ts'
 import { inlineCode, joinMarkdownBlocks, markdownTable } from './markdown.ts'
@@ -36,10 +37,13 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
       seenAs: /^CreateTopics with an internal name/,
     },
     {
+      text: 'Only Kafka clients can set `LogAppendTime`, and `naru export` omits it with a warning. HTTP readers get both times.',
+    },
+    {
       text:
-        '`LogAppendTime` applies when Kafka clients read, so a change also affects earlier records. HTTP readers ' +
-        'get both times. ' +
-        'Only Kafka clients can set it, and `naru export` omits it with a warning.',
+        'A change of `message.timestamp.type` applies to the records whose append time is later than the change, so the ' +
+        `boundary is as exact as the clocks of the brokers. A topic remembers up to ${TIMESTAMP_TYPE_CHANGES_MAX} changes. ` +
+        'A change that is made below feature level 11 also affects earlier records.',
     },
     {
       text: 'A replication factor above the number of brokers is accepted, and each broker gets one replica.',

@@ -133,6 +133,8 @@ export {
   DIRTY_RATIO_SETTING,
   KAFKA_TOPIC_SCHEMA,
   kafkaFieldsOf,
+  TIMESTAMP_TYPE_SETTING,
+  usesAppendTime,
 } from './kafka-topic-fields.ts'
 export { isReservedName, validateKafkaFieldsLevel } from './topics/kafka-topics.ts'
 export { type PreviewableTopicCommand, previewTopicCommand } from './topics/preview.ts'

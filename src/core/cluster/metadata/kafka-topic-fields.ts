@@ -6,6 +6,8 @@ import { isPartitioner, limits, type Partitioner, schema } from '../../foundatio
 const { isCount, isObject, listOf, objectWith, optional, stringUpTo } = schema
 
 export const DIRTY_RATIO_SETTING = 'min.cleanable.dirty.ratio'
+export const TIMESTAMP_TYPE_SETTING = 'message.timestamp.type'
+export const TIMESTAMP_TYPE_CHANGES_MAX = 64
 export const KAFKA_SETTING_CHARS_MAX = 256
 export const PARTITIONER_CHANGES_MAX = 16
 export const KAFKA_SETTINGS_MAX = 64
@@ -19,6 +21,8 @@ export interface KafkaTopicFields {
   readonly partitionerChanges?: readonly { readonly from: Partitioner; readonly changedAt: number }[] | undefined
   /** The Kafka settings that `config` cannot express, as a client has spelled them. Never empty. */
   readonly kafkaSettings?: Readonly<Record<string, string>> | undefined
+  /** The times at which the topic has switched between the two timestamp types, oldest first (feature level 11). */
+  readonly timestampTypeChanges?: readonly number[] | undefined
 }
 
 const isSettingText = stringUpTo(KAFKA_SETTING_CHARS_MAX)
@@ -38,6 +42,7 @@ export const KAFKA_TOPIC_SCHEMA = {
   partitionerChanges: optional(
     listOf(objectWith({ from: isPartitioner, changedAt: isCount }), PARTITIONER_CHANGES_MAX),
   ),
+  timestampTypeChanges: optional(listOf(isCount, TIMESTAMP_TYPE_CHANGES_MAX)),
   kafkaSettings: optional(
     (value): value is Readonly<Record<string, string>> =>
       isKafkaSettingsPatch(value) && Object.values(value).every(isSettingText),
@@ -49,10 +54,21 @@ export function kafkaFieldsOf({
   partitioner = 'naru',
   partitionerChanges,
   kafkaSettings = {},
+  timestampTypeChanges,
 }: KafkaTopicFields): KafkaTopicFields {
   return {
     ...(partitioner !== 'naru' && { partitioner }),
     ...(partitionerChanges && { partitionerChanges }),
     ...(Object.keys(kafkaSettings).length > 0 && { kafkaSettings }),
+    ...(timestampTypeChanges && { timestampTypeChanges }),
   }
+}
+
+/** Whether Kafka clients get `appendedAt` as the timestamp of a record. Without it, returns the current setting. */
+export function usesAppendTime(topic: KafkaTopicFields | null, appendedAt = Infinity): boolean {
+  let isAppendTime = topic?.kafkaSettings?.[TIMESTAMP_TYPE_SETTING] === 'LogAppendTime'
+  if (topic?.timestampTypeChanges === undefined) return isAppendTime
+  // Undo each change that came after the append.
+  for (const changedAt of topic.timestampTypeChanges) if (appendedAt <= changedAt) isAppendTime = !isAppendTime
+  return isAppendTime
 }

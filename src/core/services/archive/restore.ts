@@ -408,7 +408,7 @@ export class ArchiveRestoreJob {
         replicationFactor,
         config,
         ...(topic.sqs && { sqs: topic.sqs }),
-        ...kafkaFieldsOf({ ...topic, partitionerChanges: undefined }),
+        ...kafkaFieldsOf({ ...topic, partitionerChanges: undefined, timestampTypeChanges: undefined }),
       } as const
       return this.#retryUntil('created', () => submit(command))
     }

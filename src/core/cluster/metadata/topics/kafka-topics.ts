@@ -11,6 +11,8 @@ import {
   kafkaFieldsOf,
   type KafkaTopicFields,
   PARTITIONER_CHANGES_MAX,
+  TIMESTAMP_TYPE_CHANGES_MAX,
+  usesAppendTime,
 } from '../kafka-topic-fields.ts'
 
 export const KAFKA_PARTITIONS_MESSAGE =
@@ -36,8 +38,12 @@ export function isReservedName(image: ClusterImage, name: string): boolean {
 /** The sender of a command must check this too, because an older controller would ignore the fields. */
 export function validateKafkaFieldsLevel(
   image: ClusterImage,
-  given: KafkaChanges & Pick<KafkaTopicFields, 'partitionerChanges'>,
+  given: KafkaChanges & Pick<KafkaTopicFields, 'partitionerChanges' | 'timestampTypeChanges'>,
 ): InvalidField[] {
+  if (given.timestampTypeChanges !== undefined && !hasFeature(image, 'timestampTypeChanges')) {
+    const message = 'requires feature level 11. Upgrade all brokers, then run `naru cluster upgrade`.'
+    return [{ pointer: '/timestampTypeChanges', code: 'unknown', message }]
+  }
   if (hasFeature(image, 'kafkaTopics')) return []
   const message = 'requires feature level 10. Upgrade all brokers, then run `naru cluster upgrade`.'
   return (['partitioner', 'partitionerChanges', 'kafkaSettings', 'assignments'] as const)
@@ -46,24 +52,46 @@ export function validateKafkaFieldsLevel(
 }
 
 /** Returns the fields of a topic after a command. `topic` is null if the command creates it. */
-export function changeKafkaFields(topic: TopicImage | null, changes: KafkaChanges, now: number): KafkaTopicFields {
+export function changeKafkaFields(
+  image: ClusterImage,
+  topic: TopicImage | null,
+  changes: KafkaChanges,
+  now: number,
+): KafkaTopicFields {
   const from = topic?.partitioner ?? 'naru'
   const { partitioner = from } = changes
   const settings = Object.entries({ ...topic?.kafkaSettings, ...changes.kafkaSettings }).filter(
     (entry): entry is [string, string] => entry[1] !== null,
   )
+  const kafkaSettings = Object.fromEntries(settings.slice(-KAFKA_SETTINGS_MAX))
+  const switchesType = topic !== null && usesAppendTime(topic) !== usesAppendTime({ kafkaSettings })
   return kafkaFieldsOf({
     partitioner,
     partitionerChanges:
       topic === null || partitioner === from
         ? topic?.partitionerChanges
         : [...(topic.partitionerChanges ?? []), { from, changedAt: now }].slice(-PARTITIONER_CHANGES_MAX),
-    kafkaSettings: Object.fromEntries(settings.slice(-KAFKA_SETTINGS_MAX)),
+    kafkaSettings,
+    timestampTypeChanges:
+      switchesType && hasFeature(image, 'timestampTypeChanges')
+        ? addTimestampTypeChange(topic, now)
+        : topic?.timestampTypeChanges,
   })
 }
 
+/** A full list loses its two oldest changes, which affects only the records that were appended between them. */
+function addTimestampTypeChange({ timestampTypeChanges: changes = [] }: TopicImage, now: number): number[] {
+  return [...changes.slice(changes.length < TIMESTAMP_TYPE_CHANGES_MAX ? 0 : 2), now]
+}
+
 export function withKafkaFields(topic: TopicImage, fields: KafkaTopicFields): TopicImage {
-  const { partitioner: _, partitionerChanges: _change, kafkaSettings: _settings, ...rest } = topic
+  const {
+    partitioner: _,
+    partitionerChanges: _change,
+    kafkaSettings: _settings,
+    timestampTypeChanges: _times,
+    ...rest
+  } = topic
   return { ...rest, ...kafkaFieldsOf(fields) }
 }
 

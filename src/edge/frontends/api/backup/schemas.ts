@@ -60,6 +60,10 @@ const TopicCutSchema = z.object({
     .optional()
     .describe('The previous partitioners, and when they were replaced.'),
   kafkaSettings: z.record(z.string(), z.string()).optional().describe('Settings as a Kafka client has declared them.'),
+  timestampTypeChanges: z
+    .array(z.int())
+    .optional()
+    .describe('The times at which `message.timestamp.type` was changed, in Unix milliseconds.'),
   sqs: z
     .record(z.string(), z.unknown())
     .optional()

@@ -54,7 +54,7 @@ interface BatchSummary {
 export class OutboundBatchWriter {
   /** The cost of the conversions since `take`. See `Work`. */
   work = 0
-  /** Whether the timestamps since `take` are append times. All records of such a batch have the same one. */
+  /** Whether the timestamps of the open batch are append times. All records of such a batch have the same one. */
   #hasAppendTimes = false
   /** The output is these chunks, which have `#chunkedBytes`, followed by `#bytes` up to `#at`. */
   #chunks: Uint8Array[] = []
@@ -80,6 +80,7 @@ export class OutboundBatchWriter {
 
   /** Adds a record, whose fields it may change. `appendedAt` replaces its timestamp. */
   add(record: RecordFieldSpans, leaderEpoch: number, appendedAt: number | null = null): void {
+    if (this.#hasAppendTimes !== (appendedAt !== null)) this.#closeBatch()
     this.#hasAppendTimes = appendedAt !== null
     if (appendedAt !== null) record.timestamp = appendedAt
     this.#isValueNull = (record.attributes & RecordAttribute.tombstone) !== 0

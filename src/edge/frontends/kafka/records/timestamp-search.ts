@@ -2,6 +2,7 @@
 // partition reads its batch headers. It remembers the highest timestamp of each range, and later searches read one range.
 
 import type { TimeSlicer } from '../../../../core/foundation/base/index.ts'
+import { type TopicImage, usesAppendTime } from '../../../../core/cluster/metadata/index.ts'
 import type { FetchRefusal } from '../../../../core/data/contracts/index.ts'
 import type { FetchSession } from '../../../../core/data/fetch/index.ts'
 import {
@@ -36,8 +37,8 @@ export interface TimestampSearch {
   /** The known ranges of the partition, for the session's isolation level. Concurrent searches share them. */
   readonly ranges: TimestampRange[]
   readonly slices: TimeSlicer
-  /** Whether the time of the append replaces the timestamp of each record. */
-  readonly byAppendTime: boolean
+  /** Determines for which records the time of the append replaces the timestamp. */
+  readonly topic: TopicImage | null
   /** Ends the search with a retriable error. The retry profits from the ranges that have been read. */
   isOverdue(): boolean
 }
@@ -67,7 +68,7 @@ async function scan(
   timestampMin: number,
   stopsAtFirst: boolean,
 ): Promise<TimestampMatch | FetchRefusal | null> {
-  const { session, ranges, slices, byAppendTime } = search
+  const { session, ranges, slices, topic } = search
   const [position] = session.positions
   const { codec } = session.host
   const reader = new RecordReader()
@@ -86,6 +87,7 @@ async function scan(
     let timestampMax = -Infinity
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
       if (recordCountOf(bytes, at) === 0) continue
+      const byAppendTime = usesAppendTime(topic, appendedAtOf(bytes, at))
       const highest = byAppendTime ? appendedAtOf(bytes, at) : maxTimestampOf(bytes, at)
       timestampMax = Math.max(timestampMax, highest)
       if (highest < timestampMin || baseOffsetOf(bytes, at) >= position.untilOffset) continue

@@ -48,8 +48,8 @@ export interface HandlerContext extends HandlerDeps {
   /** The member ids that have been issued but have not joined yet, oldest first. */
   readonly invitations: Set<string>
   readonly patterns: TopicPatterns
-  /** For each partition, the ranges of each isolation level and kind of timestamp. */
-  readonly timestampRanges: WeakMap<Replica, Map<string, TimestampRange[]>>
+  /** For each partition, the ranges of committed and of uncommitted reads. A change of the timestamp type discards them. */
+  readonly timestampRanges: WeakMap<Replica, { timestampType: string; byIsolation: TimestampRange[][] }>
   /** For each partition, the gaps of committed and of uncommitted reads. */
   readonly knownGaps: WeakMap<Replica, readonly [KnownGaps, KnownGaps]>
   /** When `kafka-commit-denied` was last logged. */

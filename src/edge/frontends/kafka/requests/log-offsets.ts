@@ -1,5 +1,6 @@
 // The requests that look up or move offsets in a partition's log: ListOffsets, OffsetForLeaderEpoch and DeleteRecords.
 
+import { usesAppendTime } from '../../../../core/cluster/metadata/index.ts'
 import { firstReusedOffset } from '../../../../core/foundation/base/index.ts'
 import { FetchSession } from '../../../../core/data/fetch/index.ts'
 import { Replica } from '../../../../core/data/replicas/index.ts'
@@ -11,7 +12,6 @@ import { findByTimestamp } from '../records/timestamp-search.ts'
 import type { Call } from './call.ts'
 import { READ_UNCOMMITTED } from './fetch.ts'
 import { findLeader, findTopic, NOT_LEADER } from './leaders.ts'
-import { usesAppendTime } from './topic-settings.ts'
 
 const SpecialTimestamp = { latest: -1, earliest: -2, highest: -3 } as const
 /** Less than the 30 seconds after which most clients give up a request. */
@@ -80,12 +80,13 @@ async function searchLog(call: Call, replica: Replica, query: OffsetQuery): Prom
   })
   if (!(session instanceof FetchSession)) return partitionFailure(session)
   try {
-    const byAppendTime = usesAppendTime(broker.image.topicById(replica.topicId))
-    const ranges = context.timestampRanges
-      .getOrInsertComputed(replica, () => new Map())
-      .getOrInsert(`${isUncommitted} ${byAppendTime}`, [])
+    const image = broker.image.topicById(replica.topicId)
+    const timestampType = `${usesAppendTime(image)} ${image?.timestampTypeChanges?.at(-1)}`
+    if (context.timestampRanges.get(replica)?.timestampType !== timestampType)
+      context.timestampRanges.set(replica, { timestampType, byIsolation: [[], []] })
+    const ranges = context.timestampRanges.get(replica)!.byIsolation[Number(isUncommitted)]
     const isOverdue = (): boolean => replica.hasEnded || call.session.isClosed || broker.monotonicMs() > deadlineMs
-    const search = { session, ranges, slices, isOverdue, byAppendTime }
+    const search = { session, ranges, slices, isOverdue, topic: image }
     const found = await findByTimestamp(search, timestamp === SpecialTimestamp.highest ? 'highest' : timestamp)
     if (found === null) return {}
     return 'kind' in found ? partitionFailure(found) : { ...found, ...withEpoch(replica, found.offset) }

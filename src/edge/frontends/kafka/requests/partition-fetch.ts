@@ -4,7 +4,7 @@
 // record. If it finds none, a gap batch moves the client to the end of the partition.
 
 import { assert } from '../../../../core/foundation/base/index.ts'
-import { findPartition, type TopicImage } from '../../../../core/cluster/metadata/index.ts'
+import { findPartition, type TopicImage, usesAppendTime } from '../../../../core/cluster/metadata/index.ts'
 import { FetchSession } from '../../../../core/data/fetch/index.ts'
 import type { Replica } from '../../../../core/data/replicas/index.ts'
 import {
@@ -33,7 +33,6 @@ import { compressBatches, RECORD_OVERHEAD_BYTES_MAX } from '../records/outbound-
 import type { Call } from './call.ts'
 import { KnownGaps } from './known-gaps.ts'
 import { NOT_LEADER } from './leaders.ts'
-import { usesAppendTime } from './topic-settings.ts'
 
 /** The bytes that are read between two chances to yield. Rounded up to a stored batch. */
 const STEP_BYTES = 512 * 1024
@@ -179,7 +178,8 @@ export class PartitionFetch {
     const { broker, context } = this.#call
     this.#offset = this.#knownGaps.skipDeleted(this.#offset, this.replica.startOffset)
     const config = broker.route(this.#topic.id)?.config
-    // Compaction and sparse cleaning could remove a record of a shared range. Shared ranges have no append times.
+    // Compaction and sparse cleaning could remove a record of a shared range.
+    // Below feature level 11, a change of the timestamp type would outdate it.
     this.#shares = config?.cleanup === 'delete' && config.keep === 'recent' && !usesAppendTime(this.#topic)
     this.#isFollowed = this.#shares && context.converted.noteReader(this.replica, this.#call.session, this.#offset)
     const session = await broker.openFetch({
@@ -297,7 +297,9 @@ export class PartitionFetch {
   #convertBatch(bytes: Uint8Array, at: number, inflated: Uint8Array | null): boolean {
     const { outbound, broker } = this.#call.context
     const leaderEpoch = leaderEpochOf(bytes, at)
-    const appendedAt = usesAppendTime(this.#topic) ? appendedAtOf(bytes, at) : null
+    // The timestamp type may have changed while the fetch was waiting.
+    const topic = broker.image.topicById(this.#topic.id) ?? this.#topic
+    const appendedAt = usesAppendTime(topic, appendedAtOf(bytes, at)) ? appendedAtOf(bytes, at) : null
     const bytesMax = this.#bytesLeft - RECORD_OVERHEAD_BYTES_MAX
     reader.open(bytes, at, broker.codec, inflated)
     reader.skipTo(this.#offset)

@@ -10,7 +10,12 @@ import {
   RESTORE_EPOCH_MARGIN,
   isInternalName,
 } from '../../../../core/foundation/base/index.ts'
-import { hasMark, type TopicImage, type TopicPartitionId } from '../../../../core/cluster/metadata/index.ts'
+import {
+  hasMark,
+  type TopicImage,
+  type TopicPartitionId,
+  usesAppendTime,
+} from '../../../../core/cluster/metadata/index.ts'
 import { Replica, type TopicRoutingTable } from '../../../../core/data/replicas/index.ts'
 import type { KafkaSequenceRule } from '../../../../core/storage/partition/index.ts'
 import { includesPartition, type SessionTransaction } from '../../../../core/services/transactions/index.ts'
@@ -29,7 +34,6 @@ import {
 import type { Call } from './call.ts'
 import { findLeader, findTopic, NOT_LEADER, UNKNOWN_PARTITION } from './leaders.ts'
 import { findTransaction, notInTransaction, usesTransactionEpochs } from './transactions.ts'
-import { usesAppendTime } from './topic-settings.ts'
 import { STEP_ELEMENTS } from '../protocol/field.ts'
 
 /** Kafka applies the timeout only to replication, so some clients send 0. Here it also covers the leader's sync. */
@@ -251,7 +255,7 @@ async function appendStored(
   // A failover can separate the parts of a batch, and a client computes each record's offset from the first.
   return {
     baseOffset: lastOffset - baseOffset + 1 === count ? baseOffset : -1,
-    logAppendTimeMs: usesAppendTime(outcome.topic) ? appendedAt : -1,
+    logAppendTimeMs: usesAppendTime(broker.image.topicNamed(name), appendedAt) ? appendedAt : -1,
   }
 }
 
