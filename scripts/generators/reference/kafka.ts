@@ -57,6 +57,12 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     { text: 'A reassignment cannot add a broker that is down, or leave fewer replicas than `min.insync.replicas`.' },
     {
       text:
+        'Cancelling a reassignment restores the previous replicas, but a new replica that has caught up is removed only ' +
+        'when all of them are in sync. It stays if one of their brokers has been removed from the cluster, or if the ' +
+        'reassignment began below feature level 11.',
+    },
+    {
+      text:
         "Settings without [a counterpart](#topic-settings) are ignored, and values are clamped to Naru's ranges. " +
         'The broker logs both as `kafka-settings-adjusted`. Ignored and equivalent values read back as declared. ' +
         'Clamped values and `unclean.leader.election.enable` read back as enforced.',

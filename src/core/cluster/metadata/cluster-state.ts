@@ -181,7 +181,7 @@ export class ClusterState {
     const topic = this.#topic(id)
     const at = positionOf(topic, partition)
     if (at < 0) throw new InapplicableRecordError(`partition ${partition} of topic ${id} does not exist`)
-    const before = topic.partitions[at]
+    const { replicasBefore: _replaced, ...before } = topic.partitions[at]
     const after = { ...before, ...known, ...(extra && { extra }) }
     // Share equal lists, which would otherwise take most of a partition's memory.
     after.replicas = reuseIfEqual(after.replicas, before.replicas)

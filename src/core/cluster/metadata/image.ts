@@ -34,6 +34,8 @@ export interface PartitionImage {
   readonly adding: readonly number[]
   /** The replicas that a reassignment will remove once all other replicas are in sync. Requires feature level 2. */
   readonly removing: readonly number[]
+  /** The replicas before the reassignment in progress. Absent if there is none. Requires feature level 11. */
+  readonly replicasBefore?: readonly number[]
   /**
    * The in-sync replicas. They have every committed record, and the leader waits for them before it commits new
    * records.
@@ -375,3 +377,7 @@ export const EMPTY_CLUSTER_IMAGE = new ClusterImage({
   access: OPEN_ACCESS_IMAGE,
   webhooks: WebhookImage.empty,
 })
+
+export function isReassigning({ adding, removing }: PartitionImage): boolean {
+  return adding.length + removing.length > 0
+}

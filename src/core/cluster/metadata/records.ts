@@ -146,6 +146,8 @@ const RECORD_SCHEMAS = {
     replicasWanted: optional(isPositiveInteger),
     adding: isNodes,
     removing: isNodes,
+    /** The replicas before the reassignment in progress. If absent, the partition has none. Requires feature level 11. */
+    replicasBefore: optional(isNodes),
     isr: isNodes,
     elr: isNodes,
     leader: nullable(isPositiveInteger),

@@ -148,6 +148,20 @@ group('reassignment', () => {
     expect(new Set(partitionAt(bench).isr)).toEqual(new Set(before))
   })
 
+  test.each([10, 11])('at level %d, a partition stores its previous replicas at most until the move ends', (level) => {
+    const bench = createCluster(1, FOUR_BROKERS, 1)
+    bench.put({ kind: 'feature-level-raised', level, raisedAt: 2 })
+    const [a] = partitionAt(bench).replicas
+    const [b, c, d] = [1, 2, 3, 4].filter((nodeId) => nodeId !== a)
+    bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [b, c] })
+    reportIsr(bench, [a, b])
+    bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [b, d] })
+    const [replayed] = bench.replayed(bench.machine.snapshot()).view().topicNamed('t')!.partitions
+    expect(replayed.replicasBefore).toEqual(level === 11 ? [a] : undefined)
+    reportIsr(bench, [a, b, d])
+    expect(partitionAt(bench)).not.toHaveProperty('replicasBefore')
+  })
+
   test('a partition that was reassigned to fewer replicas keeps that count across broker restarts, until the replication factor of the topic changes', () => {
     const bench = createCluster()
     const [a, b, c] = partitionAt(bench).replicas

@@ -6,7 +6,7 @@ import { isBugInjected, isResuming } from '../../../foundation/base/index.ts'
 import type { StateMachineDecision } from '../../../foundation/machine/index.ts'
 import type { BrokerReply } from '../reply-schemas.ts'
 import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
-import { type ClusterImage, findPartition, type PartitionImage } from '../image.ts'
+import { type ClusterImage, findPartition, isReassigning, type PartitionImage } from '../image.ts'
 import type { ClusterRecord, ReplicasChangedRecord } from '../records.ts'
 import { avoidsLeading, withIsr, minInSyncReplicas, completeReassignment } from './in-sync.ts'
 import { hasFeature } from '../features.ts'
@@ -84,7 +84,7 @@ export function replicasChangedRecord(
   partition: PartitionImage,
 ): ReplicasChangedRecord {
   const { replicas, adding, removing, isr, elr, leader, lastKnownLeader, leaderEpoch, partitionEpoch } = partition
-  const { replicasWanted, lossAcceptedEpoch, losses } = partition
+  const { replicasWanted, replicasBefore, lossAcceptedEpoch, losses } = partition
   return {
     kind: 'replicas-changed',
     id,
@@ -99,6 +99,7 @@ export function replicasChangedRecord(
     leaderEpoch,
     partitionEpoch,
     ...(replicasWanted !== undefined && { replicasWanted }),
+    ...(replicasBefore !== undefined && isReassigning(partition) && { replicasBefore }),
     ...(lossAcceptedEpoch !== undefined && { lossAcceptedEpoch }),
     ...(losses !== undefined && { losses }),
   }

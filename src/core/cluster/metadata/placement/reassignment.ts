@@ -14,7 +14,7 @@ import type {
   OperatorReply,
 } from '../reply-schemas.ts'
 import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
-import { type ClusterImage, findPartition, type PartitionImage, type TopicImage } from '../image.ts'
+import { type ClusterImage, findPartition, isReassigning, type PartitionImage, type TopicImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
 import { hasFeature } from '../features.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
@@ -97,7 +97,9 @@ export function startReassignment(
   }
   const inOrder = moved.replicas.filter((nodeId) => known.isr.includes(nodeId))
   const isr = { ...moved, isr: inOrder, elr: known.elr.filter((nodeId) => moved.replicas.includes(nodeId)) }
-  return completeReassignment(isr, buildElectionContext(image, topic, isr))
+  const next = completeReassignment(isr, buildElectionContext(image, topic, isr))
+  if (!isReassigning(next) || !hasFeature(image, 'replicasBefore')) return next
+  return { ...next, replicasBefore: known.replicasBefore ?? currentReplicas }
 }
 
 export function decideMoveLeader(

@@ -56,13 +56,23 @@ async function reassign(
         `A partition needs at least min.insync.replicas (${minInSyncReplicas}) replicas`,
       )
   }
-  const reply = await member.operate({ kind: 'reassign-partition', name: topic.name, partition, replicas })
+  const target = replicas ?? replicasToRestore(known)
+  const reply = await member.operate({ kind: 'reassign-partition', name: topic.name, partition, replicas: target })
   if (reply.kind !== 'partition-set') return reply.kind === 'operation-refused' ? UNFIT_BROKERS : topicFailure(reply)
   call.auditChange(
     { topic: topic.name, partition },
     { changes: { replicas: { from: targetOf(known), to: targetOf(reply.partition) } } },
   )
   return null
+}
+
+/**
+ * Kafka's cancellation also removes the new replicas that have caught up. Returns null, which keeps them, if the
+ * previous replicas are unknown or one of them no longer exists.
+ */
+function replicasToRestore({ replicasBefore = [], replicas, adding }: PartitionImage): readonly number[] | null {
+  const exists = (nodeId: number): boolean => replicas.includes(nodeId) && !adding.includes(nodeId)
+  return replicasBefore.length > 0 && replicasBefore.every(exists) ? replicasBefore : null
 }
 
 /** If the moves have given all partitions a new number of replicas, makes it the factor for later partitions too. */
