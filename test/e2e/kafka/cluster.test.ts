@@ -1,6 +1,6 @@
 // Tests the second Kafka port, replica placement and key placement on three brokers.
 
-import { encodeBatch } from '../../support/kafka/batches.ts'
+import { decodeBatches, encodeBatch } from '../../support/kafka/batches.ts'
 import { afterAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -128,4 +128,42 @@ test('a manifest grows a topic with a Kafka partitioner, even before the first K
   writeFileSync(file, JSON.stringify({ topics: { awaited: { partitions: 3 } } }))
   await broker.cli('apply', file)
   expect((await describeTopic('awaited')).partitions.map(({ state }) => state)).toEqual(Array(3).fill('active'))
+})
+
+test('a record keeps its timestamp after a change to LogAppendTime and a restore', async () => {
+  const name = 'timed'
+  await client.send('CreateTopics', {
+    topics: [{ name, numPartitions: -1, replicationFactor: -1, assignments: [{ brokerIds: [2] }] }],
+  })
+  const write = () => client.produce(name, encodeBatch([{ value: 'x', timestamp: 5 }]))
+  await waitUntil(async () => (await write()).errorCode === 0)
+  const configs = [{ name: 'message.timestamp.type', value: 'LogAppendTime' }]
+  await client.send('IncrementalAlterConfigs', { resources: [{ resourceType: 2, resourceName: name, configs }] })
+  const { logAppendTimeMs } = await write()
+  const backup = join(cluster.folder, 'timed-backup')
+  expect(await broker.cli('backup', 'create', backup)).toMatchObject({ code: 0 })
+  const options = { data: join(cluster.folder, 'timed-restored'), flags: ['--kafka-port', '0'] }
+  const restored = cleanup.adopt(await BrokerProcess.start(options), (one) => one.kill())
+  expect(await restored.cli('backup', 'restore', backup)).toMatchObject({ code: 0 })
+  using reader = WireClient.connect(kafkaPortOf(restored))
+  const { records } = decodeBatches((await reader.fetch(name, 0)).records)
+  expect(records.map(({ timestamp }) => timestamp)).toEqual([5, logAppendTimeMs])
+})
+
+test('a cancelled move removes the replica that has caught up, once the previous replicas are in sync', async () => {
+  const name = 'cancelled'
+  const partition = async () => (await describeTopic(name)).partitions[0]
+  const move = async (replicas: number[] | null) =>
+    firstError(await client.send('AlterPartitionReassignments', { topics: [{ name, partitions: [{ replicas }] }] }))
+  await client.send('CreateTopics', {
+    topics: [{ name, numPartitions: -1, replicationFactor: -1, assignments: [{ brokerIds: [2, 3] }] }],
+  })
+  await cluster.stop(3)
+  await waitUntil(async () => !(await partition()).isr.includes(3))
+  await waitUntil(async () => (await move([1, 3])).errorCode === 0)
+  await waitUntil(async () => (await partition()).isr.includes(1))
+  await move(null)
+  expect(await partition()).toMatchObject({ replicas: [2, 3, 1], removing: [1] })
+  await cluster.startBroker(3)
+  await waitUntil(async () => (await partition()).replicas.join() === '2,3')
 })

@@ -2,8 +2,11 @@
 
 import { $ } from 'bun'
 import { afterAll, expect, test } from 'bun:test'
+import { join } from 'node:path'
+import type { TopicView } from '../../../src/edge/wire/index.ts'
+import { waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { kafkaPortOf } from '../../support/kafka/wire-client.ts'
+import { kafkaPortOf, WireClient } from '../../support/kafka/wire-client.ts'
 import { ClientProcess, PYTHON_CLIENTS } from './client-process.ts'
 import { JAVA } from './tools.ts'
 
@@ -52,4 +55,34 @@ test('the command-line tools manage topics, settings, records and groups', async
   )
   await tool('TopicCommand', '--delete --topic managed')
   expect(await tool('TopicCommand', '--list')).not.toContain('managed')
+})
+
+test('the reassignment tool moves a partition and verifies the move, and a cancellation undoes the next one', async () => {
+  const home = await cluster.controller()
+  const [fast, stalled] = [1, 2, 3].filter((id) => id !== home)
+  const describe = () => cluster.broker(home).call<TopicView>('GET', '/v1/topics/moved')
+  await broker.call('PUT', '/v1/topics/moved', { partitions: 1, replicationFactor: 2 })
+  await broker.produce('moved', [{ value: 'kept' }])
+  const file = join(cluster.folder, 'move.json')
+  await Bun.write(
+    file,
+    JSON.stringify({ version: 1, partitions: [{ topic: 'moved', partition: 0, replicas: [home] }] }),
+  )
+  const tool = (action: string) =>
+    $`${JAVA} org.apache.kafka.tools.reassign.ReassignPartitionsCommand --bootstrap-server ${address} --reassignment-json-file ${file} ${action}`.text()
+  await tool('--execute')
+  await waitUntil(async () => (await describe()).partitions[0].replicas.length === 1)
+  expect(await tool('--verify')).toContain('Clearing topic-level throttles')
+
+  using client = WireClient.connect(kafkaPortOf(cluster.broker(home)))
+  const move = (replicas: number[] | null) =>
+    client.send('AlterPartitionReassignments', { topics: [{ name: 'moved', partitions: [{ replicas }] }] })
+  using resume = new DisposableStack()
+  process.kill(cluster.broker(stalled).pid, 'SIGSTOP')
+  resume.defer(() => void process.kill(cluster.broker(stalled).pid, 'SIGCONT'))
+  await move([fast, stalled])
+  await waitUntil(async () => (await describe()).partitions[0].isr.includes(fast))
+  await move(null)
+  expect(await describe()).toMatchObject({ replicationFactor: 1, partitions: [{ replicas: [home] }] })
+  expect(await cluster.broker(home).readValues('moved')).toEqual(['kept'])
 })

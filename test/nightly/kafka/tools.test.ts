@@ -3,8 +3,9 @@
 import { $ } from 'bun'
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { kafkaPortOf } from '../../support/kafka/wire-client.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue, waitUntil } from '../../support/broker-process.ts'
+import { addPartitionsRequest, transactionalProduceRequest } from '../../support/kafka/transactions.ts'
+import { kafkaPortOf, WireClient } from '../../support/kafka/wire-client.ts'
 import { ClientProcess, CLIENTS, recordLine } from './client-process.ts'
 import { KafkaCluster } from './kafka-cluster.ts'
 import { javaWith, PYTHON, TOOLS } from './tools.ts'
@@ -80,6 +81,45 @@ test('Faust creates its topics, and restores its table after a restart', async (
     await worker.stop('SIGTERM')
   }
   expect(await broker.readValues('totals')).toEqual([{ count: 1 }, { count: 2 }])
+})
+
+test('Faust restores a table whose last change is a deletion, after the tombstones have expired', async () => {
+  for (const name of ['commands', 'tables']) await create(name)
+  const run = async (commands: string[], keys: string[]): Promise<void> => {
+    await broker.produce(
+      'commands',
+      commands.map((value) => ({ value })),
+    )
+    const program = join(import.meta.dir, 'clients/faust_table.py')
+    const worker = start(join(TOOLS, 'faust/bin/python'), program, 'worker', join(folder, 'faust-table'))
+    await worker.until(async () => Bun.deepEquals((await broker.readValues('tables')).at(-1), keys))
+    await worker.stop('SIGTERM')
+  }
+  await run(['set b', 'set a', 'set c', 'delete c', 'delete b'], ['a'])
+  const changelog = 'keeper-table-changelog'
+  await broker.call('PATCH', `/v1/topics/${changelog}`, { config: { segmentMs: 1_000, deleteRetentionMs: 1_000 } })
+  await pollUntilTrue(Date.now() + 300_000, async () => (await broker.readAll(changelog)).length <= 2)
+  await run(['set d'], ['a', 'd'])
+})
+
+test.each(['expiry', 'transaction'])('rskafka continues after the gap that one %s leaves at the end', async (name) => {
+  await create(name)
+  using client = WireClient.connect(kafkaPortOf(broker))
+  if (name === 'expiry') {
+    await broker.produce(name, [{ value: 'first' }])
+    await broker.call('POST', `/v1/topics/${name}/records?ttl=1s`, { value: 'expired' })
+  } else {
+    const named = { transactionalId: name, transactionTimeoutMs: 60_000 }
+    const session = { ...named, ...(await client.send('InitProducerId', named)) }
+    await client.send('AddPartitionsToTxn', addPartitionsRequest(session, name, [0]))
+    await client.send('Produce', transactionalProduceRequest(session, name, ['first'], {}))
+    await client.send('EndTxn', { ...session, committed: true })
+  }
+  await waitUntil(async () => (await broker.readValues(name)).length === 1)
+  const reader = start(join(TOOLS, 'rskafka/target/debug/follow'), name)
+  await reader.until(() => reader.lines.includes('idle'))
+  await broker.produce(name, [{ value: 'end' }])
+  expect(await reader.finish()).toEqual(['first', 'idle', 'end'])
 })
 
 async function apply(KAFKA_BROKERS: string, name: string, fields: object): Promise<string> {

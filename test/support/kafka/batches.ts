@@ -84,6 +84,7 @@ export function decodeBatches(
     if (batch.readInt32BE(17) !== crc32c(batch.subarray(21))) throw new Error('a batch has a wrong checksum')
     const stored = batch.subarray(BATCH_HEADER_BYTES)
     const [codec, isControl] = [batch[22] & 7, (batch[22] & 0x20) !== 0]
+    const hasAppendTime = (batch[22] & 8) !== 0
     const body = codec === 0 ? stored : codec === CODECS.gzip.id ? gunzipSync(stored) : zstdDecompressSync(stored)
     let at = 0
     const readVarint = (): number => {
@@ -97,7 +98,8 @@ export function decodeBatches(
     }
     for (let left = batch.readInt32BE(57); left > 0; left--) {
       const end = readVarint() + at++
-      const timestamp = Number(batch.readBigInt64BE(27)) + readVarint()
+      const createdAt = Number(batch.readBigInt64BE(27)) + readVarint()
+      const timestamp = hasAppendTime ? Number(batch.readBigInt64BE(35)) : createdAt
       const offset = Number(batch.readBigInt64BE(0)) + readVarint()
       const [key, value] = [readField(), readField()]
       const headers = Array.from({ length: readVarint() }, () => [readField('utf8')!, readField()] as const)
