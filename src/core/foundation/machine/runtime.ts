@@ -153,7 +153,11 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     return this.#timers.dueMs(timer)
   }
 
-  /** `onApplied` is called if the command's records were appended and applied. No later record commits without them. */
+  /**
+   * `onApplied` is called if the command's records were appended and applied, so that a further command can share their
+   * commit. It is not called on an only replica. A lazy decision waits for no commit there, so its timers would run while
+   * the caller still waits for this one.
+   */
   submit(command: Command, onApplied?: (reply: Reply) => void): Promise<SubmitResult<Reply>> {
     if (this.#phase !== 'active') return Promise.resolve({ kind: 'refused', reason: this.#phase })
     const { clock, journal } = this.#options
@@ -185,7 +189,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
       return Promise.resolve({ kind: 'lost', outcome: 'unknown' })
     }
     if (timers !== undefined) this.#timers.change(timers)
-    onApplied?.(reply)
+    if (!journal.isOnlyReplica) onApplied?.(reply)
     return isPostponed ? Promise.resolve({ kind: 'committed', reply }) : this.#replyWhenCommitted(reply, view)
   }
 

@@ -1,10 +1,16 @@
 // Tests an acknowledgement that shares its commit with the next receive.
 
-import { expect, test } from 'bun:test'
+import { expect, onTestFinished, test } from 'bun:test'
 import type { QueueSettlement } from '../../../../src/core/services/queues/index.ts'
+import { PartitionStateLog } from '../../../../src/core/services/coordinator/partition-state-log.ts'
 import { decodeDelivery, JOBS_QUEUE, QueueRig } from './queue-rig.ts'
 
 function start(jobs: number) {
+  // Only a replicated coordinator shares the commit.
+  const { prototype } = PartitionStateLog
+  const original = Object.getOwnPropertyDescriptor(prototype, 'isOnlyReplica')!
+  Object.defineProperty(prototype, 'isOnlyReplica', { get: () => false })
+  onTestFinished(() => void Object.defineProperty(prototype, 'isOnlyReplica', original))
   const rig = new QueueRig().start().create('jobs').put({ order: 'key' }).add(jobs)
   const receipts = rig.receive(1)
   rig.pass(1_000)
@@ -41,3 +47,19 @@ test.each([1, 2])(
     expect(decodeDelivery(next())).toMatchObject([{ offset: 1, attempt: 1 }])
   },
 )
+
+test.each([false, true])('the lease starts after a slow sync on the only replica (cluster: %p)', (isFirst) => {
+  let syncMs = 1
+  const rig = new QueueRig({ isFirst, syncMs: () => syncMs }).start().create('jobs').put({ order: 'key' }).add(2)
+  const receipts = rig.receive(1)
+  rig.pass(1_000)
+  syncMs = 1_500
+  const request = { recordsMax: 1, bytesMax: 999, leaseMs: 1_000, isDone: false, deadlineMs: Infinity, onPark() {} }
+  const result = rig.run(
+    rig.broker.queues.settleAndReceive({ ...JOBS_QUEUE, receipts, settlement: { kind: 'ack' } }, request),
+  )
+  syncMs = 1
+  expect(decodeDelivery(result)).toMatchObject([{ offset: 1, attempt: 1 }])
+  expect(rig.settle(decodeDelivery(result), { kind: 'extend', leaseMs: 9_000 })).toEqual([])
+  expect(rig.receive()).toEqual([])
+})

@@ -163,7 +163,7 @@ export async function receiveFromQueue(
 
 /** Acknowledges the receipts in the request body. Returns null if the body is empty, and a response on an error. */
 async function acknowledgeBody(
-  { bodies, bodyMemory, broker, queues }: DataPathDeps,
+  { bodies, bodyMemory, queues }: DataPathDeps,
   address: Pick<RouteParams, 'topic' | 'queue'>,
   { request, headers, caller }: HttpRequestContext,
 ): Promise<Acknowledgements | Response | null> {
@@ -180,9 +180,7 @@ async function acknowledgeBody(
     const receipts = parseReceipts(texts, caller)
     if (receipts instanceof Problem) return problemResponse(receipts)
     const settling = { ...address, receipts, settlement }
-    // The leases of a standalone broker wait for no commit. If it granted them before this sync, they could expire or
-    // use up an attempt before the worker has its jobs.
-    if (body.length <= DEFERRED_BODY_BYTES_MAX && !broker.isStandalone) return { receipts: texts, deferred: settling }
+    if (body.length <= DEFERRED_BODY_BYTES_MAX) return { receipts: texts, deferred: settling }
     const done = await queues.settle(settling)
     if ('kind' in done) return queueErrorResponse(done, address.topic)
     return { receipts: texts, ...done }
