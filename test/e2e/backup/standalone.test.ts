@@ -348,3 +348,19 @@ test('a backup in S3 is incremental, survives throttling and restores all state'
     await s3.stop()
   }
 })
+
+test('a queue that is added right after a restore skips the finished jobs', async () => {
+  const start = (name: string): Promise<BrokerProcess> =>
+    startBroker(name, '--archive', `file://${inScratch(`archive-${name}`)}`)
+  const [first, second] = await Promise.all([start('finished'), start('finished-restored')])
+  await first.call('PUT', '/v1/topics/jobs', { config: { archive: 'copy', keep: 'unfinished' } })
+  await first.call('PUT', '/v1/topics/jobs/queues/q', {})
+  await produce(first, 'jobs', ['done', 'done', 'waiting'])
+  await first.call('POST', '/v1/topics/jobs/queues/q/receive?limit=2&ack=now&wait=30s')
+  await backupJson('create', inScratch('finished'), '--server', first.url)
+  await backupJson('restore', inScratch('finished'), '--server', second.url)
+  await second.call('PUT', '/v1/topics/jobs/queues/new', {})
+  expect(await second.call('POST', '/v1/topics/jobs/queues/new/receive?limit=9&wait=30s')).toMatchObject({
+    records: [{ value: 'waiting' }],
+  })
+})

@@ -15,7 +15,7 @@ import {
   type TopicConfigPatch,
   type TopicImage,
 } from '../../../cluster/metadata/index.ts'
-import type { LocalPartition } from '../../../data/replicas/index.ts'
+import type { LocalPartition, Replica } from '../../../data/replicas/index.ts'
 import { type Clock, DiskError, type EventLogger } from '../../../foundation/ports/index.ts'
 import { PeriodicTask, type Timers } from '../../../foundation/timers/index.ts'
 import type { HeldWork, Partition } from '../../../storage/partition/index.ts'
@@ -93,6 +93,8 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
   readonly #busy = new Map<LocalPartition, Promise<void>>()
   /** The replicas for which `queue-wait-ended` has been logged. */
   readonly #reported = new WeakSet<LocalPartition>()
+  /** The leaders that have determined the end of their finished jobs. */
+  readonly #planned = new WeakSet<Replica>()
 
   constructor(context: CleanupPlannerContext) {
     this.#context = context
@@ -132,13 +134,15 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
   }
 
   /**
-   * Makes the leaders that defer deletions determine the end of the finished jobs now, so that a new queue starts there.
+   * Makes new leaders and those that defer deletions determine the end of the finished jobs, where a new queue starts.
    * `isForced` also deletes those jobs, because without their queue no later leader could determine that end.
    */
   async complete(topicId: TopicId, isForced: boolean): Promise<void> {
     const { image, nodeId: self, timers, callRemoteBroker } = this.#context
-    if (!hasFeature(image(), 'finishedMarks')) return
-    const command = { kind: 'complete-cleanup', topicId, isForced } as const
+    if (!hasFeature(image(), isForced ? 'finishedMarks' : 'keepUnfinished')) return
+    const command: PlanCommand | CompleteCommand = hasFeature(image(), 'finishedMarks')
+      ? { kind: 'complete-cleanup', topicId, isForced }
+      : { kind: 'plan-cleanup', topicId }
     const leaders = new Set(
       image()
         .topicById(topicId)
@@ -153,15 +157,26 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
   }
 
   async handlePeerCommand(command: PlanCommand | CompleteCommand): Promise<{ kind: 'cleanup-planned' }> {
-    if (command.kind === 'plan-cleanup') return this.noteDeleting(command)
+    if (command.kind === 'plan-cleanup') await this.noteDeleting(command)
     await this.#completeLocally(command).catch((error: unknown) => this.#fail(error))
     return { kind: 'cleanup-planned' }
   }
 
-  async #completeLocally({ topicId, isForced }: CompleteCommand): Promise<void> {
-    const led = [...this.#context.localPartitions()].filter(
-      (one) => one.topicId === topicId && one.replica !== null && one.live.defersCleanup,
-    )
+  /**
+   * Whether a leader may have inherited finished jobs from its predecessor or from a backup, and has not found their end.
+   * Other leaders wait for their tick, so that queues that are created together all get the topic's first jobs.
+   */
+  #hasInheritedJobs({ topic, live, replica }: LocalPartition): boolean {
+    if (replica === null || this.#planned.has(replica) || topic.config.keep !== 'unfinished') return false
+    return live.leaderEpoch > 0 || topic.restoredAt !== undefined
+  }
+
+  async #completeLocally(command: PlanCommand | CompleteCommand): Promise<void> {
+    const includesDeferred = command.kind === 'complete-cleanup'
+    const isForced = includesDeferred && command.isForced
+    const led = [...this.#context.localPartitions()]
+      .filter(({ topicId, replica }) => topicId === command.topicId && replica !== null)
+      .filter((one) => (includesDeferred && one.live.defersCleanup) || this.#hasInheritedJobs(one))
     if (led.length > 0) await this.#planTopic(led)
     for (const local of led) {
       await this.#busy.get(local)
@@ -186,6 +201,9 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
     const { survey, image, topicDefaults } = this.#context
     const topic = image().topicById(replicas[0].topicId)
     if (topic === null || topic.restoreId !== undefined) return
+    for (const local of replicas)
+      if (local.replica !== null && local.replica.archive?.isKnown !== false && !hasRecordsToPlan(local))
+        this.#planned.add(local.replica)
     const surveyed = replicas
       .map((local): SurveyedReplica => ({
         local,
@@ -258,7 +276,9 @@ export class CleanupPlanner implements CoordinatorServiceLifecycle {
     // Without `keep`, the queue coordinators ask for the deletion.
     if (config.keep === 'recent') return
     this.#reportEndedWait(replica, readers, release.passedEnd)
+    const leader = replica.local.replica
     if (progress.dueEnd === Infinity) await this.#deleteFinished(replica, readers, release.passedEnd)
+    if (leader !== null) this.#planned.add(leader)
   }
 
   #reportEndedWait({ local, topic }: SurveyedReplica, readers: ReaderProgress, until: number): void {

@@ -131,3 +131,33 @@ test('a new queue without receivers stops counting the archived finished jobs on
   expect(rig.describe().places).toMatchObject([{ nextOffset: 3 }])
   expect([offsetsOf(rig.receive()), rig.describe().totals!.lost]).toEqual([[3], 0])
 })
+
+function backlogOfNewQueue(rig: QueueRig): unknown {
+  const request = {
+    topic: 'jobs',
+    queue: 'new',
+    settings: {},
+    deadLetterIfNew: null,
+    from: { kind: 'earliest' },
+  } as const
+  const put = rig.run(rig.broker.queues.put(request))
+  return 'kind' in put ? put : put.queue.places[0].backlog
+}
+
+for (const featureLevel of [9, 10])
+  test.each([0, 11_000])(
+    `at level ${featureLevel}, a queue that is added %d ms after a restart skips the finished jobs`,
+    (ms) => {
+      const rig = new ArchiveRig(null, {}, 'hold').startAtLevel(featureLevel)
+      rig.create('jobs', 1, { archive: 'copy', keep: 'unfinished' }).put().add(4).receive(3, { isDone: true })
+      rig.pass(11_000)
+      rig.restart().pass(ms)
+      expect([rig.broker.image.featureLevel, backlogOfNewQueue(rig)]).toEqual([featureLevel, 1])
+    },
+  )
+
+test('two queues that start together on a new topic both get its first jobs', () => {
+  const rig = startArchived().add(4)
+  rig.receive(3, { isDone: true })
+  expect(backlogOfNewQueue(rig)).toBe(4)
+})
