@@ -45,4 +45,4 @@ while not stopping:
         except NaruError as error:
             if error.code != "lease-lost":
                 raise
-            logging.warning("the job may run again: %s", error)
+            logging.warning("the job was cancelled or may run again: %s", error)

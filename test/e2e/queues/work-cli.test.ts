@@ -205,3 +205,18 @@ test('restarting a worker nine times on a busy queue with attemptsMax 1 marks no
     restartsWithLeases: 0,
   })
 })
+
+test('the worker frees the key of a cancelled job when its command has stopped', async () => {
+  const topic = 'cancelled'
+  await broker.call(
+    'POST',
+    `/v1/topics/${topic}/records`,
+    [1, 2].map((value) => ({ key: 'k', value })),
+  )
+  await broker.call('PUT', `/v1/topics/${topic}/queues/q`, { order: 'key', leaseMs: 600_000 })
+  await startBlockedJob(topic)
+  await broker.call('POST', `/v1/topics/${topic}/queues/q/cancel`, { partition: 0, offset: 0 })
+  writeFileSync(join(folder, `${topic}.finish`), '')
+  await waitUntil(async () => (await fetchQueue(topic))['completed'] === 1)
+  expect(await fetchQueue(topic)).toMatchObject({ cancelled: 1, leased: 0 })
+})

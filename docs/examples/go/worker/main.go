@@ -42,6 +42,7 @@ func run(stopping context.Context, client *naru.Client, record naru.Record) erro
 	ctx, stop := client.KeepAlive(leaseSeconds*time.Second/5, queue+"/extend", naru.Object{"receipts": receipts})
 	detail, err := attempt(ctx, record)
 	stop()
+	// Settle the job even if its lease is lost, because a cancelled job holds its key until then.
 	if err != nil {
 		log.Println("the job failed:", err)
 		return client.Call(stopping, "POST", queue+"/nack", naru.Object{"receipts": receipts, "reason": err.Error(), "detail": detail}, nil)
@@ -73,7 +74,7 @@ func main() {
 		}
 		for _, record := range received.Records {
 			if err := run(stopping, client, record); naru.HasCode(err, "lease-lost") {
-				log.Println("the job may run again:", err)
+				log.Println("the job was cancelled or may run again:", err)
 			} else if err != nil {
 				log.Fatal(err)
 			}

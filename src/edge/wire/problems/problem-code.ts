@@ -347,7 +347,11 @@ export const problemCodes = {
       'A receipt in the request is no longer valid, because the lease on its queue record has expired or the ' +
       'delivery has already been completed. The `lost` field of the error lists the invalid receipts, and ' +
       '`cancelled` those of cancelled jobs.',
-    remedy: 'Do not retry with these receipts. Records that were not acknowledged are redelivered with new receipts.',
+    remedy:
+      'If an extension reports a job as `cancelled`, stop its handler and then release the job (on a WebSocket, send ' +
+      '`nack`). Otherwise the next job with its key may wait until the lease ends. The release frees the key, although ' +
+      'it also returns this error. Do not retry with other lost receipts. Records that were neither acknowledged nor ' +
+      'cancelled are redelivered with new receipts.',
   },
   'queue-differs': {
     status: 409,

@@ -1,6 +1,11 @@
 // Maps each kind of queue refusal to an API error.
 
-import type { QueueServiceRefusal } from '../../../core/services/queues/index.ts'
+import {
+  keepsRunning,
+  type QueueSettlement,
+  type SettledReceipts,
+  type QueueServiceRefusal,
+} from '../../../core/services/queues/index.ts'
 import { Problem } from '../problems/problem.ts'
 import { refusalToProblem } from '../refusal.ts'
 
@@ -126,4 +131,10 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
     default:
       return refusalToProblem(refusal)
   }
+}
+
+/** Returns the sentence that ends a `lease-lost` error if a worker is still running cancelled jobs. */
+export function adviseRelease(settlement: QueueSettlement, { cancelled }: SettledReceipts, operation: string): string {
+  if (cancelled === undefined || !keepsRunning(settlement)) return ''
+  return `. Stop the jobs in "cancelled" and then release them with ${operation}, so that the next jobs with their keys can start.`
 }

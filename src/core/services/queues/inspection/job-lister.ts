@@ -12,6 +12,7 @@ import { cancellationTest } from '../../schedules/index.ts'
 import { jobStateOf, TRACKED_STATES } from '../machine/job-state.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { UnacknowledgedRecord } from '../machine/records.ts'
+import { isCancelledLease } from '../machine/unacknowledged-record.ts'
 import { findNewestDead } from './newest-dead.ts'
 import { type JobListRequest, type JobPage, type QueueServiceRefusal } from '../requests.ts'
 import { matchesReason } from '../machine/failure-reasons.ts'
@@ -175,7 +176,9 @@ export class JobLister {
       for (let record = reader.next(); record !== null; record = reader.next()) {
         const { offset, key, keyStart, keyEnd, value, valueStart, valueEnd } = record
         const tracked = this.#queue.partitions.get(partition)?.at(offset)
-        const state = jobStateOf(this.#queue, { partition, offset }, keyHashes[index++])
+        const keyHash = keyHashes[index++]
+        // A cancelled job that still holds its key is counted as in flight.
+        const state = isCancelledLease(tracked) ? 'in-flight' : jobStateOf(this.#queue, { partition, offset }, keyHash)
         if (state !== this.#request.state || !this.#hasReason(tracked)) continue
         const job = identifyJob(codec, this.#route.topic.id, partition, record, appendedAtOf(batch, 0))
         const id = formatJobId(job)

@@ -97,8 +97,7 @@ export function decideSettleReceipts(
     const isHeld = unacknowledged !== null && isHeldUnder(queue, unacknowledged, receipts[count], settlement)
     if (isCancelledLease(unacknowledged)) {
       lost.push(count)
-      const isStillRunning = kind === 'extend' || (kind === 'set-visibility' && !isFailure)
-      if (unacknowledged!.lease !== lease || isStillRunning) continue
+      if (unacknowledged!.lease !== lease || keepsRunning(settlement)) continue
       draft.set(partition, offset, null)
       cancelled++
       continue
@@ -123,6 +122,11 @@ export function decideSettleReceipts(
   const counts = { completed: kind === 'ack' ? settled : 0, failed: isFailure ? settled : 0, cancelled }
   const reply = { kind: 'settled', count, lost, ...failedField(queue, failures) } as const
   return { records: draft.records(), reply, isLazy: kind === 'extend', counts }
+}
+
+/** Whether the worker continues to run the job after this request. */
+export function keepsRunning(settlement: QueueSettlement): boolean {
+  return settlement.kind === 'extend' || (settlement.kind === 'set-visibility' && settlement.leaseMs !== 0)
 }
 
 /** Whether a receipt can acknowledge the record. */

@@ -7,6 +7,7 @@ import {
   type QueueSettlement,
 } from '../../../../core/services/queues/index.ts'
 import {
+  adviseRelease,
   Problem,
   parseJsonWithSchema,
   parseStartParameter,
@@ -487,7 +488,8 @@ async function settleReceipts(
   if (lost.length === 0) return jsonResponse(done.isLate ? { count, warnings: [lateRetryWarning(topic)] } : { count })
   const detail =
     `${lost.length} of ${texts.length} receipts are no longer valid: their leases expired or the records were ` +
-    'already acknowledged, rejected, released or cancelled'
+    'already acknowledged, rejected, released or cancelled' +
+    adviseRelease(settlement, done, 'POST …/release')
   const cancelled = done.cancelled && { cancelled: done.cancelled.map((i) => texts[i]) }
   return problemResponse(
     new Problem('lease-lost', detail, { lost, count, ...cancelled }, count === 0 ? 'none' : 'partial'),

@@ -15,6 +15,7 @@ import {
   type QueueSettlement,
 } from '../../../../core/services/queues/index.ts'
 import {
+  adviseRelease,
   ByteWriter,
   Problem,
   type ResourceOwner,
@@ -92,6 +93,8 @@ export class PushQueueReceiver implements ActiveSubscription {
   #isRunning = false
   #isClosed = false
   #endWait = (): void => {}
+  /** Cancelled jobs that the client may still be running. They use no credit, but hold their keys until they are settled. */
+  readonly #cancelled = new Map<string, { readonly receipt: DeliveryReceipt; readonly leasedUntil: number }>()
 
   constructor(
     op: ReceiveOp,
@@ -139,8 +142,8 @@ export class PushQueueReceiver implements ActiveSubscription {
 
   #dropExpiredLeases(): void {
     const nowMs = this.#broker.nowMs()
-    for (const [text, { leasedUntil }] of this.#unacknowledged)
-      if (leasedUntil <= nowMs) this.#unacknowledged.delete(text)
+    for (const leases of [this.#unacknowledged, this.#cancelled])
+      for (const [text, { leasedUntil }] of leases) if (leasedUntil <= nowMs) leases.delete(text)
   }
 
   get #hasCapacity(): boolean {
@@ -154,9 +157,11 @@ export class PushQueueReceiver implements ActiveSubscription {
   }
 
   #settleAll(settlement: QueueSettlement): void {
-    const receipts = Array.from(this.#unacknowledged.values(), ({ receipt }) => receipt)
+    const receipts = [...this.#unacknowledged.values(), ...this.#cancelled.values()].map(({ receipt }) => receipt)
+    this.#cancelled.clear()
     this.#unacknowledged.clear()
-    if (receipts.length > 0) void this.#applySettlement(receipts, settlement)
+    for (let at = 0; at < receipts.length; at += limits.QUEUE_RECORDS_MAX)
+      void this.#applySettlement(receipts.slice(at, at + limits.QUEUE_RECORDS_MAX), settlement)
   }
 
   /** Applies an ack, a nack or a change of leases. Resolves to the error, to warnings, or to null. */
@@ -168,6 +173,11 @@ export class PushQueueReceiver implements ActiveSubscription {
     const done = await this.#applySettlement(receipts, settlement)
     if ('kind' in done) return queueRefusalToProblem(done, this.#op.topic)
     const lost = done.lost.map((i) => op.receipts[i])
+    for (const text of done.cancelled?.map((i) => op.receipts[i]) ?? []) {
+      const leased = this.#unacknowledged.get(text)
+      if (op.op !== 'extend') this.#cancelled.delete(text)
+      else if (leased !== undefined) this.#cancelled.set(text, leased)
+    }
     // A record whose visibility was set is left to its lease. It uses no credit and survives the end of the connection.
     for (const text of op.op === 'extend' ? lost : op.receipts) this.#unacknowledged.delete(text)
     if (op.op === 'extend') this.#updateLeaseExpiry(op.receipts, this.#broker.nowMs() + op.leaseMs)
@@ -176,7 +186,8 @@ export class PushQueueReceiver implements ActiveSubscription {
     const count = op.receipts.length - lost.length
     const detail =
       `${lost.length} receipts are no longer valid: the leases of their records expired, or the records were ` +
-      'already acknowledged, rejected (nack) or released'
+      'already acknowledged, rejected (nack) or released' +
+      adviseRelease(settlement, done, 'nack')
     const cancelled = done.cancelled && { cancelled: done.cancelled.map((i) => op.receipts[i]) }
     return new Problem('lease-lost', detail, { lost, count, ...cancelled }, count === 0 ? 'none' : 'partial')
   }
