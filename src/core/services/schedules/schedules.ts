@@ -12,7 +12,12 @@ import {
   buildScheduledRecordBatch,
   decodeScheduledRecordMetadata,
 } from './machine/scheduled-record.ts'
-import { ScheduledRecordBuffer, NO_DELAY, ScheduledRecordBufferPool } from './machine/scheduled-record-buffer.ts'
+import {
+  ScheduledRecordBuffer,
+  NO_DELAY,
+  ScheduledRecordBufferPool,
+  type ScheduledRecordChunk,
+} from './machine/scheduled-record-buffer.ts'
 import type { MovedDelivery } from './machine/debounce.ts'
 import { ScheduleMachine } from './machine/schedule-machine.ts'
 import { type ScheduleRecord, scheduleRecordCodec } from './machine/records.ts'
@@ -45,6 +50,7 @@ import { ScheduleCoordinator, type ScheduleCoordinatorContext } from './schedule
 import { DelayedProduceSession } from './delayed-produce-session.ts'
 import { PendingCountCache } from './pending-count-cache.ts'
 import { cancelPendingRecords, countPendingRecords } from './pending-records.ts'
+import { isRetryOf } from './retry-detector.ts'
 import { ScheduleMetrics } from './schedule-metrics.ts'
 import type { ScheduleCommandSender, SchedulePeerCommand } from './peer-commands.ts'
 
@@ -219,9 +225,45 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
   ): Promise<StoreScheduledRecordsResult | ScheduleServiceRefusal> {
     const coordinator = await this.#coordinators.of(topicId, true)
     if (!(coordinator instanceof ScheduleCoordinator)) return coordinator ?? { kind: 'coordinator-loading' }
+    const result = await this.#store(coordinator, topicId, parts)
+    if (result.kind !== 'scheduled-ended' || result.isCancelledInQueue !== true) return result
+    const superseded = await this.#findSuperseded(coordinator, topicId, parts)
+    return 'kind' in superseded ? superseded : this.#store(coordinator, topicId, parts, superseded)
+  }
+
+  /** Returns the positions of the records that a queue has cancelled, and whose ids `parts` gives to different records. */
+  async #findSuperseded(
+    coordinator: ScheduleCoordinator,
+    topicId: TopicId,
+    parts: readonly ScheduledRecordChunk[],
+  ): Promise<ReadonlySet<number> | ScheduleServiceRefusal> {
+    const { machine } = coordinator
+    const compared = new Set<number>()
+    const retried = new Set<number>()
+    for (const part of parts) {
+      for (const [i, id] of part.ids.entries()) {
+        const position = id === null ? undefined : machine.positionOfId(topicId, id)
+        if (position === undefined || !machine.cancellations.has(position)) continue
+        const values = await this.#readCommitted(coordinator, [position])
+        if ('kind' in values) return values
+        if (values[0] === null) continue
+        compared.add(position)
+        if (isRetryOf(values[0], part.stored(i))) retried.add(position)
+        await yieldToEventLoop(this.#options.clock)
+      }
+    }
+    return compared.difference(retried)
+  }
+
+  async #store(
+    coordinator: ScheduleCoordinator,
+    topicId: TopicId,
+    parts: readonly ScheduledRecordChunk[],
+    superseded?: ReadonlySet<number>,
+  ): Promise<StoreScheduledRecordsResult | ScheduleServiceRefusal> {
     const requestIds = parts.length === 1 ? [] : parts.flatMap(({ ids }) => ids.filter((id) => id !== null))
     const replies = await Promise.all(
-      parts.map((part) => coordinator.submit({ kind: 'schedule', topicId, parts: [part], requestIds })),
+      parts.map((part) => coordinator.submit({ kind: 'schedule', topicId, parts: [part], requestIds, superseded })),
     )
     const positions: number[] = []
     const moved: MovedDelivery[] = []

@@ -19,7 +19,8 @@ export function scheduleRefusalToProblem(
       if (refusal.isCancelledInQueue === true) {
         return new Problem(
           'already-cancelled',
-          'A queue has cancelled the job of this scheduled record, so it cannot be replaced. ' +
+          'A queue has cancelled the job of this scheduled record. Only a record with different content or a ' +
+            'different time can replace it, and only until it is due. ' +
             'Other readers still get it unless you delete it. Use a different id for a new job. ' +
             'This id becomes available for reuse within one day after the record is due.',
           { topic, ...named },

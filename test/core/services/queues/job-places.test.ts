@@ -25,6 +25,14 @@ function succeed<Result extends object>(result: Result): Exclude<Result, { kind:
   return result as never
 }
 
+interface SendOptions {
+  readonly mark?: string
+  readonly debounce?: string
+  /** Replaces the delay. */
+  readonly deliverAt?: number
+  readonly change?: (record: RecordFieldSpans) => unknown
+}
+
 class JobRig extends QueueRig {
   /** The result of the latest delayed `send`. */
   scheduled: unknown
@@ -35,11 +43,7 @@ class JobRig extends QueueRig {
   }
 
   /** Adds the job under test, which has the same key as those of `add`. */
-  send(
-    delayMs = 0,
-    scheduleId: string | null = null,
-    { mark, debounce }: { mark?: string; debounce?: string } = {},
-  ): this {
+  send(delayMs = 0, scheduleId: string | null = null, { mark, debounce, deliverAt, change }: SendOptions = {}): this {
     const [key, value] = [Buffer.from('job'), Buffer.from(ID)]
     const record = Object.assign(new RecordFieldSpans(), {
       key,
@@ -52,6 +56,7 @@ class JobRig extends QueueRig {
       ['job-id', ID],
       [MARK_HEADER, mark ?? null],
     ])
+    change?.(record)
     this.pass(5)
     if (delayMs === 0) {
       const session = this.open('jobs')
@@ -62,8 +67,8 @@ class JobRig extends QueueRig {
       session.add(
         record,
         scheduleId,
-        session.nowMs + delayMs,
-        delayMs,
+        deliverAt ?? session.nowMs + delayMs,
+        deliverAt === undefined ? delayMs : undefined,
         debounce === undefined ? undefined : { id: debounce, deadline: session.nowMs + delayMs },
       )
       this.scheduled = this.run(session.finish())
@@ -182,6 +187,50 @@ test.each([{}, { debounce: 'd' }])('the retry of a cancelled delayed job is reje
   expect(rig.scheduled).toMatchObject({ kind: 'scheduled-ended', id: 'named', isCancelledInQueue: true })
 })
 
+describe.each([10, 11])('at feature level %d, a record with the schedule id of a cancelled job', (featureLevel) => {
+  const start = (): JobRig =>
+    new JobRig({ settings: { raisePolicy: 'hold' } })
+      .startAtLevel(featureLevel)
+      .create('jobs')
+      .create('results', 1, { keyIndex: 'on' })
+      .put({ results: 'results' })
+  const resend = (delayMs: number, options: SendOptions = {}): JobRig => {
+    const rig = start().send(WAIT_MS, 'named')
+    rig.cancel()
+    rig.restart().send(delayMs, 'named', options).pass(delayMs)
+    return rig
+  }
+
+  test.each<[string, NonNullable<SendOptions['change']>]>([
+    ['key', (record) => record.keyEnd--],
+    ['value', (record) => record.valueEnd--],
+    ['header', (record) => setRecordHeaders(record, [['x', 'y']])],
+    ['tag', (record) => (record.tags = ['x'])],
+    ['TTL', (record) => (record.ttlMs = 9 * WAIT_MS)],
+  ])('replaces it and runs if it has another %s', (_, change) => {
+    const rig = resend(WAIT_MS, { change })
+    rig.drain()
+    expect([rig.values('jobs').length, rig.describe().totals!.completed]).toEqual([1, 1])
+    expect(rig.find().result?.text).toContain('completed')
+  })
+
+  test('runs if it has another delay', () => {
+    expect(resend(WAIT_MS + (featureLevel === 10 ? 61_000 : 1)).drain()).toBe(1)
+  })
+
+  test('is rejected if only its trace context differs', () => {
+    expect(resend(WAIT_MS, { change: (record) => setRecordHeaders(record, [['traceparent', 'x']]) }).drain()).toBe(0)
+  })
+
+  test.each([0, 61_000])('runs only if its delivery time has moved, by %d ms', (movedMs) => {
+    const rig = start()
+    const deliverAt = rig.broker.nowMs() + WAIT_MS
+    rig.send(WAIT_MS, 'named', { deliverAt }).cancel()
+    rig.send(WAIT_MS, 'named', { deliverAt: deliverAt + movedMs }).pass(movedMs)
+    expect(rig.drain()).toBe(Number(movedMs > 0))
+  })
+})
+
 test('a debounced change that replaces a cancelled delayed job runs', () => {
   const rig = JobRig.with().send(WAIT_MS, 'first', { debounce: 'd' })
   rig.cancel()
@@ -236,6 +285,9 @@ for (const settings of [{}, { order: 'none', fair: true, inFlightPerKeyMax: 1 }]
       const extension = { ...JOBS_QUEUE, receipts, settlement: { kind: 'extend', leaseMs: 9 * WAIT_MS } } as const
       expect(rig.run(rig.restart().broker.queues.settle(extension))).toEqual({ lost: [0], cancelled: [0] })
       expect(rig.receive()).toEqual([])
+      const listing = { ...JOBS_QUEUE, state: 'in-flight', from: { partition: 0, offset: 0 }, limit: 9 } as const
+      const { parts } = succeed(rig.run(rig.broker.queues.listJobs(listing)))
+      expect(parts.flatMap(({ jobs }) => [...jobs.values()])).toMatchObject([{ id: ID, reason: 'cancelled' }])
       if (kind === 'expiry') rig.pass(WAIT_MS + 1_000)
       else expect(rig.settle(receipts, { kind })).toEqual([0])
       expect(rig.receive()).toMatchObject([{ value: 'job' }])

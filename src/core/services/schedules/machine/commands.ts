@@ -21,6 +21,8 @@ export interface ScheduleRecordsCommand {
    * any of those records was already delivered or cancelled.
    */
   readonly requestIds?: readonly string[]
+  /** The positions of the records that may be replaced although a queue has cancelled them. */
+  readonly superseded?: ReadonlySet<number> | undefined
 }
 
 /** Cancels a scheduled record by its id, or by its position if it has no id. The command is idempotent. */

@@ -328,16 +328,23 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
 
   /**
    * Returns a refusal if a new record may not take the id of the record at this position. If a queue has cancelled that
-   * record, the new one could be a retry, which must not run, or a new job, which must not be skipped.
+   * record, the caller must have found that the new one is not its retry.
    */
-  #validateIdReuse(id: string, position: number | undefined, now: number): ScheduleReply | null {
+  #validateIdReuse(
+    id: string,
+    position: number | undefined,
+    now: number,
+    superseded: ReadonlySet<number> | undefined,
+  ): ScheduleReply | null {
     if (position === undefined) return null
-    if (this.cancellations.has(position)) return { kind: 'scheduled-ended', id, ended: null, isCancelledInQueue: true }
-    return this.#isReplaceable(position, now) ? null : { kind: 'scheduled-ended', id, ended: this.outcomeAt(position) }
+    const isReplaceable = this.#isReplaceable(position, now)
+    if (this.cancellations.has(position) && !(isReplaceable && superseded?.has(position) === true))
+      return { kind: 'scheduled-ended', id, ended: null, isCancelledInQueue: true }
+    return isReplaceable ? null : { kind: 'scheduled-ended', id, ended: this.outcomeAt(position) }
   }
 
   #decideSchedule(
-    { topicId, parts, requestIds = [] }: ScheduleRecordsCommand,
+    { topicId, parts, requestIds = [], superseded }: ScheduleRecordsCommand,
     now: number,
     nextOffset: number,
   ): ScheduleDecision {
@@ -346,7 +353,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
     if (this.#waiting.size + count > scheduledMax) return replyOnly({ kind: 'too-many-scheduled', scheduledMax })
     for (const id of requestIds) {
       const position = this.positionOfId(topicId, id)
-      const refusal = this.#validateIdReuse(id, position, now)
+      const refusal = this.#validateIdReuse(id, position, now, superseded)
       if (refusal !== null) return replyOnly(refusal)
     }
     let hasReplaced = false
@@ -363,7 +370,7 @@ export class ScheduleMachine implements StateMachine<ScheduleCommand, ScheduleRe
       for (const id of part.ids) {
         if (id !== null) {
           const earlier = given.get(id) ?? this.positionOfId(topicId, id)
-          const refusal = given.has(id) ? null : this.#validateIdReuse(id, earlier, now)
+          const refusal = given.has(id) ? null : this.#validateIdReuse(id, earlier, now, superseded)
           if (refusal !== null) return replyOnly(refusal)
           hasReplaced ||= earlier !== undefined && !given.has(id)
           if (earlier !== undefined) replaced.add(earlier)

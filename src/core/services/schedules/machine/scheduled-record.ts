@@ -1,11 +1,14 @@
 // The stored format of a scheduled record in `__schedules`. Integers are little-endian.
 //
 //    0 u8  format = 1                    22 20 bytes topic id
-//    1 u8  flags: 1 TTL, 2 debounce      42 u8 id length, 0 for no id · id
+//    1 u8  flags, see below              42 u8 id length, 0 for no id · id
 //    2 u64 deliverAt, ms                    u8 tag count · { u8 length · tag }…
 //   10 u64 scheduledAt, ms                  the record as in a batch (core/storage/record), timed relative to scheduledAt
-//   18 u32 partition + 1, 0 for none        debounce id · u8 id length · u64 deadline, if debounced (feature level 7)
+//   18 u32 partition + 1, 0 for none        u64 requested delay in ms + 1, 0 for an absolute time (feature level 11)
+//                                           debounce id · u8 id length · u64 deadline, if debounced (feature level 7)
 //                                           u64 TTL in ms, if it has one
+//
+// The flags announce the optional fields: 1 the TTL, 2 the debounce id, and 4 the requested delay.
 //
 // All other values in `__schedules` are JSON objects, which start with a different byte. The `naru-scheduled-at` header
 // is added when the record is stored, so that delivery only has to copy it.
@@ -51,12 +54,17 @@ export interface ScheduledRecordMetadata {
 }
 
 /** The fields shared by all scheduled records that one writer encodes. */
-export type SharedScheduledRecordMetadata = Pick<ScheduledRecordMetadata, 'scheduledAt' | 'topicId' | 'partition'>
+export type SharedScheduledRecordMetadata = Pick<ScheduledRecordMetadata, 'scheduledAt' | 'topicId' | 'partition'> & {
+  /** Whether a record with an id stores its requested delay, by which its retry is recognized. */
+  readonly storesDelays?: boolean
+}
 
 const FORMAT_VERSION = 1
 const FLAGS_AT = 1
 const HAS_TTL = 1
 const IS_DEBOUNCED = 2
+const HAS_DELAY = 4
+const DELAY_BYTES = 8
 const DEADLINE_BYTES = 8
 const DELIVER_AT = 2
 const SCHEDULED_AT = 10
@@ -77,6 +85,9 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
  */
 export class ScheduledRecordWriter {
   readonly written: ScheduledRecordBuffer
+  /** The bytes in `written` that hold requested delays. They do not count against the size limit of a request. */
+  delayBytes = 0
+  readonly #storesDelays: boolean
   readonly #codec: Codec
   readonly #scheduledAt: number
   /** The fixed prefix of every record. Only the delivery time and the flags are set per record. */
@@ -86,11 +97,12 @@ export class ScheduledRecordWriter {
 
   constructor(
     codec: Codec,
-    { scheduledAt, topicId, partition }: SharedScheduledRecordMetadata,
+    { scheduledAt, topicId, partition, storesDelays = false }: SharedScheduledRecordMetadata,
     spare?: ScheduledRecordBufferPool,
   ) {
     this.written = new ScheduledRecordBuffer(spare)
     this.#codec = codec
+    this.#storesDelays = storesDelays
     this.#scheduledAt = scheduledAt
     this.#header = scheduledAt === 0 ? NO_HEADER : encodeRecordHeader(SCHEDULED_AT_HEADER, String(scheduledAt))
     this.#head = new Uint8Array(ID_AT)
@@ -107,7 +119,7 @@ export class ScheduledRecordWriter {
   add(record: RecordFieldSpans, id: string | null, deliverAt: number, delayMs = NO_DELAY, debounce?: Debounce): void {
     const { headers, headersStart, headersEnd, headerCount } = record
     this.#addHeader(record)
-    this.written.add(this.#write(record, id, deliverAt, debounce), id, deliverAt, delayMs, debounce)
+    this.written.add(this.#write(record, id, deliverAt, delayMs, debounce), id, deliverAt, delayMs, debounce)
     record.headers = headers
     record.headersStart = headersStart
     record.headersEnd = headersEnd
@@ -115,10 +127,16 @@ export class ScheduledRecordWriter {
   }
 
   /** Encodes a record at the end of the buffer and returns its size in bytes. */
-  #write(record: RecordFieldSpans, id: string | null, deliverAt: number, debounce: Debounce | undefined): number {
+  #write(
+    record: RecordFieldSpans,
+    id: string | null,
+    deliverAt: number,
+    delayMs: number,
+    debounce: Debounce | undefined,
+  ): number {
     const tags = record.tags.length === 0 ? NO_TAGS : record.tags.map((tag) => encoder.encode(tag))
     const idBytes = id?.length ?? 0
-    let bytesMax = ID_AT + 2 + idBytes + maxEncodedRecordBytes(record) + TTL_BYTES
+    let bytesMax = ID_AT + 2 + idBytes + maxEncodedRecordBytes(record) + DELAY_BYTES + TTL_BYTES
     if (debounce !== undefined) bytesMax += debounce.id.length + 1 + DEADLINE_BYTES
     for (const tag of tags) bytesMax += 1 + tag.length
     const { bytes, end: start } = this.written.partFor(bytesMax)
@@ -135,8 +153,14 @@ export class ScheduledRecordWriter {
     }
     const afterMs = record.timestamp === NO_TIMESTAMP ? 0 : record.timestamp - this.#scheduledAt
     let end = writeRecord(bytes, at, record, afterMs, 0, this.#codec)
+    if (this.#storesDelays && id !== null) {
+      bytes[start + FLAGS_AT] |= HAS_DELAY
+      writeU64(bytes, end, delayMs === NO_DELAY ? 0 : Math.ceil(delayMs) + 1)
+      end += DELAY_BYTES
+      this.delayBytes += DELAY_BYTES
+    }
     if (debounce !== undefined) {
-      bytes[start + FLAGS_AT] = IS_DEBOUNCED
+      bytes[start + FLAGS_AT] |= IS_DEBOUNCED
       for (let i = 0; i < debounce.id.length; i++) bytes[end++] = debounce.id.charCodeAt(i)
       bytes[end++] = debounce.id.length
       writeU64(bytes, end, debounce.deadline)
@@ -178,7 +202,7 @@ export function decodeScheduledRecordMetadata(value: Uint8Array): ScheduledRecor
   const idEnd = ID_AT + 1 + value[ID_AT]
   if (
     value[0] !== FORMAT_VERSION ||
-    value[FLAGS_AT] > (HAS_TTL | IS_DEBOUNCED) ||
+    value[FLAGS_AT] > (HAS_TTL | IS_DEBOUNCED | HAS_DELAY) ||
     !isTopicId(topicId) ||
     idEnd >= value.length
   ) {
@@ -203,6 +227,19 @@ export function decodeScheduledRecordMetadata(value: Uint8Array): ScheduledRecor
 /** Returns the byte position of the deadline in a debounced record. */
 function findDeadline(value: Uint8Array): number {
   return value.length - DEADLINE_BYTES - ((value[FLAGS_AT] & HAS_TTL) === 0 ? 0 : TTL_BYTES)
+}
+
+/** Returns the delay that the client has requested, `NO_DELAY` for an absolute time, or null if it is not stored. */
+export function readRequestedDelayMs(value: Uint8Array): number | null {
+  const flags = value[FLAGS_AT]
+  if ((flags & HAS_DELAY) === 0) return null
+  let end = value.length - ((flags & HAS_TTL) === 0 ? 0 : TTL_BYTES)
+  if ((flags & IS_DEBOUNCED) !== 0) {
+    const lengthAt = findDeadline(value) - 1
+    end = lengthAt - value[lengthAt]
+  }
+  const stored = readU64(value, end - DELAY_BYTES)
+  return stored === 0 ? NO_DELAY : stored - 1
 }
 
 /** Overwrites the delivery time and the deadline of a debounced record. */
