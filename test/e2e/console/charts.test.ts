@@ -98,3 +98,16 @@ test.each(Object.entries(VIEWS))('the charts of %s draw their lines and labels i
   await page.locator('html[data-theme=light]').waitFor()
   await expectCompleteCharts(page)
 })
+
+test('the latest total waits for a broker that is one sample late, but not for one that has stopped', async () => {
+  await using page = await browser.newPage()
+  page.setDefaultTimeout(WAIT_TIMEOUT_MS)
+  const stats = fillWithWaves(await broker.call('GET', '/v1/stats'))
+  const [first] = stats.brokers
+  const brokers = [[1, 2, 3, 4, 5], [10, 20, 30, 40, null], [100]].map((values) => {
+    return { ...first, series: Object.fromEntries(Object.keys(first.series).map((name) => [name, values])) }
+  })
+  await page.route(/\/stats\b/, (route) => route.fulfill({ json: { ...stats, brokers } }))
+  await page.goto(broker.url)
+  expect(await page.locator('.chart:has(canvas) .line-0').first().textContent()).toBe('in 44')
+})

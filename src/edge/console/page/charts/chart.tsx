@@ -3,7 +3,7 @@
 
 import { useEffect, useRef } from 'preact/hooks'
 import uPlot from 'uplot'
-import { formatBytes, formatTimeOfDay, formatCompactNumber, formatDuration } from '../parts/format.ts'
+import { formatBytes, formatTimeOfDay, formatCompactNumber, formatDuration, formatRate } from '../parts/format.ts'
 import { themeVersion, selectedTimeZone } from '../preferences.ts'
 import type { ChartSeries } from './series.ts'
 
@@ -28,7 +28,7 @@ const UNITS = {
   count: { format: formatCompactNumber, topMin: 10 },
   jobs: { format: formatCompactNumber, topMin: 1 },
   bytes: { format: formatBytes, topMin: 1024, steps: POWERS_OF_2 },
-  ms: { format: formatDuration, topMin: 10 },
+  ms: { format: formatLatency, topMin: 10 },
   cores: { format: (value: number) => value.toFixed(2), topMin: 1 },
 } satisfies Readonly<Record<string, { format(value: number): string; topMin: number; steps?: number[] }>>
 
@@ -130,6 +130,11 @@ function resolveColour(element: HTMLElement, variable: string): string {
   const { color } = getComputedStyle(probe)
   probe.remove()
   return color
+}
+
+/** Keeps tenths of a second, so that the grid line at 2,500 ms is not labelled `2 s`. */
+function formatLatency(ms: number): string {
+  return ms < 1_000 ? formatDuration(ms) : `${formatRate(ms / 1_000)} s`
 }
 
 /** Formats the ticks of the time axis. Seconds appear only if some tick is not at a full minute. */

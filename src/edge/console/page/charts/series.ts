@@ -21,6 +21,9 @@ const RANGE_SECONDS: Readonly<Record<StatsTimeRange, number>> = { '10m': 600, '4
 /** Poll interval for each time range. Longer ranges have coarser samples and change less often. */
 const POLL_INTERVAL_MS: Readonly<Record<StatsTimeRange, number>> = { '10m': 5_000, '4h': 30_000, '7d': 60_000 }
 
+/** A broker whose newest sample is more steps than this behind another broker's has stopped reporting the series. */
+const LATE_STEPS_MAX = 2
+
 interface StatsScope {
   readonly broker?: number
   readonly topic?: string
@@ -47,17 +50,29 @@ export function buildChartSeries(
   const length = brokers.length === 0 ? 0 : Math.round((last - first) / stepMs)
   const values = names.map((name) => {
     const line = new Array<number | null>(length).fill(null)
+    const ends: number[] = []
     for (const [i, { series }] of brokers.entries()) {
       const shift = Math.round((froms[i] - first) / stepMs)
+      const newest = series[name]?.findLastIndex((value) => value !== null) ?? -1
+      if (newest >= 0) ends.push(shift + newest + 1)
       for (const [at, value] of (series[name] ?? []).entries()) {
         if (value === null) continue
         const before = line[at + shift]
         line[at + shift] = before === null ? value : take === 'sum' ? before + value : Math.max(before, value)
       }
     }
-    return line
+    return take === 'sum' ? line.fill(null, findCompleteEnd(ends)) : line
   })
   const times = Array.from({ length }, (_, i) => (first + i * stepMs) / 1_000)
   const to = times.at(-1) ?? Date.now() / 1_000
   return { range: [to - RANGE_SECONDS[span], to], times, values }
+}
+
+/**
+ * Returns the index below which every reporting broker has taken its samples, given the end of each broker's samples.
+ * Brokers sample at different moments of a step, so a later sum would show only a part of the traffic.
+ */
+function findCompleteEnd(ends: readonly number[]): number {
+  const newest = Math.max(...ends)
+  return Math.min(...ends.filter((end) => newest - end <= LATE_STEPS_MAX))
 }
