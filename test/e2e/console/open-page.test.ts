@@ -49,6 +49,8 @@ test.each([
   ['queues/mail/send/waiting', /customer-1/, /3 h ago\s*customer-1/],
   ['topics/orders?at=0.1', /UTC\S*, /, /, 3 h ago/],
   ['topics/clicks/scheduled', /10 h/, /7 h/],
+  ['queues', /send/, /3 h ago/],
+  ['topics', /mail/, /3 h ago/],
   ['cluster/1', /Uptime/, /Uptime\s*3 h/],
 ])('the times on %s advance without a new response', async (view, before, after) => {
   await using page = await open(view)
@@ -57,6 +59,16 @@ test.each([
   expect(await page.locator('main').textContent()).not.toMatch(after)
   await page.clock.fastForward(3.1 * HOUR_MS)
   await page.locator('main', { hasText: after }).waitFor()
+})
+
+test('the oldest job in the list of queues does not age before the next poll can replace it', async () => {
+  await using page = await open('topics')
+  const { oldestAt } = await broker.call<{ oldestAt: string }>('GET', '/v1/topics/mail/queues/send')
+  await page.clock.setFixedTime(Date.parse(oldestAt))
+  await page.goto(`${broker.url}/?reload#/queues`)
+  await page.getByText('just now').waitFor()
+  await page.clock.setFixedTime(Date.parse(oldestAt) + 10_000)
+  expect(await page.locator('time[title$=" 10 s ago"]').textContent()).toBe('just now')
 })
 
 test.each([1, 150])('a list of %d jobs in flight shows an extended lease, and keeps its length', async (count) => {
@@ -96,4 +108,18 @@ test('the value of a key that is not on the listed page follows a write', async 
   await page.getByText('cheap').waitFor()
   await write('costly')
   await expectEventually(page.getByText('costly'))
+})
+
+test('a group warns of a hot partition only once its lag is large', async () => {
+  await broker.call('PUT', '/v1/topics/hot', { partitions: 3 })
+  await broker.call('PUT', '/v1/groups/hot/members/ann', { topics: ['hot'], sessionMs: 300_000 })
+  const write = (length: number): Promise<unknown> =>
+    broker.call('POST', '/v1/topics/hot/records', { records: Array.from({ length }, () => ({ key: 'a', value: 1 })) })
+  await write(1)
+  await using page = await open('groups/hot')
+  await page.getByText('1 record', { exact: true }).waitFor()
+  const warning = page.getByText('accounts for 100% of the lag')
+  expect(await warning.count()).toBe(0)
+  await write(100)
+  await expectEventually(warning)
 })

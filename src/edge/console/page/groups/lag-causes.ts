@@ -10,6 +10,8 @@ const STALLED_COMMIT_MS = 60_000
 /** A partition with at least this share of the total lag is reported as hot. */
 const HOT_SHARE = 0.6
 const HOT_PARTITIONS_MIN = 3
+/** A smaller lag is often in one partition by chance. */
+const HOT_LAG_MIN = 100
 
 export function totalLag(partitions: readonly GroupPartition[]): number {
   return partitions.reduce((sum, { lag }) => sum + (lag ?? 0), 0)
@@ -65,7 +67,7 @@ function explainStalledMembers(partitions: readonly GroupPartition[], now: numbe
 }
 
 function explainHotPartition(partitions: readonly GroupPartition[], lag: number): string[] {
-  if (partitions.length < HOT_PARTITIONS_MIN || lag === 0) return []
+  if (partitions.length < HOT_PARTITIONS_MIN || lag < HOT_LAG_MIN) return []
   const most = partitions.reduce((a, b) => ((b.lag ?? 0) > (a.lag ?? 0) ? b : a))
   const share = (most.lag ?? 0) / lag
   if (share < HOT_SHARE) return []

@@ -10,7 +10,7 @@ import { formatCount } from '../parts/format.ts'
 import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { PagedList } from '../parts/paged-list.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
-import { RelativeTime } from '../parts/time.tsx'
+import { SampledTime } from '../parts/time.tsx'
 import { currentRoute, linkWithQuery, replaceRouteQuery } from '../router.ts'
 import { CreateQueueDialog } from './create-queue.tsx'
 import { linkToQueue, queuePath } from './queue-paths.ts'
@@ -27,7 +27,7 @@ const STATUS_COLUMNS: readonly TableColumn<Queue>[] = [
     ),
   })),
   { title: 'Completed', kind: 'number', cell: ({ completed }) => formatCount(completed) },
-  { title: 'Oldest', kind: 'number', cell: ({ oldestAt }) => oldestAt !== null && <RelativeTime at={oldestAt} /> },
+  { title: 'Oldest', kind: 'number', cell: ({ oldestAt }) => oldestAt !== null && <SampledTime at={oldestAt} /> },
 ]
 export const QUEUE_COLUMNS: readonly TableColumn<Queue>[] = [
   NAME_COLUMN,

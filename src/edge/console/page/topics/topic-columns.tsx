@@ -3,7 +3,7 @@
 import type { TopicList, TopicStats } from '../../../../../openapi/client/types.gen.ts'
 import { formatBytes, formatCount, formatRate } from '../parts/format.ts'
 import type { SortableColumn } from '../parts/paged-list.tsx'
-import { RelativeTime } from '../parts/time.tsx'
+import { SampledTime } from '../parts/time.tsx'
 
 type TopicRow = TopicList['topics'][number]
 
@@ -38,7 +38,7 @@ const COLUMNS = {
   },
   last: {
     title: 'Last record',
-    cell: ({ stats }) => stats?.lastAppendedAt && <RelativeTime at={stats.lastAppendedAt} />,
+    cell: ({ stats }) => stats?.lastAppendedAt && <SampledTime at={stats.lastAppendedAt} />,
   },
   health: {
     title: 'Health',
