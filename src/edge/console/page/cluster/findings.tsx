@@ -44,6 +44,7 @@ export function HealthFindings({ report, isClusterOnly = false }: { report: Heal
       {isHealthy && report.status !== 'ok' && causes.length === 0 && (
         <li class="notice warn">
           The status is {report.status}. The brokers work, but a topic, queue or group needs attention.
+          {isClusterOnly && <a href={buildRouteLink([])}>See the findings</a>}
         </li>
       )}
       {isHidden && <li class="notice warn">There are problems with topics that your API key is not allowed to see.</li>}
