@@ -31,6 +31,7 @@ const CAPABILITIES: Readonly<Record<string, () => boolean>> = {
   faketime: () => CAN_SET_CLOCK,
   'git history': () =>
     RELEASES.every(({ commit }) => succeeds('git', '-C', REPOSITORY, 'cat-file', '-e', `${commit}^{tree}`)),
+  Linux: () => process.platform === 'linux',
   'memory cgroup': () => MemoryCgroup.isAvailable(),
   mount: () => {
     const volume = new SmallVolume(1 << 20)

@@ -1,155 +1,172 @@
-// Visual regression test for the console. Fonts and timestamps differ between hosts, so each screenshot is reduced to a
-// grid of greyscale cells before it is compared with the baseline. This detects moved, missing or overlapping elements
-// but ignores individual characters.
+// Compares screenshots of the console with the files in `pictures`, pixel by pixel and in colour. So that every host
+// draws the same picture, the page gets recorded API responses, a stopped clock and the fonts of an npm package.
 //
-// After an intended change, set NARU_PICTURES=DIR to save the screenshots for review and regenerate pictures.json.
+// After an intended change, run this file with NARU_PICTURES=update, and look at the pictures that changed. If a view
+// makes a new request or shows a new field, use NARU_PICTURES=record, which also records the responses again.
 
 import { expect } from 'bun:test'
-import type { Browser, Page } from 'playwright-core'
-import { mkdirSync, writeFileSync } from 'node:fs'
+import pixelmatch from 'pixelmatch'
+import type { Browser, Page, Route } from 'playwright-core'
+import { PNG } from 'pngjs'
+import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
-import { testRequiring } from '../../support/requirements.ts'
 import { sampleRepetitions } from '../../support/repetitions.ts'
-import known from './pictures.json'
+import { suiteRequiring } from '../../support/requirements.ts'
+import { createSampleData, fillWithWaves } from './sample-data.ts'
 
-const test = testRequiring('chromium')
+// Other systems draw the same font with a different rasterizer.
+const { afterAll, beforeAll, test } = suiteRequiring('chromium', 'Linux')
 
-const WAIT_TIMEOUT_MS = 90_000
-const GRID_COLUMNS = 40
-const GRID_ROWS = 25
-/**
- * Comparison tolerances: the greyscale difference (0 to 255) allowed per cell, and the fraction of cells that may
- * exceed it.
- */
-const GREY_DIFFERENCE_MAX = 10
-const CHANGED_FRACTION_MAX = 0.06
+const IS_RECORDING = process.env['NARU_PICTURES'] === 'record'
+const IS_UPDATING = IS_RECORDING || process.env['NARU_PICTURES'] === 'update'
+const PICTURES = join(import.meta.dir, 'pictures')
+const RECORDING = join(PICTURES, 'responses.json')
+/** Pages display their origin, so it cannot contain the broker's port. The test serves every request to it. */
+const ORIGIN = 'https://naru.invalid'
+const WAIT_TIMEOUT_MS = 45_000
+/** Allows for the form controls, which each version of Chromium may draw differently. */
+const CHANGED_PIXELS_MAX = 300
 
-const DESKTOP_VIEWPORT = { width: 1280, height: 800 }
-const PHONE_VIEWPORT = { width: 360, height: 740 }
-const SCREENSHOTS = [
-  ...['', 'topics', 'topics/orders?from=earliest', 'topics/orders?at=0.1', 'topics/orders/partitions', 'groups'].map(
-    (view) => ({ view, colorScheme: 'light' as const, viewport: DESKTOP_VIEWPORT }),
-  ),
-  ...['cluster', 'schedules', 'cluster/limits'].map((view) => ({
-    view,
-    colorScheme: 'dark' as const,
-    viewport: DESKTOP_VIEWPORT,
-  })),
-  ...['topics?new=1', 'topics/orders/settings'].map((view) => ({
-    view,
-    colorScheme: 'light' as const,
-    viewport: PHONE_VIEWPORT,
-  })),
-  ...['topics/orders?publish=1', 'groups'].map((view) => ({
-    view,
-    colorScheme: 'dark' as const,
-    viewport: PHONE_VIEWPORT,
-  })),
+const VIEWPORTS = { desktop: { width: 1280, height: 800 }, phone: { width: 360, height: 740 } }
+type Screenshot = [view: string, theme: 'light' | 'dark', device: keyof typeof VIEWPORTS]
+const SCREENSHOTS: Screenshot[] = [
+  ['', 'light', 'desktop'],
+  ['topics', 'light', 'desktop'],
+  ['', 'dark', 'desktop'],
+  ['topics/orders?from=earliest', 'light', 'desktop'],
+  ['topics/orders?at=0.1', 'light', 'desktop'],
+  ['topics/orders/partitions', 'light', 'desktop'],
+  ['queues/mail/send', 'dark', 'desktop'],
+  ['groups/billing', 'light', 'desktop'],
+  ['cluster', 'dark', 'desktop'],
+  ['schedules', 'dark', 'desktop'],
+  ['topics?new=1', 'light', 'phone'],
+  ['topics/orders/partitions', 'light', 'phone'],
+  ['groups', 'dark', 'phone'],
+  ['topics/orders?publish=1', 'dark', 'phone'],
 ]
 
-test('console screenshots match the stored baseline', async () => {
-  const scratch = createScratchFolder('pictures')
-  const [broker, browser] = await Promise.all([BrokerProcess.start({ data: scratch.folder }), startChromium()])
-  try {
-    await createFixtures(broker)
-    const greys = await createGreyscaleSampler(browser)
-    const folder = process.env['NARU_PICTURES']
-    if (folder !== undefined) mkdirSync(folder, { recursive: true })
-    const screenshots = folder === undefined ? sampleRepetitions(SCREENSHOTS, 3) : SCREENSHOTS
-    const found: Record<string, string> = {}
-    for (const { view, colorScheme, viewport } of screenshots) {
-      const context = await browser.newContext({
-        viewport,
-        colorScheme,
-        reducedMotion: 'reduce',
-        timezoneId: 'UTC',
-      })
-      const page = await context.newPage()
-      page.setDefaultTimeout(WAIT_TIMEOUT_MS)
-      await page.goto(`${broker.url}/#/${view}`)
-      await page.locator('main :is(table, .ways, aside)').filter({ visible: true }).first().waitFor()
-      // The overview loads its sections separately, and each one moves those below it.
-      if (view === '')
-        await Promise.all(
-          ['.findings', '[aria-label=Queues] table', 'canvas'].map((part) => page.locator(part).first().waitFor()),
-        )
-      if (view.endsWith('/settings')) await page.getByText('Used by').waitFor()
-      const name = nameScreenshot({ view, colorScheme, viewport })
-      const png = await takeStableScreenshot(page)
-      found[name] = (await greys(png)).toHex()
-      if (folder !== undefined) writeFileSync(join(folder, `${name.replaceAll(/\W+/g, '-')}.png`), png)
-      await context.close()
-    }
-    if (folder !== undefined)
-      writeFileSync(join(import.meta.dir, 'pictures.json'), `${JSON.stringify(found, null, 2)}\n`)
-    const before: Readonly<Record<string, string>> = folder === undefined ? known : found
-    expect(SCREENSHOTS.map(nameScreenshot).sort()).toEqual(Object.keys(before).sort())
-    const shares = Object.entries(found).map(
-      ([name, cells]) => [name, changedCellFraction(cells, before[name])] as const,
-    )
-    expect(shares.filter(([, share]) => share > CHANGED_FRACTION_MAX)).toEqual([])
-  } finally {
-    await browser.close()
-    await broker.stop()
-    scratch.remove()
+const FONTS = [
+  ['plain', 'normal', 'DejaVuSansCondensed'],
+  ['plain', 'bold', 'DejaVuSansCondensed-Bold'],
+  ['code', 'normal', 'DejaVuSansMono'],
+].map(([family, weight, file]) => {
+  const bytes = readFileSync(Bun.resolveSync(`dejavu-fonts-ttf/ttf/${file}.ttf`, import.meta.dir))
+  return { family, weight, base64: bytes.toBase64() }
+})
+const INSTALL_FONTS = `
+  for (const { family, weight, base64 } of ${JSON.stringify(FONTS)}) {
+    const text = atob(base64)
+    document.fonts.add(new FontFace(family, new Uint8Array(text.length).map((_, i) => text.charCodeAt(i)), { weight }))
   }
+  const sheet = new CSSStyleSheet()
+  sheet.replaceSync(':root { --plain: plain; --code: code; text-rendering: geometricPrecision }')
+  document.adoptedStyleSheets = [sheet]`
+
+interface Recording {
+  readonly now: number
+  /** The response bodies by path. */
+  readonly bodies: Partial<Record<string, string>>
+}
+
+const data = createScratchFolder('pictures')
+const recording: Recording = IS_RECORDING
+  ? { now: Date.now() + 120_000, bodies: {} }
+  : JSON.parse(readFileSync(RECORDING, 'utf8'))
+let broker: BrokerProcess
+let browser: Browser
+
+beforeAll(async () => {
+  const flags = ['--font-render-hinting=none', '--disable-lcd-text', '--force-color-profile=srgb']
+  ;[broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder }), startChromium(flags)])
+  if (IS_RECORDING) await createSampleData(broker)
 })
 
-function nameScreenshot({ view, colorScheme, viewport }: (typeof SCREENSHOTS)[number]): string {
-  return `${view || 'overview'}, ${colorScheme}${viewport === PHONE_VIEWPORT ? ', phone' : ''}`
+afterAll(async () => {
+  if (IS_RECORDING) writeFileSync(RECORDING, `${JSON.stringify(recording, null, 2)}\n`)
+  await browser?.close()
+  await broker?.kill()
+  data.remove()
+})
+
+test.each(IS_UPDATING ? SCREENSHOTS : sampleRepetitions(SCREENSHOTS, 2))(
+  'the view "%s" matches its picture in the %s theme on a %s',
+  async (view, colorScheme, device) => {
+    await using page = await browser.newPage({
+      viewport: VIEWPORTS[device],
+      colorScheme,
+      reducedMotion: 'reduce',
+      timezoneId: 'UTC',
+      locale: 'en-US',
+    })
+    page.setDefaultTimeout(WAIT_TIMEOUT_MS)
+    const unrecorded = new Set<string>()
+    await page.route('**', (route) => serve(route, unrecorded))
+    await page.clock.setFixedTime(recording.now)
+    await page.addInitScript(INSTALL_FONTS)
+    await page.goto(`${ORIGIN}/#/${view}`, { waitUntil: 'networkidle' })
+    expect([...unrecorded], 'record these requests with NARU_PICTURES=record').toEqual([])
+    const path = join(PICTURES, `${view.replaceAll(/\W+/g, '-') || 'overview'}-${colorScheme}-${device}.png`)
+    if (IS_UPDATING) await updatePicture(page, path)
+    await expectPicture(page, path)
+  },
+)
+
+/** Serves the console's files from the executable, and the API from the recording. */
+async function serve(route: Route, unrecorded: Set<string>): Promise<void> {
+  const path = route.request().url().slice(ORIGIN.length)
+  if (!path.startsWith('/v1/')) {
+    const response = await fetch(broker.url + path, {
+      headers: { accept: route.request().headers()['accept'] ?? '*/*' },
+    })
+    const contentType = response.headers.get('content-type')!
+    return route.fulfill({ status: response.status, contentType, body: Buffer.from(await response.bytes()) })
+  }
+  if (IS_RECORDING) recording.bodies[path] ??= await record(path)
+  const body = recording.bodies[path]
+  if (body !== undefined) return route.fulfill({ contentType: 'application/json', body })
+  unrecorded.add(path)
+  return route.abort()
 }
 
-async function createFixtures(broker: BrokerProcess): Promise<void> {
-  for (const topic of ['orders', 'mail', 'clicks']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 3 })
-  const records = Array.from({ length: 100 }, (_, i) => ({
-    key: `customer-${i % 7}`,
-    value: { order: i, total: i * 2.5 },
-  }))
-  await broker.call('POST', '/v1/topics/orders/records', { records })
-  await broker.call('PUT', '/v1/groups/billing/members/worker', { topics: ['orders'], sessionMs: 300_000 })
-  await broker.call('PUT', '/v1/topics/mail/queues/send')
-  await broker.call('PUT', '/v1/schedules/nightly', { cron: '0 3 * * *', topic: 'mail', record: { value: 'report' } })
+async function record(path: string): Promise<string> {
+  const isStats = /\/stats\b/.test(path)
+  const body = isStats ? fillWithWaves(await broker.call('GET', path)) : await broker.call('GET', path)
+  return JSON.stringify(body).replaceAll(data.folder, '/var/lib/naru')
 }
 
-/** Takes screenshots until two consecutive ones are identical, and returns the last. */
-async function takeStableScreenshot(page: Page): Promise<Buffer> {
-  for (let last = await page.screenshot(); ;) {
+/** Waits until the page stops changing, and stores its picture if that differs from the stored one. */
+async function updatePicture(page: Page, path: string): Promise<void> {
+  let picture = await page.screenshot()
+  for (let repeats = 0; repeats < 5;) {
     const next = await page.screenshot()
-    if (next.equals(last)) return next
-    last = next
+    repeats = next.equals(picture) ? repeats + 1 : 0
+    picture = next
+  }
+  if (!existsSync(path) || compare(picture, path).changed > 0) writeFileSync(path, picture)
+}
+
+/** Waits until the page matches the stored picture. If it does not, saves the screenshot and the difference. */
+async function expectPicture(page: Page, path: string): Promise<void> {
+  const deadline = Date.now() + WAIT_TIMEOUT_MS
+  for (;;) {
+    const picture = await page.screenshot()
+    const { changed, difference } = compare(picture, path)
+    if (changed <= CHANGED_PIXELS_MAX) return
+    if (Date.now() < deadline) continue
+    const folder = mkdtempSync(join(tmpdir(), 'naru-picture-'))
+    writeFileSync(join(folder, 'actual.png'), picture)
+    writeFileSync(join(folder, 'difference.png'), PNG.sync.write(difference))
+    throw new Error(`${changed} pixels differ from ${path}. See ${folder}, and accept it with NARU_PICTURES=update`)
   }
 }
 
-/** Returns a function that converts a PNG screenshot into a grid of average greyscale values. */
-async function createGreyscaleSampler(browser: Browser): Promise<(png: Buffer) => Promise<Uint8Array>> {
-  const page = await browser.newPage()
-  return async (png) => {
-    const cells = await page.evaluate<number[]>(`(async () => {
-      const image = new Image()
-      image.src = 'data:image/png;base64,${png.toBase64()}'
-      await image.decode()
-      const canvas = new OffscreenCanvas(image.width, image.height)
-      const context = canvas.getContext('2d')
-      context.drawImage(image, 0, 0)
-      const { data } = context.getImageData(0, 0, image.width, image.height)
-      const [sums, counts] = [new Float64Array(${GRID_COLUMNS * GRID_ROWS}), new Float64Array(${GRID_COLUMNS * GRID_ROWS})]
-      for (let at = 0; at < data.length; at += 4) {
-        const pixel = at / 4
-        const column = Math.floor(((pixel % image.width) * ${GRID_COLUMNS}) / image.width)
-        const cell = column + ${GRID_COLUMNS} * Math.floor((Math.floor(pixel / image.width) * ${GRID_ROWS}) / image.height)
-        sums[cell] += 0.3 * data[at] + 0.6 * data[at + 1] + 0.1 * data[at + 2]
-        counts[cell]++
-      }
-      return Array.from(sums, (sum, cell) => Math.round(sum / counts[cell]))
-    })()`)
-    return Uint8Array.from(cells)
-  }
-}
-
-/** Returns the fraction of cells that differ from the baseline by more than the tolerance. */
-function changedCellFraction(cells: string, before: string): number {
-  const [now, then] = [cells, before].map((hex) => Uint8Array.fromHex(hex))
-  return now.filter((grey, cell) => Math.abs(grey - then[cell]) > GREY_DIFFERENCE_MAX).length / now.length
+function compare(picture: Buffer, path: string): { changed: number; difference: PNG } {
+  const [actual, expected] = [picture, readFileSync(path)].map((bytes) => PNG.sync.read(bytes))
+  const { width, height } = expected
+  const difference = new PNG({ width, height })
+  return { changed: pixelmatch(actual.data, expected.data, difference.data, width, height), difference }
 }
