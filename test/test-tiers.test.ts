@@ -1,21 +1,37 @@
 // Tests the rule that assigns test files to the tiers of scripts/test.
 
 import { expect, test } from 'bun:test'
-import { FAST_UNIT_FILE_MS_MAX, isInTier, PARTS, selectByPath } from '../scripts/checks/test-tiers.ts'
-
-const SLOW_MS = FAST_UNIT_FILE_MS_MAX + 1
+import {
+  ESSENTIAL_TESTS,
+  isInTier,
+  matchesAny,
+  PARTS,
+  SEARCH_TESTS,
+  selectByPath,
+} from '../scripts/checks/test-tiers.ts'
 
 test.each([
-  ['test/core/storage/log/a.test.ts', FAST_UNIT_FILE_MS_MAX, 'quick default full'],
-  ['test/core/storage/log/a.test.ts', SLOW_MS, 'full'],
-  ['test/a.test.ts', undefined, 'quick default full'],
-  ['test/sim/smoke.test.ts', SLOW_MS, 'default full'],
-  ['test/sim/a.test.ts', 1, 'full'],
-  ['test/e2e/smoke.test.ts', SLOW_MS, 'default full'],
-  ['test/client/a.test.ts', undefined, 'full'],
-])('%s with the duration %p runs in the tiers: %s', (file, durationMs, expected) => {
-  const tiers = (['quick', 'default', 'full'] as const).filter((tier) => isInTier(tier, file, durationMs))
+  ['edge/frontends/kafka/loss-guards', 'quick default full'],
+  ['edge/frontends/kafka/authorization', 'quick default full'],
+  ['edge/operations/changes', 'quick default full'],
+  ['core/services/queues/guards/delivery', 'quick default full'],
+  ['core/services/backup/history', 'quick default full'],
+  ['core/storage/log/a', 'quick default full'],
+  ['core/storage/log/a-fuzz', 'full'],
+  ['edge/metrics/alerts', 'full'],
+  ['sim/smoke', 'default full'],
+  ['sim/a', 'full'],
+  ['e2e/smoke', 'default full'],
+  ['client/guards', 'full'],
+])('%s runs in the tiers: %s', (name, expected) => {
+  const tiers = (['quick', 'default', 'full'] as const).filter((tier) => isInTier(tier, `test/${name}.test.ts`))
   expect(tiers.join(' ')).toBe(expected)
+})
+
+test('every pattern of the tiers matches a test file', () => {
+  const files = [...new Bun.Glob('**/*.test.ts').scanSync(import.meta.dir)].map((file) => `test/${file}`)
+  const patterns = [...Object.values(ESSENTIAL_TESTS).flat(), ...SEARCH_TESTS]
+  expect(patterns.filter((pattern) => !files.some((file) => matchesAny(file, [pattern])))).toEqual([])
 })
 
 const [RAFT, STORE] = ['test/core/raft/a.test.ts', 'test/core/raft-store/a.test.ts']

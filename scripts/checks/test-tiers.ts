@@ -8,21 +8,55 @@ export type Tier = (typeof TIERS)[number]
 export const PARTS = ['static', 'unit', 'cluster', 'other', 'openapi'] as const
 export type Part = (typeof PARTS)[number]
 
-/** A file of unit tests is fast if it took at most this long. */
-export const FAST_UNIT_FILE_MS_MAX = 2_000
-
-/**
- * Returns true if `tier` runs a test file. `durationMs` is the file's entry in test/timings.json. A unit test without an
- * entry counts as fast, so that a new test runs until it is known to be slow.
- */
-export function isInTier(tier: Tier, file: string, durationMs = 0): boolean {
-  return TIERS.indexOf(findSmallestTier(file, durationMs)) <= TIERS.indexOf(tier)
+/** The unit tests that every tier runs, by purpose. The patterns are relative to `test`, and omit `.test.ts`. */
+export const ESSENTIAL_TESTS: Readonly<Record<string, readonly string[]>> = {
+  'guards against losing data': ['**/guards/*', '**/*guards', 'core/services/backup/**/*', 'edge/operations/changes'],
+  'access control': ['edge/auth/**/*', 'edge/**/{auth*,access,address-policy,encryption,*signatures,ticket-*}'],
+  'settling jobs': ['core/services/queues/{queues,redelivery,dead-letters,returning-jobs,settle-*,*cancel*,*lease*}'],
+  'storing and replicating records': [
+    'core/storage/**/*',
+    'core/data/{contracts,forwarding,produce,replicas,replication}/**/*',
+  ],
+  'consensus and replicated state': [
+    'core/cluster/**/*',
+    '**/machine/*',
+    'core/services/{coordinator,topics,transactions}/*',
+  ],
+  'reading records': [
+    'core/data/fetch/{fetch,cursor-*,transactional-*}',
+    '**/groups/groups',
+    '**/subscriptions/subscribe',
+  ],
+  'data structures and formats': [
+    'core/foundation/**/*',
+    'edge/{wire,http,console}/**/*',
+    'edge/config',
+    '**/kafka/conversion',
+  ],
+  'the test tools': ['{test-tiers,mutation}'],
 }
 
-function findSmallestTier(file: string, durationMs: number): Tier {
+/** These tests search many inputs, crash points or interleavings, or test large sizes. Only the full tier runs them. */
+export const SEARCH_TESTS: readonly string[] = [
+  '**/*{crash,fuzz,histories,large,model,random,reference,search}',
+  'core/cluster/membership/quorum-recovery',
+  'core/data/replicas/deletion',
+  'core/services/groups/machine/rejected-commands',
+  'core/storage/log/{flipped-bits,recovery}',
+]
+
+export function isInTier(tier: Tier, file: string): boolean {
+  return TIERS.indexOf(findSmallestTier(file)) <= TIERS.indexOf(tier)
+}
+
+function findSmallestTier(file: string): Tier {
   if (file.endsWith('/smoke.test.ts')) return 'default'
-  if (isSimulation(file) || needsExecutable(file)) return 'full'
-  return durationMs <= FAST_UNIT_FILE_MS_MAX ? 'quick' : 'full'
+  if (isSimulation(file) || needsExecutable(file) || matchesAny(file, SEARCH_TESTS)) return 'full'
+  return matchesAny(file, Object.values(ESSENTIAL_TESTS).flat()) ? 'quick' : 'full'
+}
+
+export function matchesAny(file: string, patterns: readonly string[]): boolean {
+  return patterns.some((pattern) => new Bun.Glob(`test/${pattern}.test.ts`).match(file))
 }
 
 export function isSimulation(file: string): boolean {

@@ -54,10 +54,10 @@ interface Outcome {
 
 const program = new Command('scripts/test')
   .description(
-    'Checks the types, and runs the fast unit tests and the smoke tests of the simulations and the executable.',
+    'Checks the types, and runs the essential unit tests and the smoke tests of the simulations and the executable.',
   )
   .argument('[paths...]', 'run every test of these modules, test folders or test files instead')
-  .addOption(new Option('--quick', 'run only the type checks and the fast unit tests').conflicts('full'))
+  .addOption(new Option('--quick', 'run only the type checks and the essential unit tests').conflicts('full'))
   .option('--full', 'run every test, as CI does')
   .addOption(new Option('--part <names...>', 'run only these parts of the tier').choices(PARTS))
   .option('--list', 'list the steps and test files instead of running them')
@@ -104,13 +104,12 @@ const STATIC: readonly Step[] = [
   },
 ]
 
-const RECORDED_MS = (JSON.parse(readFileSync(TIMINGS, 'utf8')) as { files: Partial<Record<string, number>> }).files
 const ALL_FILES = [...new Glob('test/**/*.test.ts').scanSync(ROOT)]
   .filter((file) => !file.startsWith('test/nightly/'))
   .sort()
 const FILES = hasPaths
   ? [...new Set(program.args.flatMap(findTestsOf))]
-  : ALL_FILES.filter((file) => isInTier(tier, file, RECORDED_MS[file]))
+  : ALL_FILES.filter((file) => isInTier(tier, file))
 const EXECUTABLE_FILES = FILES.filter(needsExecutable)
 const TEST = ['bun', 'test', '--only-failures', `--timeout=${TEST_TIMEOUT_MS}`, `--timings=${TIMINGS}`]
 /** The duration of each test file that has run, in milliseconds. */

@@ -9,14 +9,9 @@ import { runDisasterSim } from './disasters.ts'
 const SEARCH_SEEDS = 30
 
 test.each([
-  // The smoke test runs the first disaster too, and the last test of this file runs the second.
-  ...repetitions(
-    [
-      ['replace', 1],
-      ['recover', 1],
-    ],
-    0,
-  ),
+  ['replace', 1],
+  // The last test of this file runs this disaster too.
+  ...repetitions([['recover', 1]], 0),
   ['recover-quorum', 1],
 ] as const)(
   'after %s with accepted data loss, all other records are readable and reach every consumer',
