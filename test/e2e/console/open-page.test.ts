@@ -123,3 +123,25 @@ test('a group warns of a hot partition only once its lag is large', async () => 
   await write(100)
   await expectEventually(warning)
 })
+
+test('a view shows a shared response that arrives between its render and its subscription', async () => {
+  await using page = await browser.newPage()
+  page.setDefaultTimeout(WAIT_TIMEOUT_MS)
+  const holdResponse = async (path: string): Promise<() => void> => {
+    const json = await broker.call('GET', path)
+    const { promise, resolve } = Promise.withResolvers<void>()
+    await page.route(`**${path}`, (route) => promise.then(() => route.fulfill({ json })))
+    return resolve
+  }
+  const [releaseUser, releaseHealth] = await Promise.all(['/v1/whoami', '/v1/health'].map(holdResponse))
+  await page.clock.install()
+  await Promise.all([page.waitForRequest('**/v1/health'), page.goto(`${broker.url}/#/cluster`)])
+  // The sidebar needs the user's permissions to ask for the version. It subscribes in an effect, which waits for a timer.
+  await page.clock.pauseAt(Date.now() + HOUR_MS)
+  releaseUser()
+  await page.getByRole('link', { name: 'Transactions' }).waitFor()
+  releaseHealth()
+  await page.locator('.findings').waitFor()
+  await page.clock.resume()
+  await page.getByText(/^Naru \d/).waitFor()
+})

@@ -51,6 +51,9 @@ export function usePolledResource<Result>(
         const answer = text === null ? (before.to === to ? before : stateOf(to, read)).answer : read(text)
         return { to, answer, problem }
       })
+    // A shared poll may have received a response since this view rendered, and it reports only changes.
+    const cached = responseCache.get(to)
+    if (cached !== undefined) listener(cached.text, null)
     const poll = polls.get(to) ?? new Poll(to)
     return poll.listen(listener, everyMs)
   }, [to, everyMs])
