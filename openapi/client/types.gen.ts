@@ -111,7 +111,7 @@ export type Problem = {
     /**
      * Stable, machine-readable error code. Clients should branch on this field. See /docs/manual/errors.
      */
-    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'topic-resizing' | 'last-partition' | 'resize-unavailable' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'result-lost' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'results-unavailable' | 'copies-pending' | 'not-in-time' | 'work-overdue' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
+    code: 'malformed' | 'unknown-parameter' | 'token-missing' | 'token-invalid' | 'signature-invalid' | 'token-expired' | 'not-allowed' | 'forbidden-host' | 'forbidden-origin' | 'internal-topic' | 'not-found' | 'unknown-topic' | 'unknown-partition' | 'unknown-group' | 'unknown-queue' | 'key-not-found' | 'unknown-schedule' | 'unknown-scheduled' | 'unknown-transaction' | 'unknown-key' | 'unknown-webhook' | 'unknown-broker' | 'method-not-allowed' | 'not-acceptable' | 'upload-stalled' | 'key-index-off' | 'voters-conflict' | 'upgrade-conflict' | 'backup-conflict' | 'backup-expired' | 'archive-conflict' | 'operation-conflict' | 'access-would-lock-out' | 'topic-exists' | 'partition-retiring' | 'topic-resizing' | 'last-partition' | 'topic-protected' | 'resize-unavailable' | 'fenced' | 'not-held' | 'no-position' | 'lease-lost' | 'queue-differs' | 'group-differs' | 'group-not-empty' | 'not-leader-member' | 'stale-plan' | 'transaction-ended' | 'result-lost' | 'already-delivered' | 'already-cancelled' | 'gap' | 'unknown-producer' | 'below-log-start' | 'transaction-expired' | 'topic-recreated' | 'diverged' | 'precondition-failed' | 'offset-mismatch' | 'body-too-large' | 'record-too-large' | 'unsupported-media-type' | 'beyond-end' | 'invalid' | 'unsupported' | 'foreign-topic' | 'invalid-plan' | 'key-required' | 'bad-batch' | 'delivery-replayed' | 'key-conflict' | 'limit-reached' | 'quota' | 'damaged' | 'internal' | 'archive-unavailable' | 'issuer-unreachable' | 'busy' | 'not-enough-replicas' | 'not-leader' | 'not-coordinator' | 'partition-offline' | 'no-leader' | 'offsets-pending' | 'transaction-pending' | 'results-unavailable' | 'copies-pending' | 'not-in-time' | 'work-overdue' | 'disk-low' | 'loading' | 'shutting-down' | 'outcome-unknown';
     /**
      * Effect of the failed request. `none`: it had no effect. `partial`: part of it was applied, as the other fields describe. `unknown`: it may have been applied, so check the state or retry idempotently.
      */
@@ -473,6 +473,19 @@ export type Topic = {
              */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
+        protected?: {
+            /**
+             * Effective value of the setting.
+             */
+            value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
+            source: 'topic' | 'broker' | 'default';
+        };
     };
     /**
      * The settings whose stored value is a copy of their default, so that `naru apply` does not reset them.
@@ -797,6 +810,10 @@ export type TopicConfigPatch = {
      * How much "keep" may hold beyond retentionMs in a partition before new records are rejected. -1 means no limit. While disk space is low, the limit is at most one segment.
      */
     overdueBytesMax?: -1 | number;
+    /**
+     * With "on", the broker refuses to delete the topic. Retention, trims, purges and the retirement of partitions still delete its records. Only the value "off" lifts the protection: resetting or omitting the setting keeps it. From feature level 11, a value in --topic-defaults is copied when a topic is created.
+     */
+    protected?: 'off' | 'on';
 };
 
 export type TopicUses = {
@@ -957,6 +974,10 @@ export type TopicConfigChange = {
      * How much "keep" may hold beyond retentionMs in a partition before new records are rejected. -1 means no limit. While disk space is low, the limit is at most one segment.
      */
     overdueBytesMax?: -1 | number | null;
+    /**
+     * With "on", the broker refuses to delete the topic. Retention, trims, purges and the retirement of partitions still delete its records. Only the value "off" lifts the protection: resetting or omitting the setting keeps it. From feature level 11, a value in --topic-defaults is copied when a topic is created.
+     */
+    protected?: 'off' | 'on' | null;
 };
 
 export type TopicDeleted = {
@@ -6735,6 +6756,10 @@ export type DeleteTopicErrors = {
      * `unknown-topic`: Topic not found.
      */
     404: Problem;
+    /**
+     * `topic-protected`: Topic is protected from deletion.
+     */
+    409: Problem;
     /**
      * `invalid`: Validation failed. `unsupported`: Feature not supported.
      */

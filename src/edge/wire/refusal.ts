@@ -91,6 +91,12 @@ const rows: Rows = {
       `The partitions of topic "${name}" were not changed, because ${why}. Try again later.`,
       { topic: name },
     ),
+  'topic-protected': ({ name }) =>
+    new Problem(
+      'topic-protected',
+      `Topic "${name}" is protected from deletion. To lift the protection, run \`naru topic alter ${name} --config protected=off\`.`,
+      { topic: name },
+    ),
   'last-active-partition': ({ topic: { name }, partition }) =>
     new Problem(
       'last-partition',

@@ -154,6 +154,20 @@ test('bulk delete requires typing the topic count and deletes only the listed to
   expect(topics.map(({ topic }) => topic)).toEqual(['temple', 'tmp-later'])
 })
 
+test('deleting a protected topic shows how to lift the protection', async () => {
+  await broker.call('PUT', '/v1/topics/guarded-a', { config: { protected: 'on' } })
+  await broker.call('PUT', '/v1/topics/guarded-b', { config: { protected: 'on' } })
+  await open('topics')
+  await page.getByLabel('Filter topics by name').fill('guarded-')
+  await page.getByRole('button', { name: 'Delete 2 topics…' }).click()
+  const dialog = page.getByRole('dialog')
+  await dialog.getByLabel(/^Type/).fill('2')
+  await dialog.getByRole('button', { name: 'Delete topics' }).click()
+  await dialog.getByText('protected=off').first().waitFor()
+  await page.keyboard.press('Escape')
+  expect(await broker.call('GET', '/v1/topics?prefix=guarded-')).toMatchObject({ topics: [{}, {}] })
+})
+
 test('the Keys tab pages through the keys of an indexed topic, and looks up the newest value and ETag of a key', async () => {
   await broker.call('PUT', '/v1/topics/carts', { config: { keyIndex: 'on' } })
   const records = Array.from({ length: 100 }, (_, i) => ({ key: i === 0 ? '..' : `cart-${i}`, value: `old ${i}` }))

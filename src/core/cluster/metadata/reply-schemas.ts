@@ -83,6 +83,7 @@ const TOPIC_REFUSALS = {
   'internal-name': { name: isText },
   'invalid-topic': { errors: listOf(isInvalidField, 1_000) },
   'unknown-topic': { name: isText },
+  'topic-protected': { name: isText },
   'recently-deleted': { name: isText, deletedAt: isCount, allowedAt: isCount },
   'exists-differently': { topic: isTopic, differences: listOf(objectWith(SETTING_MISMATCH), 1_000) },
   'too-many-topics': { topicsMax: isCount },

@@ -47,6 +47,7 @@ const RULES: RuleTable<TopicSettings, Rule> = {
   kafkaProducers: [protection],
   keep: [deletion, delayedErasure, overdueWork],
   overdueBytesMax: [overdueWork],
+  protected: [protection],
 }
 
 export function* findSettingHarms(
@@ -394,6 +395,8 @@ function* protection(before: TopicState, after: TopicState): Iterable<Harm> {
     yield implied('exposes', 'public-caching', 'Shared caches may serve archived records to anyone.')
   if (before.writerHeader === 'on' && after.writerHeader === 'off')
     yield implied('weakens', 'writer-unverified', 'Writers can forge the naru-writer header.')
+  if (before.protected === 'on' && after.protected === 'off')
+    yield implied('weakens', 'deletion-allowed', `Topic "${after.name}" can now be deleted.`)
   if (before.kafkaProducers === 'on' && after.kafkaProducers === 'off')
     yield {
       kind: 'weakens',

@@ -1,4 +1,5 @@
-// The settings that a manifest changes only if it names them, because a broker or the SQS API chose them.
+// The settings that a manifest changes only if it names them, because a broker or the SQS API chose them, or because
+// they protect a topic.
 
 import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/metadata/index.ts'
 import { filterSettings, groupOf, labelOf, losesPartitions, type Resource, differingSettings } from './resources.ts'
@@ -46,6 +47,7 @@ export function withKeptSettings(declared: Resource, existing: ReadonlyMap<strin
     groupOf(current, 'config')!,
     (value, name) =>
       (isKeptIfOmitted(name, value) && groupOf(given, 'config')?.[name] === undefined) ||
+      (name === 'protected' && value === 'on') ||
       (keepsReplicas && pinnedDefaults.includes(name)) ||
       (isSqs && SQS_TOPIC_CONFIG.includes(name)),
   )

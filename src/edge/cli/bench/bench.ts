@@ -14,7 +14,7 @@ import {
   QUIET_OPTION,
 } from '../output.ts'
 import { parseDurationOption } from '../duration.ts'
-import { ApiClient, type ApiClientOptions } from '../api-client.ts'
+import { ApiClient, type ApiClientOptions, BrokerResponseError } from '../api-client.ts'
 import { addConnectionOptions } from '../remote-command.ts'
 import { padWithRandomHex } from './filler.ts'
 import {
@@ -164,8 +164,7 @@ class BenchRun {
     }
     process.once('SIGINT', stop)
     process.once('SIGTERM', stop)
-    const { compress: compression } = this.#options
-    if (isOwn) await remote.call('PUT', this.#path, compression === undefined ? {} : { config: { compression } })
+    if (isOwn) await this.#createTemporaryTopic()
     try {
       if (this.#kind === 'produce')
         return await this.#measureRequests(createProduceSender(remote, this.#path, this.#options))
@@ -181,6 +180,17 @@ class BenchRun {
       if (isOwn) await remote.call('DELETE', this.#path).catch(() => {})
       process.off('SIGINT', stop)
       process.off('SIGTERM', stop)
+    }
+  }
+
+  async #createTemporaryTopic(): Promise<void> {
+    const { compress: compression } = this.#options
+    try {
+      await this.#remote.call('PUT', this.#path, { config: { compression, protected: 'off' } })
+    } catch (error) {
+      // A cluster below feature level 11 rejects the setting, and protects no topic.
+      if (!(error instanceof BrokerResponseError && error.code === 'invalid')) throw error
+      await this.#remote.call('PUT', this.#path, { config: { compression } })
     }
   }
 

@@ -218,6 +218,9 @@ function allQueues(call: SqsCall): SqsQueue[] {
 
 export async function deleteQueue(call: SqsCall, parameters: Parameters): Promise<null> {
   const { name } = await call.openQueue(parameters, true)
+  // A refused deletion must leave the redrive policies of other queues in effect.
+  const plan = await call.broker.changes.planCommand({ kind: 'delete-topic', name }, { isDryRun: false })
+  if (plan.reply.kind === 'topic-protected') throw SqsError.of(refusalToProblem(plan.reply))
   // A dead-letter copy would otherwise recreate the topic as an ordinary one.
   for (const source of await findSourcesInEffect(call, name, sourcesOf(call, name))) await configure(call, source, null)
   await call.retry(false, async () => {

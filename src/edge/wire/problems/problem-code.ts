@@ -304,6 +304,13 @@ export const problemCodes = {
     explanation: 'Retiring this partition would leave the topic with no partition that accepts records.',
     remedy: 'Add a partition first, or delete the topic.',
   },
+  'topic-protected': {
+    status: 409,
+    title: 'Topic is protected from deletion',
+    retryable: false,
+    explanation: 'The topic has the setting `protected: on`, so it was not deleted.',
+    remedy: 'If you mean to delete it, run `naru topic alter TOPIC --config protected=off` first.',
+  },
   'resize-unavailable': {
     status: 503,
     title: 'Partitions cannot be changed now',

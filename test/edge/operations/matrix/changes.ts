@@ -40,6 +40,7 @@ export const TOPIC_SAMPLES: Samples = {
   kafkaProducers: [['on']],
   keep: [['unfinished'], ['both']],
   overdueBytesMax: [[65_536, { keep: 'both' }]],
+  protected: [['on']],
 }
 
 export const QUEUE_SAMPLES: Samples = {
@@ -100,7 +101,7 @@ for (const [name, samples] of Object.entries(QUEUE_SAMPLES))
   }
 
 const MILD_TOPIC_SETTINGS =
-  'segmentBytes segmentMs deleteRetentionMs replicaLagMessagesMax replicaLagMsMax flush compression archiveCaching writerHeader compactionLagMsMax'.split(
+  'segmentBytes segmentMs deleteRetentionMs replicaLagMessagesMax replicaLagMsMax flush compression archiveCaching writerHeader compactionLagMsMax protected'.split(
     ' ',
   )
 const MILD_QUEUE_SETTINGS =

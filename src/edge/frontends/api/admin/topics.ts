@@ -99,7 +99,7 @@ export const topicOperations: readonly ControlOperation[] = [
     tag: 'topics',
     summary: 'Delete a topic and its records',
     responses: { 200: { about: 'The topic was deleted.', shape: TopicDeletedSchema } },
-    problems: ['invalid', 'internal-topic', 'unknown-topic'],
+    problems: ['invalid', 'internal-topic', 'unknown-topic', 'topic-protected'],
     ...defineChangeHandler(deleteTopic),
   },
   {
