@@ -109,6 +109,7 @@ async function mutate(paths: readonly string[], options: Options): Promise<void>
     .map((mutant): Trial => ({ mutant, pending: new Set(tests.get(mutant.file)), results: [] }))
   const files = orderTests(trials)
   console.log(`mutants: ${trials.length} of ${mutants.length}, seed: ${seed}, test files: ${files.length}`)
+  if (trials.length === 0 && options.minScore > 0) throw new Error('the selected lines have no mutants to score')
   if (trials.length === 0) return
   if (options.list) return console.log([...trials.map((trial) => describeMutant(trial)), ...files].join('\n'))
   await runTrials(trials, { files, runner: sandbox, jobs, stop, log: console.log })

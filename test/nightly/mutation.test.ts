@@ -15,6 +15,7 @@ const SOURCE_PATH = join(project.folder, 'a.ts')
 const SOURCE = `export const isOn = (): boolean => true
 export const check = (a: number) => { assert(a > 0); return NARU_INJECT_BUGS && isBugInjected('x') }
 export const unselected = false
+export async function run(guard) { await guard() }
 `
 afterAll(() => project.remove())
 
@@ -22,7 +23,7 @@ afterAll(() => project.remove())
 async function createSandbox(args: string): Promise<Sandbox> {
   await Bun.$`git init`.cwd(project.folder).quiet()
   await Bun.write(SOURCE_PATH, SOURCE)
-  await Bun.write(join(project.folder, 'a.test.ts'), `import { isOn } from './a.ts'\ntest('a', ${args})`)
+  await Bun.write(join(project.folder, 'a.test.ts'), `import { isOn, run } from './a.ts'\ntest('a', ${args})`)
   return new Sandbox(project.folder, new AbortController().signal)
 }
 
@@ -41,6 +42,13 @@ test.each([
   expect(baseline.hits).toEqual({ [mutants[0].id]: 1 })
   expect(await sandbox.tryMutant(mutants[0].id, baseline)).toBe(result)
   expect(readFileSync(SOURCE_PATH, 'utf8')).toBe(SOURCE)
+})
+
+test('removes an awaited guard', async () => {
+  using sandbox = await createSandbox('() => expect(run(() => Promise.reject(new Error()))).rejects.toThrow()')
+  const mutants = await instrument(sandbox.checkout, new Map([['a.ts', [[4, 4]]]]))
+  expect(mutants).toMatchObject([{ original: 'await guard()', replacement: ';' }])
+  expect(await sandbox.tryMutant(mutants[0].id, (await sandbox.measure('a.test.ts')) as Baseline)).toBe('failed')
 })
 
 test('a test has its own /tmp and loopback, and cannot change the checkout or reach a server of the host', async () => {

@@ -30,6 +30,7 @@ export interface Mutant {
 }
 
 interface SyntaxNode {
+  readonly type: string
   readonly expression?: SyntaxNode
   readonly callee?: SyntaxNode
   readonly left?: SyntaxNode
@@ -45,9 +46,22 @@ interface InstrumentResult {
   readonly mutants: { id: string; fileName: string; location: Location; replacement: string; status?: 'Ignored' }[]
 }
 
+/** Removes a statement such as `await checkOwnership()`. Stryker removes only the calls that are not awaited. */
+const AWAIT_REMOVER = {
+  name: 'AwaitStatement',
+  *mutate({ node }: { node: SyntaxNode }): Iterable<SyntaxNode> {
+    if (node.type === 'ExpressionStatement' && node.expression?.type === 'AwaitExpression')
+      yield { type: 'EmptyStatement' }
+  },
+}
+
 /** Rewrites the target files in `folder`, and returns their mutants. */
 export async function instrument(folder: string, targets: Targets): Promise<Mutant[]> {
-  const { Instrumenter } = await import(Bun.resolveSync(PACKAGE, install()))
+  const entry = Bun.resolveSync(PACKAGE, install())
+  const { Instrumenter } = await import(entry)
+  // Stryker has no option for further mutators, so this depends on the layout of the pinned version.
+  const { allMutators } = await import(join(entry, '../mutators/mutate.js'))
+  if (!allMutators.includes(AWAIT_REMOVER)) allMutators.push(AWAIT_REMOVER)
   const silentLogger = { debug() {}, info() {}, warn() {}, isDebugEnabled: () => false }
   const sources = [...targets].map(([name, ranges]) => ({
     name,
