@@ -1,3 +1,4 @@
+export { needsIsolation } from './machine/failure-reasons.ts'
 export type {
   BulkResult,
   DeadRecordSelection,

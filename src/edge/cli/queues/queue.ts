@@ -14,6 +14,7 @@ import { parseJsonLossless } from '../exact-json.ts'
 import { parseDurationOption } from '../duration.ts'
 import { addChangeOptions, type ChangeOptions, runChange } from '../changes.ts'
 import { runBulkOperation, warnOfEvictedRecords } from './bulk-operation.ts'
+import { hintAtIsolatedJobs, hintAtOtherFailedJobs } from './job-hints.ts'
 import { addResultCommand } from './job-result.ts'
 import { addJobCommands } from './jobs.ts'
 import { addAttemptCommands } from './attempts.ts'
@@ -171,6 +172,7 @@ export function addQueueCommand(program: Command): void {
     .action(async (topic: string, queue: string, options: RedriveOptions) => {
       const { reason, record: records } = options
       const done = await runBulkOperation(new ApiClient(options), queuePath(topic, queue), 'retry', { records, reason })
+      if (done.count === 0) await hintAtOtherFailedJobs(new ApiClient(options), queuePath(topic, queue), 'retry')
       return options.json === true
         ? printJson(done)
         : print(`made ${formatRecordCount(done.count)} ready for delivery\n`)
@@ -198,6 +200,7 @@ export function addQueueCommand(program: Command): void {
         records,
         reason,
       })
+      if (done.count === 0) await hintAtOtherFailedJobs(new ApiClient(options), queuePath(topic, queue), 'redrive')
       return options.json === true ? printJson(done) : print(`returned ${formatRecordCount(done.count)} to the queue\n`)
     })
 
@@ -313,6 +316,7 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
         `${action} in progress: ${formatRecordCount(count)} so far${waitingFor === undefined ? '' : `, waiting for ${waitingFor}`}\n`,
       )
   warnOfEvictedRecords(deadEvicted)
+  await hintAtIsolatedJobs(new ApiClient(options), queuePath(topic, queue), view)
   for (const { at, cause, count, isDead, partition, from, until } of view.losses ?? [])
     warn(
       `${at}: ${cause} removed ${isDead ? 'dead' : 'unprocessed'} jobs: ` +

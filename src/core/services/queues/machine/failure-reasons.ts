@@ -22,8 +22,12 @@ export function isUnexplainedFailure(reason: string | null): boolean {
  * counted, every attempt is assumed to be one.
  */
 export function needsIsolation(
-  { reason, attempts, unexplainedCount = attempts }: UnacknowledgedRecord,
-  { redeliverAlone, attemptsMax }: QueueSettings,
+  {
+    reason,
+    attempts,
+    unexplainedCount = attempts,
+  }: Pick<UnacknowledgedRecord, 'reason' | 'attempts' | 'unexplainedCount'>,
+  { redeliverAlone, attemptsMax }: Pick<QueueSettings, 'redeliverAlone' | 'attemptsMax'>,
 ): boolean {
   if (!redeliverAlone || !isUnexplainedFailure(reason)) return false
   return unexplainedCount > 1 || (attemptsMax > 0 && attempts + 1 >= attemptsMax)
