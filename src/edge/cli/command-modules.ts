@@ -11,7 +11,7 @@ interface CommandModule {
   load(): Promise<AddCommands>
 }
 
-/** The modules in the order in which the help lists their commands. */
+/** The modules in the order in which the reference lists their commands. */
 const COMMAND_MODULES: readonly CommandModule[] = [
   { names: ['serve'], load: async () => (await import('./serve.ts')).addServeCommand },
   { names: ['demo'], load: async () => (await import('./demo/demo.ts')).addDemoCommand },

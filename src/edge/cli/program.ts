@@ -11,6 +11,8 @@ import { CommandError, EXIT_CODES, OUTPUT_FORMATS, UsageError, setOutputFormat, 
 import { parseDurationOption } from './duration.ts'
 import { BrokerResponseError, profileOf } from './api-client.ts'
 import { loadCommands } from './command-modules.ts'
+import { explainGuess } from './guesses.ts'
+import { groupCommandsInHelp } from './help-groups.ts'
 import { warnOfRepeatedOptions } from './repeated-options.ts'
 
 /**
@@ -21,15 +23,6 @@ export async function buildProgram(version: string, commandName = ''): Promise<C
   const program = new Command('naru')
     .description('A message queue and event log with an HTTP API, in one executable.')
     .version(version, '--version')
-    .configureOutput({
-      outputError: (text) => {
-        const message = text
-          .trim()
-          .replace(/^error: /, '')
-          .replaceAll('\n', ' ')
-        warn(`${escapeControlChars(message)} (run naru help for usage)`)
-      },
-    })
     .addHelpText(
       'after',
       `
@@ -65,13 +58,16 @@ Exit codes:
     if (quiet === true) setQuiet()
   })
   warnOfRepeatedOptions(program)
+  groupCommandsInHelp(program)
   overrideExit(program)
   return program
 }
 
 /** Runs the command that `args` names and returns its exit code. `main.ts` is the only caller. */
 export async function runProgram(args: readonly string[], version: string): Promise<number> {
-  const program = await buildProgram(version, args[0])
+  let program = await buildProgram(version, args[0])
+  // The suggestion for an unknown subcommand can name any other command.
+  if (hasUnknownSubcommand(program, args)) program = await buildProgram(version)
   // Errors that are thrown outside the command's promise are reported in the same way as errors of the command. `naru
   // serve` replaces these handlers with its own, which shut the broker down gracefully.
   const fail = (error: unknown): void => {
@@ -88,6 +84,11 @@ export async function runProgram(args: readonly string[], version: string): Prom
     printError(error)
     return error instanceof CommandError ? error.exitCode : EXIT_CODES.failed
   }
+}
+
+function hasUnknownSubcommand(program: Command, [name, subcommandName]: readonly string[]): boolean {
+  const subcommands = program.commands.find((command) => command.name() === name)?.commands ?? []
+  return subcommands.length > 0 && !subcommands.some((command) => command.name() === subcommandName)
 }
 
 /**
@@ -142,8 +143,19 @@ function addSharedOptions(command: Command, isLongRunning = false): void {
   for (const sub of command.commands) addSharedOptions(sub, isLongRunning || LONG_RUNNING_COMMANDS.has(sub.name()))
 }
 
-/** Makes Commander throw instead of exiting, including in subcommands, so that `runProgram` chooses the exit code. */
+/**
+ * Makes Commander print a usage error as one line and throw instead of exiting, including in subcommands, so that
+ * `runProgram` chooses the exit code.
+ */
 function overrideExit(command: Command): void {
-  command.exitOverride()
+  command.exitOverride().configureOutput({
+    outputError: (text) => {
+      const message = text
+        .trim()
+        .replace(/^error: /, '')
+        .replaceAll('\n', ' ')
+      warn(`${escapeControlChars(explainGuess(command, message))} (run naru help for usage)`)
+    },
+  })
   for (const sub of command.commands) overrideExit(sub)
 }

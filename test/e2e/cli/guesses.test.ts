@@ -1,0 +1,97 @@
+// A user who guesses a command, an option or a URL is told the right one.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+
+const scratch = createScratchFolder('guesses')
+let broker: BrokerProcess
+
+beforeAll(async () => {
+  broker = await BrokerProcess.start({ data: scratch.folder })
+})
+afterAll(async () => {
+  await broker.kill()
+  scratch.remove()
+})
+
+async function naru(line: string) {
+  const result = await Bun.$`${binaryPath()} ${line.split(' ')}`
+    .env({ ...process.env, NARU_SERVER: broker.url })
+    .nothrow()
+    .quiet()
+  return { code: result.exitCode, out: result.stdout.toString(), err: result.stderr.toString() }
+}
+
+test.each([
+  ['help', 'Get started:\n  serve'],
+  ['queue --help', 'Manage queues:\n  create'],
+  ['cluster --help', 'Inspect:\n  health'],
+])('"%s" lists every command under a task', async (line, firstGroup) => {
+  const { out } = await naru(line)
+  expect(out).toContain(firstGroup)
+  expect(out).not.toMatch(/commands:$/im)
+})
+
+test.each([
+  ['status', 'naru cluster health'],
+  ['tail orders', 'naru consume --follow'],
+  ['whoami', 'naru access check'],
+  ['version', '--version'],
+  ['redrive mail send', 'naru queue redrive'],
+  ['topics', 'topic'],
+  ['topic ls', 'naru topic list'],
+  ['topic consume orders', 'naru consume'],
+  ['queue send mail', 'naru produce'],
+  ['key delete a', 'naru key revoke'],
+  ['consume orders --key a', '--record-key'],
+  ['topic list --key=a', '--key-file'],
+])('"%s" fails and suggests %s', async (line, meaning) => {
+  expect(await naru(line)).toEqual({ code: 2, out: '', err: expect.stringContaining(`Did you mean ${meaning}?`) })
+})
+
+test.each([
+  ['/health', '/v1/health'],
+  ['/ready', '/readyz'],
+  ['/v1/metrics', '/metrics'],
+  ['/swagger', '/docs'],
+  ['/api/topic/a/messages/', '/v1/topics/a/records'],
+  ['/v1/topics/a/stream', '/v1/topics/a/records/stream'],
+  ['/v1/topics/a/records/7', '/v1/topics/a/partitions/{partition}/records/7'],
+  ['/v1/topics/a/queues/q/jobs/7', '/v1/topics/a/queues/q/job?id={id}'],
+  ['/v1/queues/q/next', '/v1/topics/{topic}/queues/q/receive'],
+  ['/v1/nothing', undefined],
+  ['/hooks/secret/', undefined],
+])('GET %s returns 404 and suggests %s', async (path, meaning) => {
+  const response = await fetch(broker.url + path)
+  const { detail } = await response.json()
+  expect([response.status, /Did you mean (\S+)\? /.exec(detail)?.[1]]).toEqual([404, meaning])
+})
+
+async function receiveJob(topic: string, settings: object) {
+  const queue = `/v1/topics/${topic}/queues/q`
+  await broker.produce(topic, [{ value: 1 }])
+  await broker.call('PUT', queue, settings)
+  const { records } = await broker.call('POST', `${queue}/receive?wait=30s`)
+  return { queue, receipts: [records[0].receipt] }
+}
+
+test.each([
+  ['retry', true, 'redrive'],
+  ['redrive', false, 'retry'],
+])('"queue %s" names the other command if only that one has jobs', async (action, dead, other) => {
+  const { queue, receipts } = await receiveJob(action, { backoffMs: [3_600_000] })
+  expect((await naru(`queue ${action} ${action} q`)).err).toBe('')
+  await broker.call('POST', `${queue}/nack`, { receipts, dead })
+  expect(await naru(`queue ${action} ${action} q`)).toMatchObject({
+    code: 0,
+    err: expect.stringContaining(`naru queue ${other} ${action} q`),
+  })
+})
+
+test('"queue describe" names redeliverAlone while it isolates a job', async () => {
+  const { queue } = await receiveJob('isolated', { attemptsMax: 2, leaseMs: 1_000 })
+  await pollUntilTrue(Date.now() + 60_000, async () => (await broker.call('GET', queue)).leased === 0)
+  expect((await naru('queue describe isolated q')).err).toContain('redeliverAlone')
+  await broker.call('PUT', queue, { attemptsMax: 5 })
+  expect((await naru('queue describe isolated q')).err).toBe('')
+})
