@@ -343,7 +343,7 @@ export class RequestAuthenticator {
    * Calls `onChange` whenever the caller's permissions may have changed, and returns a function that unsubscribes.
    * Every long-lived request is watched, so this also counts it against the caller's quota.
    *
-   * Earlier changes are not reported. A handler that has awaited anything since it was authorized must check again.
+   * Earlier changes are not reported. Handlers use `Permit.hold`, which covers those too.
    */
   watch(caller: AuthenticatedCaller, onChange: () => void): () => void {
     const watcher: Watcher = { caller, onChange, cancelTimer: null }

@@ -3,7 +3,7 @@
 import type { WeightedSemaphore } from '../../core/foundation/base/index.ts'
 import type { FetchStart, ReadMode } from '../../core/data/contracts/index.ts'
 import type { AuthenticatedCaller, RecordFilter, RequestAuthenticator } from '../auth/index.ts'
-import type { RoutedQueueCalls, BodyMemoryBudget, Broker, OperationRule } from '../operations/index.ts'
+import type { RoutedQueueCalls, BodyMemoryBudget, Broker, OperationRule, Permit } from '../operations/index.ts'
 import type { Problem, RecordsJsonWriter } from '../wire/index.ts'
 import type { RequestBodyReader } from './body/body.ts'
 import type { ProduceBodyKindCache } from './body/media-type.ts'
@@ -41,7 +41,7 @@ export interface PushUpgradeHandler {
     connection: ServerConnectionControls,
   ): Problem | null
   /** Opens an event stream. `onEnd` is called once, when the stream ends or the request is rejected. */
-  stream(request: EventStreamRequest, caller: AuthenticatedCaller, onEnd: () => void): Promise<Response | Problem>
+  stream(request: EventStreamRequest, permit: Permit, onEnd: () => void): Promise<Response | Problem>
   /** Makes WebSocket produce operations use the memory budget of request bodies. */
   useBodyMemory(memory: BodyMemoryBudget): void
   /** The number of open event streams. */
@@ -55,6 +55,7 @@ export interface HttpRequestContext {
    * credential is being verified.
    */
   caller: AuthenticatedCaller
+  permit: Permit
   readonly headers: RequestHeaderMap
   /** The request path, not percent-decoded. */
   readonly path: string

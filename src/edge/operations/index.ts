@@ -25,6 +25,7 @@ export { GroupCoordinatorClient } from './coordinator/group-coordinator-client.t
 export { HttpGroupClient } from './coordinator/http-group-client.ts'
 export { HttpQueueClient } from './coordinator/http-queue-client.ts'
 export { QueueCoordinatorClient } from './coordinator/queue-coordinator-client.ts'
+export { receiveJobs } from './coordinator/receive.ts'
 export type { RoutedGroupCalls, RoutedQueueCalls } from './coordinator/routed-calls.ts'
 export { SqsCoordinatorClient } from './coordinator/sqs-coordinator-client.ts'
 export { StoppableCalls } from './coordinator/stoppable-calls.ts'
@@ -34,7 +35,8 @@ export { BodyMemoryBudget, BodyMemoryReservation } from './intake/body-memory-bu
 export { Deadline, DeadlineList } from './intake/deadlines.ts'
 export { Intake, type IntakeResult } from './intake/intake.ts'
 export { openWrite, writeBatches, writeRequestOf } from './intake/writes.ts'
-export { authorize, charge, watchClient } from './rules/admission.ts'
+export { authorize, charge, type Target } from './rules/admission.ts'
+export { Permit } from './rules/permit.ts'
 export {
   type ChangeWatch,
   describeChanges,

@@ -29,7 +29,7 @@ async function runOperation(
   known: readonly string[],
   { data: { bodies, bodyMemory, isAuditing }, control }: RouteContext,
   address: RouteParams,
-  { request, caller, headers, queryText, connection }: HttpRequestContext,
+  { request, caller, permit, headers, queryText, connection }: HttpRequestContext,
 ): Promise<Response> {
   const declared = parseContentLength(headers['content-length'])
   const query = QueryParams.parse(queryText, known)
@@ -47,7 +47,7 @@ async function runOperation(
     const body = binary === undefined ? transcodeToUtf8ByBom(content) : content
     const error = validateBody(operation, headers, body)
     if (error !== null) return problemResponse(error)
-    const call = { address, caller, query, headers, body, request, connection }
+    const call = { address, caller, permit, query, headers, body, request, connection }
     // The broker that has forwarded a request may have an audit log although this one has none.
     const isAudited = OPERATIONS[operation.id].audit !== undefined && (isAuditing || isForwardedRequest(call))
     const response = await (isAudited ? runAudited(operation, control, call) : operation.run(control, call))

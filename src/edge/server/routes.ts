@@ -232,7 +232,7 @@ async function handleEventStream(
   const streamRequest = parseEventStreamRequest(address, call, data.broker.nowMs())
   if (streamRequest instanceof Problem) return problemResponse(streamRequest)
   disableIdleTimeout(call)
-  const response = await push.stream(streamRequest, call.caller, () => restoreIdleTimeout(call))
+  const response = await push.stream(streamRequest, call.permit, () => restoreIdleTimeout(call))
   return response instanceof Problem ? problemResponse(response) : response
 }
 

@@ -21,7 +21,7 @@ export class InProcessListener {
       broker,
       clock,
       random,
-      gate: new RequestAuthenticator(broker, clock, null),
+      gate: overrides.gate ?? new RequestAuthenticator(broker, clock, null),
       audit: null,
       events: { info() {}, warn() {}, error: (_, fields) => void this.errors.push(fields) },
       meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },

@@ -2,11 +2,11 @@
 
 import { hash } from 'node:crypto'
 import { limits } from '../../../core/foundation/base/index.ts'
-import { receiptsOf, type DeliveryReceipt, type QueueDelivery } from '../../../core/services/queues/index.ts'
+import type { DeliveryReceipt, QueueDelivery } from '../../../core/services/queues/index.ts'
 import { readRecordHeader } from '../../../core/storage/record/index.ts'
 import { formatLeaseToken, formatReceipt } from '../../wire/index.ts'
 import { BATCH_ENTRIES_MAX } from './batch.ts'
-import { throwIfProblem } from './errors.ts'
+import { throwIfProblem, SqsError } from './errors.ts'
 import { postponeDelayed } from './fifo-delay.ts'
 import { digestAttributes, selectAttributes } from './message-attributes.ts'
 import {
@@ -20,6 +20,7 @@ import {
 import type { Parameters } from './parameters.ts'
 import { attributeOf, VISIBILITY_S_MAX, WAIT_S_MAX } from './queue-attributes.ts'
 import { addressOf, expectReply, isFifoName, type SqsCall, type SqsQueue } from './sqs-call.ts'
+import { receiveJobs } from '../../operations/index.ts'
 
 export async function receiveMessage(call: SqsCall, parameters: Parameters): Promise<object> {
   const queue = await call.openQueue(parameters)
@@ -91,37 +92,18 @@ export async function lease(
   leaseMs: number,
   waitMs: number,
 ): Promise<QueueDelivery> {
-  const { signal, deps } = call
-  let cancel = (): void => {}
-  const isDenied = (): boolean => call.refusalOf(queue.name) !== null
-  const unwatch = deps.data.authenticator.watch(call.caller, () => {
-    if (isDenied()) cancel()
+  const delivery = await receiveJobs(call.deps.queues, call, addressOf(queue), {
+    receiver: { name: call.receiverName, transport: 'sqs' },
+    recordsMax,
+    perKeyMax: recordsMax,
+    bytesMax: limits.FETCH_BYTES_DEFAULT,
+    leaseMs,
+    isDone: false,
+    deadlineMs: call.broker.monotonicMs() + waitMs,
   })
-  try {
-    const delivery = await deps.queues.receive(addressOf(queue), {
-      receiver: { name: call.receiverName, transport: 'sqs' },
-      recordsMax,
-      perKeyMax: recordsMax,
-      bytesMax: limits.FETCH_BYTES_DEFAULT,
-      leaseMs,
-      isDone: false,
-      deadlineMs: call.broker.monotonicMs() + waitMs,
-      onPark(end) {
-        cancel = end
-        signal.addEventListener('abort', cancel)
-        if (signal.aborted || isDenied()) cancel()
-      },
-    })
-    expectReply(delivery, 'delivery', queue)
-    const refusal = call.refusalOf(queue.name)
-    if (refusal !== null && delivery.parts.length > 0)
-      await deps.queues.settle({ ...addressOf(queue), receipts: receiptsOf(delivery), settlement: { kind: 'release' } })
-    throwIfProblem(refusal)
-    return delivery
-  } finally {
-    unwatch()
-    signal.removeEventListener('abort', cancel)
-  }
+  if (delivery.kind === 'denied') throw SqsError.of(delivery.problem)
+  expectReply(delivery, 'delivery', queue)
+  return delivery
 }
 
 function systemAttributesOf(

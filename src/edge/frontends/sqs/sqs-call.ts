@@ -12,7 +12,7 @@ import type { DataPathDeps } from '../../http/index.ts'
 import { type Problem, refusalToProblem, queueRefusalToProblem } from '../../wire/index.ts'
 import {
   type Broker,
-  authorize,
+  Permit,
   confirmMetadata,
   type OperationName,
   OPERATIONS,
@@ -102,6 +102,7 @@ export class SqsCall {
   readonly deps: SqsDeps
   readonly broker: Broker
   readonly caller: AuthenticatedCaller
+  readonly permit: Permit
   readonly signal: AbortSignal
   /** The operation that the action performs. The default applies to the broker's own move tasks. */
   operation: OperationName = 'moveMessages'
@@ -125,6 +126,7 @@ export class SqsCall {
     this.deps = deps
     this.broker = deps.data.broker
     this.caller = caller
+    this.permit = new Permit(deps.data.authenticator, this)
     this.signal = signal
     this.#endpoint = endpoint
     this.#region = region
@@ -153,18 +155,13 @@ export class SqsCall {
     return `arn:aws:sqs:${this.#region}:${ACCOUNT_ID}:${name}`
   }
 
-  /** Returns the error if the caller may not perform the operation on the queue. */
-  refusalOf(name: string, operation = this.operation): Problem | null {
-    return authorize(this.caller, OPERATIONS[operation], { topic: name, queue: name })
-  }
-
-  /** Throws unless the caller has the permissions, which another broker may have just granted. */
+  /** Adds an operation to the permit. Throws unless the caller has its permissions, which another broker may have just granted. */
   async authorize(name: string, operation = this.operation): Promise<void> {
-    const isAllowed = (): boolean => this.refusalOf(name, operation) === null
-    if (isAllowed()) return
+    const admit = (): Problem | null => this.permit.admit(OPERATIONS[operation], { topic: name, queue: name })
+    if (admit() === null) return
     await this.retry(true, async () => {
-      await confirmMetadata(this.broker, this.deps.data.authenticator, isAllowed)
-      throwIfProblem(this.refusalOf(name, operation))
+      await confirmMetadata(this.broker, this.deps.data.authenticator, () => admit() === null)
+      throwIfProblem(admit())
     })
   }
 

@@ -37,6 +37,7 @@ import {
   QueueCoordinatorClient,
   type Broker,
   OperationRecorder,
+  type Permit,
 } from '../../operations/index.ts'
 import { PushEventStream } from './event-stream.ts'
 import { SharedFeedRegistry } from './feed/feed-registry.ts'
@@ -198,11 +199,7 @@ export class PushServer {
    * Opens an event stream. Returns its response, or an error to send as an ordinary HTTP response. `onEnd` is called
    * when the stream ends or fails to open.
    */
-  async stream(
-    pushRequest: PushSubscriptionRequest,
-    caller: AuthenticatedCaller,
-    onEnd: () => void,
-  ): Promise<Response | Problem> {
+  async stream(pushRequest: PushSubscriptionRequest, permit: Permit, onEnd: () => void): Promise<Response | Problem> {
     const refusal = this.#checkAdmission()
     const opened = refusal ?? (await openPushSession(this.#options.broker, pushRequest))
     if (opened instanceof Problem) {
@@ -211,8 +208,7 @@ export class PushServer {
         ? opened
         : toStreamResponse(this.#createErrorStream(opened))
     }
-    // The caller may have lost its permission while the session was being opened.
-    const deniedAtStart = caller.topicsRefusal('read', pushRequest.topics)
+    const deniedAtStart = permit.denial
     if (deniedAtStart !== null) {
       opened.session.close()
       onEnd()
@@ -220,15 +216,13 @@ export class PushServer {
         ? deniedAtStart
         : toStreamResponse(this.#createErrorStream(deniedAtStart))
     }
-    const stream: PushEventStream = new PushEventStream(this.#context, caller.allowance, () => {
-      unwatch()
+    let release = (): void => {}
+    const stream: PushEventStream = new PushEventStream(this.#context, permit.caller.allowance, () => {
+      release()
       this.#onStreamEnded(stream)
       onEnd()
     })
-    const unwatch = this.#options.gate.watch(caller, () => {
-      const denied = caller.topicsRefusal('read', pushRequest.topics)
-      if (denied !== null) stream.endWith(denied)
-    })
+    release = permit.hold(() => stream.endWith(permit.denial!))
     this.#streams.add(stream)
     this.#context.pulse.start()
     const subscription = createSubscription(this.#context, stream, { name: '', credit: null }, pushRequest, opened)

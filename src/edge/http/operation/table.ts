@@ -5,7 +5,14 @@ import type { z } from '@hono/zod-openapi'
 import type { LimitsView, ProblemCode } from '../../wire/index.ts'
 import type { AuthenticatedCaller, RequestAuthenticator } from '../../auth/index.ts'
 import type { ServerConnectionControls, RequestHeaderMap } from '../call.ts'
-import type { RoutedGroupCalls, RoutedQueueCalls, Broker, OperationName, ChangeWatch } from '../../operations/index.ts'
+import type {
+  RoutedGroupCalls,
+  RoutedQueueCalls,
+  Broker,
+  OperationName,
+  ChangeWatch,
+  Permit,
+} from '../../operations/index.ts'
 import type { ProcessMonitor } from '../monitor.ts'
 import type { QueryParams } from '../query.ts'
 import type { RouteParams, RouteTarget, HttpMethod } from '../address.ts'
@@ -29,6 +36,7 @@ export interface ControlPathDeps {
 export interface ControlRequestContext<Query = unknown> {
   readonly address: RouteParams
   readonly caller: AuthenticatedCaller
+  readonly permit: Permit
   /** The query parameters. A handler that is wrapped in `defineQueryParamHandler` receives their parsed values. */
   readonly query: Query
   readonly headers: RequestHeaderMap

@@ -1,6 +1,6 @@
 // Authorizes an operation and charges it to the caller's quota, as its row in the catalogue demands.
 
-import type { AuthenticatedCaller, PrincipalQuota, RequestAuthenticator } from '../../auth/index.ts'
+import type { AuthenticatedCaller, PrincipalQuota } from '../../auth/index.ts'
 import type { Problem } from '../../wire/index.ts'
 import type { OperationRule, RequiredPermission } from './rule.ts'
 
@@ -65,23 +65,4 @@ export function charge(
     (isLongLived ? allowance.waitingRefusal() : null)
   if (refusal === null) allowance.take(rate, 1)
   return refusal
-}
-
-/** Calls `cancel` once the client of a waiting request has left or has lost its permission. Returns a function that stops watching. */
-export function watchClient(
-  gate: RequestAuthenticator,
-  { caller, request: { signal } }: { readonly caller: AuthenticatedCaller; readonly request: Request },
-  denial: () => Problem | null,
-  cancel: () => void,
-): () => void {
-  const check = (): void => {
-    if (signal.aborted || denial() !== null) cancel()
-  }
-  const unwatch = gate.watch(caller, check)
-  signal.addEventListener('abort', cancel)
-  check()
-  return () => {
-    unwatch()
-    signal.removeEventListener('abort', cancel)
-  }
 }

@@ -33,6 +33,7 @@ import {
   type OperationRule,
   OPERATIONS,
   isAdministrative,
+  Permit,
 } from '../../operations/index.ts'
 import { REQUEST_ID_HEADER } from '../request-log.ts'
 import type { RouteMatch } from '../route.ts'
@@ -44,9 +45,16 @@ import {
   extractCredential,
   extractTicketParam,
   type AuthRequestInfo,
+  targetOf,
 } from './authorize.ts'
 
 type ClientConnection = Pick<AuthRequestInfo, 'request' | 'connection'>
+
+/** The request reaches its handler only if `denied` is null. */
+interface Admission {
+  readonly permit: Permit
+  readonly denied: Problem | null
+}
 
 export interface AdmissionDeps {
   readonly gate: RequestAuthenticator
@@ -89,23 +97,32 @@ export class AdmissionController {
     this.#broker = broker
   }
 
-  admitSync(found: RouteMatch | null, requestInfo: AuthRequestInfo): AdmissionResult {
+  admitSync(found: RouteMatch | null, requestInfo: AuthRequestInfo): Admission {
     const admission = authorizeRequest(this.#deps.gate, found, requestInfo)
-    return this.#deps.quotas === null ? admission : this.#applyQuotas(admission, found, requestInfo)
+    return this.#issue(admission, found, requestInfo)
   }
 
   /**
    * Repeats the admission asynchronously for a request that `admitSync` rejected. Throttles addresses that send many
    * invalid credentials.
    */
-  async admitAsync(found: RouteMatch | null, requestInfo: AuthRequestInfo): Promise<AdmissionResult> {
+  async admitAsync(found: RouteMatch | null, requestInfo: AuthRequestInfo): Promise<Admission> {
     const { gate } = this.#deps
     const key = requestInfo.headers[FORWARDED_HEADER] === undefined ? extractCredential(requestInfo.headers) : undefined
     const admission = await authorizeAfterRefresh(gate, found, requestInfo, this.#broker.isStandalone)
     const isInvalid = typeof key === 'string' && admission.denied?.code === 'token-invalid'
     const throttled = isInvalid ? this.throttleFailure(requestInfo, key) : null
-    if (throttled !== null) return { caller: gate.unauthorizedCaller, denied: throttled }
-    return this.#applyQuotas(admission, found, requestInfo)
+    const result = throttled === null ? admission : { caller: gate.unauthorizedCaller, denied: throttled }
+    return this.#issue(result, found, requestInfo)
+  }
+
+  #issue(authorized: AdmissionResult, found: RouteMatch | null, requestInfo: AuthRequestInfo): Admission {
+    const charged = this.#deps.quotas === null ? authorized : this.#applyQuotas(authorized, found, requestInfo)
+    const claims =
+      found === null || found.address instanceof Problem
+        ? []
+        : [{ rule: found.route, target: targetOf(found.address, requestInfo.queryText) }]
+    return { permit: new Permit(this.#deps.gate, charged, claims), denied: charged.denied }
   }
 
   /** Counts an invalid credential. Returns an error if the client's address has sent too many. */

@@ -9,8 +9,9 @@ import {
   QueryParams,
   type ServerConnectionControls,
   type RequestHeaderMap,
+  type RouteParams,
 } from '../../http/index.ts'
-import { authorize, confirmMetadata } from '../../operations/index.ts'
+import { authorize, confirmMetadata, type Target } from '../../operations/index.ts'
 import type { RouteMatch } from '../route.ts'
 
 export interface AdmissionResult {
@@ -52,11 +53,15 @@ export function authorizeRequest(
   }
   // An unparsable path identifies no resource. The routing step reports that error.
   if (needs === 'admitted' || found === null || found.address instanceof Problem) return { caller, denied: null }
-  const topics = QueryParams.valueIn(requestInfo.queryText, 'topics')?.split(',')
-  const denied = authorize(caller, found.route, { ...found.address, topics })
+  const denied = authorize(caller, found.route, targetOf(found.address, requestInfo.queryText))
   if (denied !== null) return { caller, denied }
   if (requestInfo.queryText === '') allowed.add(found)
   return { caller, denied: null }
+}
+
+/** A route names its topics in the query only if its path has none. */
+export function targetOf(address: RouteParams, queryText: string): Target {
+  return address.topic === '' ? { ...address, topics: QueryParams.valueIn(queryText, 'topics')?.split(',') } : address
 }
 
 /**

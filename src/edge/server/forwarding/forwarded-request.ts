@@ -116,9 +116,10 @@ export class ForwardedRequest extends Deadline {
 
   /** Forwards the request. `onEnd` is called once, after the response has been sent completely or has failed. */
   async run(onEnd: () => void): Promise<Response> {
-    const { request, headers } = this.#call
+    const { request, headers, permit, queryText } = this.#call
     const share = this.#context.bodyMemory.reserve()
-    const unwatch = this.#watchLongPoll()
+    const isLongPoll = QueryParams.valueIn(queryText, 'wait') !== null
+    const release = isLongPoll ? permit.hold(() => this.#onDenied(permit.denial), { isCounted: false }) : null
     let hasResponse = false
     try {
       const body = await this.#readBody(share)
@@ -131,7 +132,7 @@ export class ForwardedRequest extends Deadline {
     } catch (error) {
       return problemResponse(this.#refusal ?? this.#connectionProblem(error))
     } finally {
-      unwatch?.()
+      release?.()
       share.end()
       if (!hasResponse || this.#relay === null) {
         this.#end(onEnd)
@@ -139,17 +140,9 @@ export class ForwardedRequest extends Deadline {
     }
   }
 
-  /** Ends a long poll with its credential. The leader knows the API key, but not which of its secrets the client has. */
-  #watchLongPoll(): (() => void) | null {
-    const { caller, queryText } = this.#call
-    if (QueryParams.valueIn(queryText, 'wait') === null) return null
-    const check = (): void => {
-      const { ended } = caller.permissions
-      if (ended?.status === 401) this.#abandon(this.#isWrite && this.#isSent ? ended.with({}, 'unknown') : ended)
-    }
-    check()
-    // A forwarded request does not count against the `waiting` quota.
-    return this.#context.gate.watch(caller.withQuota(null), check)
+  /** The leader reports a lost grant, with the exact outcome. It does not know which secret of a key the client has. */
+  #onDenied(denial: Problem | null): void {
+    if (denial?.status === 401) this.#abandon(this.#isWrite && this.#isSent ? denial.with({}, 'unknown') : denial)
   }
 
   /** Prepares the request for a broker shutdown, which will happen within `drainMs`. */

@@ -19,7 +19,7 @@ import {
   FORWARDED_HEADER_VALUE_TOPIC_CREATED,
   QueryParams,
 } from '../../http/index.ts'
-import { confirmTopicError, isTopicError, ensureTopic as ensureTopicOnUse } from '../../operations/index.ts'
+import { confirmTopicError, isTopicError, ensureTopic as ensureTopicOnUse, Permit } from '../../operations/index.ts'
 import { removeTicketParam } from '../admission/authorize.ts'
 import type { Route } from '../route.ts'
 import {
@@ -227,7 +227,8 @@ export class RequestForwarder {
     // The handler needs the body of the other broker's response, even if the client sent a HEAD request.
     if (request.method === 'HEAD')
       request = new Request(request.url, { headers: request.headers, signal: request.signal })
-    const call = { request, caller, headers, path: pathname, queryText, connection: null, span: null }
+    const permit = new Permit(this.#context.gate, { caller })
+    const call = { request, caller, permit, headers, path: pathname, queryText, connection: null, span: null }
     return this.#send(call, address, () => true)
   }
 

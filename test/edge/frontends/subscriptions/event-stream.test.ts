@@ -5,6 +5,7 @@ import type { FetchStart } from '../../../../src/core/data/contracts/index.ts'
 import { Problem } from '../../../../src/edge/wire/index.ts'
 import { ServerSentEventSchema } from '../../../../src/edge/frontends/subscriptions/schemas/push-messages.ts'
 import { ANONYMOUS_CALLER, PushRig, SLOW_READER_TIMEOUT_MS } from './push-rig.ts'
+import { OPERATIONS, Permit } from '../../../../src/edge/operations/index.ts'
 
 interface StreamEvent {
   event: string
@@ -80,7 +81,7 @@ function openStream(
   const response = rig.clock.run(
     rig.push.stream(
       { topics, partition: null, start, keys: null, tags: null, isNearest: false, isUncommitted: false },
-      caller,
+      new Permit(rig.gate, { caller }, [{ rule: OPERATIONS.streamTopics, target: { topics } }]),
       () => {},
     ),
   )
@@ -198,7 +199,7 @@ test('deleting a topic ends its event stream with a problem event, and reopening
         isNearest: false,
         isUncommitted: false,
       },
-      ANONYMOUS_CALLER,
+      new Permit(rig.gate, { caller: ANONYMOUS_CALLER }),
       () => {},
     ),
   )

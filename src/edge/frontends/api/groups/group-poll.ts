@@ -49,12 +49,12 @@ import {
   parseReadUncommitted,
   FetchResponseBuilder,
   LongPoll,
-  authorizeFetchSession,
   REMOTE_FETCH_TIMEOUT_MS,
   estimateFetchResponseBytes,
   fetchPositionHeaders,
   formatFetchPositionJson,
 } from '../records/index.ts'
+import { OPERATIONS } from '../../../operations/index.ts'
 
 interface PollCall {
   readonly fetchCall: ParsedFetchRequest
@@ -127,7 +127,8 @@ export async function handleGroupMemberPoll(
     fetchCall.request.isUncommitted,
   )
   if (!(poll instanceof MemberPoll)) return memberErrorResponse(path, poll, member)
-  const denied = authorizeFetchSession(call, poll.session)
+  const topics = [...new Set(poll.session.positions.map(({ topic }) => topic.name))]
+  const denied = call.permit.admit(OPERATIONS.fetchTopics, { topics })
   if (denied !== null) return deniedResponse(poll, denied)
   try {
     const isGenerationStale = generation !== null && generation !== poll.membership.member.generation
@@ -215,7 +216,7 @@ async function awaitPollResponse(
   try {
     for (;;) {
       await waiter.wait()
-      const { denied } = waiter
+      const denied = call.permit.denial
       if (denied !== null) return await deniedResponse(poll, denied)
       // Stop if the member's status changed or the client disconnected. Undelivered records must not count as sent.
       if (poll.isChanged || call.request.signal.aborted) return statusOnlyResponse(path, fetchRequest, poll)

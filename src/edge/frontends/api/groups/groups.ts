@@ -2,7 +2,7 @@
 // operations are in group-offsets.ts.
 
 import { limits } from '../../../../core/foundation/base/index.ts'
-import type { GroupServiceRefusal, LongPollOptions, MembershipResult } from '../../../../core/services/groups/index.ts'
+import type { GroupServiceRefusal, MembershipResult } from '../../../../core/services/groups/index.ts'
 import { retryTopicsOf } from '../../../../core/services/redelivery/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
@@ -25,7 +25,6 @@ import {
   retryRefusalToProblem,
   omitUndefined,
 } from '../../../wire/index.ts'
-import { watchClient } from '../../../operations/index.ts'
 import { groupView, isMembership, membershipView } from './group-views.ts'
 import {
   jsonResponse,
@@ -239,13 +238,20 @@ async function heartbeat(path: ControlPathDeps, call: ControlRequestContext<Quer
     owned,
     ...principalField(path, call.caller),
   }
-  const parked = query.wait === 0 ? null : new ParkedHeartbeat(path, call, query.wait)
+  let release = (): void => {}
+  const onPark = (end: () => void): void => {
+    disableIdleTimeout(call)
+    release()
+    release = call.permit.hold(end, { signal: call.request.signal })
+  }
+  const parking = query.wait === 0 ? null : { deadlineMs: path.broker.monotonicMs() + query.wait, onPark }
   try {
-    const result = await path.groups.heartbeat(request, parked)
-    const denied = parked?.denied ?? null
+    const result = await path.groups.heartbeat(request, parking)
+    const denied = parking && call.permit.denial
     return denied === null ? membershipResponse(path, call.caller, request.member, result) : problemResponse(denied)
   } finally {
-    parked?.end()
+    release()
+    if (parking !== null) restoreIdleTimeout(call)
   }
 }
 
@@ -313,40 +319,4 @@ function membershipResponse(
   const isSeen = (topic: string): boolean => caller.mayOnTopic('describe', topic)
   if (isMembership(result)) return jsonResponse(membershipView(result, broker.image, isSeen))
   return problemResponse(memberRefusalToProblem(result, member, broker.image))
-}
-
-/**
- * A long-polling heartbeat that waits for the member's status to change. It is cancelled if the client disconnects or
- * loses its permission on the group.
- */
-class ParkedHeartbeat implements LongPollOptions {
-  readonly deadlineMs: number
-  readonly #gate: ControlPathDeps['authenticator']
-  readonly #call: ControlRequestContext
-  #cancel: (() => void) | null = null
-  #unwatch: (() => void) | null = null
-
-  constructor({ broker, authenticator: gate }: ControlPathDeps, call: ControlRequestContext, waitMs: number) {
-    this.deadlineMs = broker.monotonicMs() + waitMs
-    this.#gate = gate
-    this.#call = call
-  }
-
-  /** The authorization error, if the caller lost its permission on the group while waiting. Otherwise null. */
-  get denied(): Problem | null {
-    const { caller, address } = this.#call
-    return this.#cancel === null ? null : caller.groupRefusal('consume', address.group)
-  }
-
-  readonly onPark = (cancel: () => void): void => {
-    this.#cancel = cancel
-    disableIdleTimeout(this.#call)
-    this.#unwatch = watchClient(this.#gate, this.#call, () => this.denied, cancel)
-  }
-
-  end(): void {
-    if (this.#cancel === null) return
-    this.#unwatch?.()
-    restoreIdleTimeout(this.#call)
-  }
 }

@@ -4,15 +4,14 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../../core/foundation/base/index.ts'
-import {
-  receiptsOf,
-  type QueueDelivery,
-  type QueueServiceRefusal,
-  type QueueReceiveRequest,
-  type SettledReceipts,
+import type {
+  QueueDelivery,
+  QueueServiceRefusal,
+  QueueReceiveRequest,
+  SettledReceipts,
 } from '../../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
-import { parseAckBody, type RoutedQueueCalls, watchClient } from '../../../operations/index.ts'
+import { parseAckBody, type RoutedQueueCalls, receiveJobs } from '../../../operations/index.ts'
 import {
   toQueueOutputBatches,
   writeQueueRecords,
@@ -118,8 +117,6 @@ export async function receiveFromQueue(
   }
   const { waitMs, isLines: _, hasBody: __, ...ask } = receiveCall
   const { broker } = path
-  let unwatch = (): void => {}
-  const denied = (): Problem | null => call.caller.topicsRefusal('read', [topic])
   disableIdleTimeout(call)
   const share = path.responseMemory.reserve(call)
   try {
@@ -132,30 +129,19 @@ export async function receiveFromQueue(
       Object.assign(acknowledged, done)
       return refuse(share.refusal())
     }
-    const delivery = await path.queues.receive(
+    const delivery = await receiveJobs(
+      path.queues,
+      { permit: call.permit, signal: call.request.signal },
       { topic, queue },
-      {
-        ...ask,
-        deadlineMs: broker.monotonicMs() + waitMs,
-        onPark(end) {
-          unwatch()
-          unwatch = watchClient(path.authenticator, call, denied, end)
-        },
-      },
+      { ...ask, deadlineMs: broker.monotonicMs() + waitMs },
       acknowledged?.deferred,
     )
     if (acknowledged?.deferred !== undefined)
       Object.assign(acknowledged, { lost: delivery.lost, cancelled: delivery.cancelled })
+    if (delivery.kind === 'denied') return refuse(delivery.problem)
     if (delivery.kind !== 'delivery') return refuse(queueRefusalToProblem(delivery, topic))
-    const refusal = denied()
-    if (refusal !== null) {
-      const receipts = receiptsOf(delivery)
-      if (receipts.length > 0) await path.queues.settle({ topic, queue, receipts, settlement: { kind: 'release' } })
-      return refuse(refusal)
-    }
     return deliveryResponse(path, topic, delivery, receiveCall, share, call.caller, acknowledged)
   } finally {
-    unwatch()
     share.end()
     restoreIdleTimeout(call)
   }
@@ -165,7 +151,7 @@ export async function receiveFromQueue(
 async function acknowledgeBody(
   { bodies, bodyMemory, queues }: DataPathDeps,
   address: Pick<RouteParams, 'topic' | 'queue'>,
-  { request, headers, caller }: HttpRequestContext,
+  { request, headers, caller, permit }: HttpRequestContext,
 ): Promise<Acknowledgements | Response | null> {
   const declared = parseContentLength(headers['content-length'])
   const share = bodyMemory.reserve()
@@ -173,7 +159,7 @@ async function acknowledgeBody(
     const body = await bodies.readAll(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
     if (body instanceof Problem) return await bodies.refuse(request, declared, body)
     if (body.length === 0) return null
-    const given = parseAckBody(QueueReceiveRequestSchema, body, caller)
+    const given = permit.denial ?? parseAckBody(QueueReceiveRequestSchema, body, caller)
     if (given instanceof Problem) return problemResponse(given)
     const { receipts: texts, settlement } = given
     if (texts.length === 0) return { receipts: texts, lost: [] }

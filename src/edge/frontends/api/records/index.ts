@@ -5,7 +5,7 @@ export {
   parseReadUncommitted,
 } from './fetch/fetch-call.ts'
 export { FetchResponseBuilder } from './fetch/fetch-response-builder.ts'
-export { LongPoll, authorizeFetchSession } from './fetch/long-poll.ts'
+export { LongPoll } from './fetch/long-poll.ts'
 export { fetchPositionHeaders, formatFetchPositionJson } from './fetch/fetch-position.ts'
 export { searchRecords } from './fetch/fetch-search.ts'
 export { fetchRecordValue } from './fetch/fetch-value.ts'

@@ -11,6 +11,9 @@ import {
   OPERATIONS,
   watchChanges,
   submitTopicChange,
+  Permit,
+  type OperationName,
+  type Target,
 } from '../../../operations/index.ts'
 import { type ErrorName, Failure } from '../protocol/errors.ts'
 import type { RequestHeader } from '../protocol/frames.ts'
@@ -40,9 +43,26 @@ export interface ClientSession {
   readonly refusedSequences: RefusedSequences
 }
 
+/** The parts of the broker that a handler may use before it has admitted an operation. */
+type BrokerBasics = Pick<
+  Broker,
+  | 'image'
+  | 'identity'
+  | 'member'
+  | 'codec'
+  | 'autoCreates'
+  | 'throughput'
+  | 'waiting'
+  | 'inSlices'
+  | 'monotonicMs'
+  | 'nowMs'
+>
+
 export class Call {
-  readonly context: HandlerContext
-  readonly broker: Broker
+  readonly context: Omit<HandlerContext, 'broker'>
+  readonly broker: BrokerBasics
+  /** Each `…Denial` method that returns null has added its operation to the permit. */
+  readonly permit: Permit
   readonly session: ClientSession
   readonly header: RequestHeader
   readonly slices: TimeSlicer
@@ -50,6 +70,9 @@ export class Call {
   readonly allowNext: () => void
   /** What the response would have reported, if the request has none. */
   unsent: object | null = null
+  readonly #broker: Broker
+  /** A waiting fetch asks for its topics again at every wake, which must not grow the permit. */
+  readonly #admitted = new Map<string | undefined, OperationName>()
 
   constructor(
     context: HandlerContext,
@@ -59,7 +82,8 @@ export class Call {
     allowNext: () => void,
   ) {
     this.context = context
-    this.broker = context.broker
+    this.broker = this.#broker = context.broker
+    this.permit = new Permit(context.gate, session)
     this.session = session
     this.header = header
     this.slices = slices
@@ -77,15 +101,35 @@ export class Call {
     return caller
   }
 
+  /** The broker with its logs, groups and transactions. It throws in a handler that has not admitted an operation. */
+  get permitted(): Broker {
+    if (this.permit.isEmpty) throw new Error(`the handler of ${this.header.api} has no permit`)
+    return this.#broker
+  }
+
+  /** Adds an operation that names no resource to the permit. A denial is not audited. */
+  admits(operation: OperationOn<'cluster' | 'any-topic' | 'listed-groups'>): boolean {
+    return this.#admit(operation, {}) === null
+  }
+
+  /** Runs a wait of a group member, which is abandoned when the client leaves or the permit ends. */
+  async waitAsMember<Result>(
+    group: string,
+    wait: (isAbandoned: () => boolean) => Promise<Result>,
+  ): Promise<Result | Failure> {
+    const result = await wait(() => this.session.isClosed || this.permit.denial !== null)
+    return this.groupDenial('actAsMember', group) ?? result
+  }
+
   topicDenial(operation: OperationOn<'topic'>, topic: string): Failure | null {
-    const problem = authorize(this.caller, OPERATIONS[operation], { topic })
+    const problem = this.#admit(operation, { topic })
     return problem && this.#deny('TOPIC_AUTHORIZATION_FAILED', problem, { topic })
   }
 
   /** Also rejects an invalid name. `group` is the escaped name. */
   groupDenial(operation: OperationOn<'group'>, group: string): Failure | null {
     if (!isValidGroupName(group)) return new Failure('INVALID_GROUP_ID', 'A group id must have 1 to 249 characters')
-    const problem = authorize(this.caller, OPERATIONS[operation], { group })
+    const problem = this.#admit(operation, { group })
     return problem && this.#deny('GROUP_AUTHORIZATION_FAILED', problem, { group })
   }
 
@@ -93,7 +137,7 @@ export class Call {
   transactionDenial(name: string): Failure | null {
     if (!isValidGroupName(name))
       return new Failure('INVALID_REQUEST', 'A transactional id must have 1 to 249 characters')
-    const problem = authorize(this.caller, OPERATIONS.beginTransaction, {})
+    const problem = this.#admit('beginTransaction', {})
     return problem && this.#deny('TRANSACTIONAL_ID_AUTHORIZATION_FAILED', problem, {})
   }
 
@@ -102,12 +146,8 @@ export class Call {
     return this.caller.memberOwnerAt(this.broker.image.featureLevel).by
   }
 
-  get mayMonitor(): boolean {
-    return this.caller.clusterRefusal('monitor') === null
-  }
-
   clusterDenial(operation: OperationOn<'cluster'>): Failure | null {
-    const problem = authorize(this.caller, OPERATIONS[operation], {})
+    const problem = this.#admit(operation, {})
     return problem && this.#deny('CLUSTER_AUTHORIZATION_FAILED', problem, {})
   }
 
@@ -121,7 +161,7 @@ export class Call {
 
   /** Submits a change to a topic, and audits it unless it is refused. */
   async submitTopicChange(command: PreviewableTopicCommand): ReturnType<typeof submitTopicChange> {
-    const { broker, context } = this
+    const { permitted: broker, context } = this
     const resource = { topic: command.name }
     using watch = context.recorder.isAuditing ? await watchChanges(broker, OPERATIONS.alterTopic, resource) : null
     const reply = await submitTopicChange(broker, command, watch)
@@ -137,8 +177,10 @@ export class Call {
 
   /** Brings the metadata up to date if it lacks one of the topics, which another broker may have just created. */
   async catchUpIfUnknown(topics: readonly string[]): Promise<void> {
-    const { broker, gate } = this.context
-    await confirmMetadata(broker, gate, () => topics.every((topic) => broker.image.topicNamed(topic) !== null))
+    const broker = this.#broker
+    await confirmMetadata(broker, this.context.gate, () =>
+      topics.every((topic) => broker.image.topicNamed(topic) !== null),
+    )
   }
 
   /** Handles the items of a request one after the other, in time slices. */
@@ -160,6 +202,15 @@ export class Call {
   ): Promise<Result[]> {
     const groups = Map.groupBy(items, (_, i) => Math.floor(i / CONCURRENT_ITEMS_MAX)).values()
     return (await this.map(groups, (group) => Promise.all(group.map(handle)))).flat()
+  }
+
+  #admit(operation: OperationName, target: Target): Problem | null {
+    const { caller } = this
+    const name = target.topic ?? target.group
+    if (this.#admitted.get(name) === operation) return authorize(caller, OPERATIONS[operation], target)
+    const problem = this.permit.admit(OPERATIONS[operation], target)
+    if (problem === null) this.#admitted.set(name, operation)
+    return problem
   }
 
   #deny(name: ErrorName, { code, detail }: Problem, resource: Readonly<Record<string, string>>): Failure {

@@ -81,11 +81,15 @@ export async function findCoordinator(
 ): Promise<KafkaResponse<'FindCoordinator'>> {
   const { broker } = call
   const isGroup = request.keyType === KeyType.group
-  const registry = (isGroup ? broker.groups : broker.transactions).coordinators
   const find = async (name: string): Promise<KafkaNode | Failure> => {
     if (!isGroup && request.keyType !== KeyType.transaction) return new Failure('INVALID_REQUEST')
-    const denial = isGroup ? call.groupDenial('getGroup', name) : call.mayMonitor ? null : call.transactionDenial(name)
+    const denial = isGroup
+      ? call.groupDenial('getGroup', name)
+      : call.admits('listTransactions')
+        ? null
+        : call.transactionDenial(name)
     if (denial !== null) return denial
+    const registry = call.permitted[isGroup ? 'groups' : 'transactions'].coordinators
     await registry.ensureTopic()
     const topic = broker.image.topicNamed(isGroup ? GROUPS_TOPIC : TRANSACTIONS_TOPIC)
     const leader = findPartition(topic, registry.partitionOf(name) ?? 0)?.leader ?? -1
@@ -106,7 +110,7 @@ export async function describeLogDirs(
   if (denial !== null) return denial
   const wanted = request.topics && new Map(request.topics.map((one) => [one.topic, new Set(one.partitions)]))
   const topics = new Map<string, { partitionIndex: number; partitionSize: number }[]>()
-  await call.broker.inSlices(call.broker.localPartitions(), ({ topic: { name }, partition, live }) => {
+  await call.broker.inSlices(call.permitted.localPartitions(), ({ topic: { name }, partition, live }) => {
     if (!isListed(call, name) || (wanted !== null && !wanted.get(name)?.has(partition))) return
     if (!topics.has(name)) topics.set(name, [])
     topics.get(name)?.push({ partitionIndex: partition, partitionSize: live.bytes })

@@ -17,7 +17,7 @@ const RUNS_PER_PARTITION_MAX = 256
 const GROUPS_PER_CONNECTION_MAX = 64
 
 interface Client {
-  readonly broker: Broker
+  readonly permitted: Broker
   readonly session: { readonly caller: { readonly principal: string } }
 }
 
@@ -73,7 +73,7 @@ export class CommitAudit {
     offsets: readonly ClassicOffset[],
     isOperator: boolean,
   ): Promise<AuditDetails | null> {
-    const { broker, session } = client
+    const { permitted: broker, session } = client
     const nowMs = broker.monotonicMs()
     const committer = this.#committers.get(session)?.get(group) ?? this.#addCommitter(client, group, 0)
     const isReset = isOperator && nowMs - committer.committedAtMs >= CONSUMING_MS

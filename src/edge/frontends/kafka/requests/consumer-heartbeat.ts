@@ -19,13 +19,13 @@ export async function consumerGroupHeartbeat(
   request: HeartbeatRequest,
   call: Call,
 ): Promise<KafkaResponse<'ConsumerGroupHeartbeat'>> {
-  const { classic: service } = call.broker.groups
   const { version, clientId } = call.header
   const { groupId, memberEpoch: epoch, rebalanceTimeoutMs, topicPartitions } = request
   const memberId = request.memberId || (version === 0 && epoch === MemberEpoch.join ? newMemberId(call, clientId) : '')
   const sender = senderOf({ groupId, memberId, groupInstanceId: request.instanceId }, call)
   const invalid = validate(request, sender) ?? call.groupDenial('actAsMember', sender.group)
   if (invalid !== null) return invalid
+  const { classic: service } = call.permitted.groups
 
   // A request omits the fields that have not changed.
   const known = epoch > 0 ? await service.findMember(sender) : null

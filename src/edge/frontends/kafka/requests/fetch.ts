@@ -112,13 +112,17 @@ function countWakes(waitLists: readonly Replica['waitList'][]): number {
 
 /** Waits, unless a list has been woken since they counted `wakes`. Resolves to false if the fetch must end. */
 export async function awaitWake(
-  { broker, session }: Call,
+  { broker, session, permit }: Call,
   waitLists: readonly Replica['waitList'][],
   wakes: number,
   untilMs: number,
 ): Promise<boolean> {
   if (countWakes(waitLists) !== wakes) return true
-  const reason = await broker.waiting.wait(waitLists, untilMs, (cancel) => (session.cancelWait = cancel))
+  const waiting = broker.waiting.wait(waitLists, untilMs, (cancel) => (session.cancelWait = cancel))
+  // The connection counts against the quota already.
+  const release = permit.hold(() => session.cancelWait?.(), { isCounted: false })
+  const reason = await waiting
+  release()
   session.cancelWait = null
   return reason !== 'closing' && reason !== 'cancelled'
 }

@@ -84,7 +84,10 @@ export async function joinGroup(request: KafkaRequest<'JoinGroup'>, call: Call):
     protocols: request.protocols.map(({ name, metadata }) => ({ name, metadata: metadata.toBase64() })),
     topics: protocolType === CONSUMER_PROTOCOL_TYPE ? subscribedTopics(request.protocols[0].metadata, call) : [],
   } as const
-  const joined = await call.broker.groups.classic.join(command, () => call.session.isClosed)
+  const joined = await call.waitAsMember(sender.group, (isAbandoned) =>
+    call.permitted.groups.classic.join(command, isAbandoned),
+  )
+  if (joined instanceof Failure) return fail(joined)
   // A static member that restarts with another API key must retry until the session of its predecessor has expired.
   if ('kind' in joined && joined.kind === 'foreign-member' && command.isNew)
     return fail(new Failure('COORDINATOR_LOAD_IN_PROGRESS'))
@@ -119,7 +122,7 @@ function validateJoin(
     return new Failure('INVALID_SESSION_TIMEOUT')
   if (protocolType === '' || protocols.length === 0) return new Failure('INCONSISTENT_GROUP_PROTOCOL')
   if (instance !== null && !isValidGroupName(instance)) return new Failure('INVALID_REQUEST')
-  return call.broker.groups.remoteCoordinator(group) && new Failure('NOT_COORDINATOR')
+  return call.permitted.groups.remoteCoordinator(group) && new Failure('NOT_COORDINATOR')
 }
 
 /** Returns an id that is also a valid member name in the HTTP API. */
@@ -136,10 +139,10 @@ function subscribedTopics(metadata: Uint8Array, { caller }: Call): string[] {
 }
 
 export async function syncGroup(request: KafkaRequest<'SyncGroup'>, call: Call): Promise<KafkaResponse<'SyncGroup'>> {
-  const { groups } = call.broker
   const sender = senderOf(request, call)
   const denial = call.groupDenial('actAsMember', sender.group)
   if (denial !== null) return denial
+  const { groups } = call.permitted
   const known = groups.coordinators.localCoordinator(sender.group)?.groups.get(sender.group)?.classic
   const isConsumer = (known?.protocolType ?? request.protocolType) === CONSUMER_PROTOCOL_TYPE
   const assignments = await call.map(request.assignments, ({ memberId, assignment }) => ({
@@ -149,7 +152,8 @@ export async function syncGroup(request: KafkaRequest<'SyncGroup'>, call: Call):
   }))
   const { generationId: generation, protocolType, protocolName: protocol } = request
   const command = { kind: 'classic-sync', ...sender, generation, protocolType, protocol, assignments } as const
-  const group = await groups.classic.sync(command, () => call.session.isClosed)
+  const group = await call.waitAsMember(sender.group, (isAbandoned) => groups.classic.sync(command, isAbandoned))
+  if (group instanceof Failure) return group
   if ('kind' in group) return groupFailure(group, 'UNKNOWN_MEMBER_ID')
   return {
     protocolType: group.protocolType,
@@ -182,7 +186,7 @@ export async function heartbeat(request: KafkaRequest<'Heartbeat'>, call: Call):
   const denial = call.groupDenial('actAsMember', sender.group)
   if (denial !== null) return denial
   const command = { kind: 'classic-heartbeat', ...sender, generation: request.generationId } as const
-  const refusal = await call.broker.groups.classic.submit(command)
+  const refusal = await call.permitted.groups.classic.submit(command)
   return refusal === null ? {} : noteExpulsion(call, sender, groupFailure(refusal, 'UNKNOWN_MEMBER_ID'))
 }
 
@@ -202,7 +206,7 @@ export async function leaveGroup(
   const members = await call.mapConcurrently(leaving, async (member) => {
     const { by, ...sender } = senderOf({ groupId, ...member }, call)
     const owner = isOperator || by === undefined ? null : { by }
-    const refusal = await call.broker.groups.classic.submit({ kind: 'classic-leave', ...sender, ...owner })
+    const refusal = await call.permitted.groups.classic.submit({ kind: 'classic-leave', ...sender, ...owner })
     // An administrative client names a static member by its instance alone, and gives this reason for any other.
     if (refusal === null && (member.memberId === '' || member.reason === 'member was removed by an admin'))
       call.auditChange({ group: sender.group, member: sender.instance ?? sender.member })

@@ -44,7 +44,12 @@ export async function offsetCommit(
   const ifUnknown = call.header.version >= 9 ? 'GROUP_ID_NOT_FOUND' : 'ILLEGAL_GENERATION'
   return commitValidOffsets(request, call, denial ?? (isOperator ? 'getTopic' : 'fetch'), async (offsets) => {
     const overwritten = await call.context.commitAudit?.describe(call, sender.group, offsets, isOperator)
-    const refusal = await call.broker.groups.classic.submit({ kind: 'classic-commit', ...sender, generation, offsets })
+    const refusal = await call.permitted.groups.classic.submit({
+      kind: 'classic-commit',
+      ...sender,
+      generation,
+      offsets,
+    })
     if (refusal === null && overwritten) call.auditChange({ group: sender.group }, overwritten)
     return refusal && noteExpulsion(call, sender, groupFailure(refusal, ifUnknown))
   })
@@ -73,7 +78,7 @@ export function txnOffsetCommit(
       if (found instanceof Failure) return found
       const { producerId, producerEpoch, coordinator, groups } = found
       if (!groups.includes(sender.group)) return notInTransaction(call)
-      const refusal = await call.broker.groups.classic.submit({
+      const refusal = await call.permitted.groups.classic.submit({
         kind: 'classic-commit',
         ...sender,
         generation: request.generationIdOrMemberEpoch,
@@ -176,7 +181,7 @@ async function fetchGroupOffsets(
 ): Promise<GroupOffsets> {
   const { broker } = call
   const group = escapeName(groupId)
-  const reply = call.groupDenial('getGroup', group) ?? (await broker.groups.read(group))
+  const reply = call.groupDenial('getGroup', group) ?? (await call.permitted.groups.read(group))
   if (reply instanceof Failure || (reply.kind !== 'described' && reply.kind !== 'unknown-group')) {
     const { errorCode } = reply instanceof Failure ? reply : groupFailure(reply)
     // Version 1 has no error field for the group.
@@ -192,7 +197,7 @@ async function fetchGroupOffsets(
       return { groupId, ...new Failure(generation === undefined ? 'UNKNOWN_MEMBER_ID' : 'STALE_MEMBER_EPOCH') }
   }
   const { offsets = [], pending = [] } = reply.kind === 'described' ? reply : {}
-  if (requireStable) broker.groups.dropOrphanedOffsets(group, pending)
+  if (requireStable) call.permitted.groups.dropOrphanedOffsets(group, pending)
   await call.catchUpIfUnknown(topics?.map(({ name }) => name) ?? [])
   const keyOf = (one: { topicId: TopicId | undefined; partition: number }): string => `${one.topicId}/${one.partition}`
   const committed = new Map(await call.map(offsets, (offset) => [keyOf(offset), offset] as const))
@@ -213,7 +218,7 @@ async function fetchGroupOffsets(
       const topicId = topic?.id
       const lowestRead = topic?.resizes === undefined ? Infinity : lowestPartitionOf(topic.id)
       const indexes = new Set(entries.flatMap((one) => one.partitionIndexes))
-      const moved = await broker.groups.unreadLosses.skipDeletedBlanks(
+      const moved = await call.permitted.groups.unreadLosses.skipDeletedBlanks(
         group,
         [...indexes].flatMap((partition) => committed.get(keyOf({ topicId, partition })) ?? []),
       )
@@ -246,9 +251,9 @@ async function fetchGroupOffsets(
  */
 function skipKnownGap(
   { topicId, partition, nextOffset }: ClassicOffset,
-  { broker, context }: Call,
+  { permitted, context }: Call,
 ): number | undefined {
-  const replica = broker.route(topicId)?.replica(partition)
+  const replica = permitted.route(topicId)?.replica(partition)
   if (!replica) return undefined
   return context.knownGaps
     .get(replica)
@@ -260,9 +265,8 @@ export async function offsetDelete(
   request: KafkaRequest<'OffsetDelete'>,
   call: Call,
 ): Promise<KafkaResponse<'OffsetDelete'>> {
-  const { groups } = call.broker
   const group = escapeName(request.groupId)
-  const found = call.groupDenial('deleteGroupOffsets', group) ?? (await groups.read(group))
+  const found = call.groupDenial('deleteGroupOffsets', group) ?? (await call.permitted.groups.read(group))
   if (found instanceof Failure) return found
   if (found.kind !== 'described') return groupFailure(found)
   const { classic } = found.group
@@ -272,7 +276,7 @@ export async function offsetDelete(
     const topic = findTopic(call, 'getTopic', name)
     if (topic instanceof Failure) return topic
     if (partition < 0 || partition >= topic.nextPartition) return UNKNOWN_PARTITION
-    const reply = await groups.deleteOffsets(group, topic.id, partition)
+    const reply = await call.permitted.groups.deleteOffsets(group, topic.id, partition)
     if (reply.kind !== 'offsets-deleted') return groupFailure(reply)
     if (reply.count > 0) call.auditChange({ group, topic: name, partition })
     return null

@@ -48,7 +48,8 @@ export async function listGroups(
   request: KafkaRequest<'ListGroups'>,
   call: Call,
 ): Promise<KafkaResponse<'ListGroups'>> {
-  const { groups } = call.broker
+  if (!call.admits('listGroups')) return {}
+  const { groups } = call.permitted
   // The list must not omit the groups of a coordinator that is still loading.
   for (const { partition, remoteCoordinator } of groups.coordinated()) {
     if (remoteCoordinator !== null) continue
@@ -76,7 +77,7 @@ export async function describeGroups(
 ): Promise<KafkaResponse<'DescribeGroups'>> {
   const groups = await call.map(new Set(request.groups), async (groupId): Promise<DescribedGroup> => {
     const name = escapeName(groupId)
-    const reply = call.groupDenial('getGroup', name) ?? (await call.broker.groups.read(name))
+    const reply = call.groupDenial('getGroup', name) ?? (await call.permitted.groups.read(name))
     if (reply instanceof Failure) return { groupId, ...reply }
     const authorizedOperations = request.includeAuthorizedOperations ? groupOperations(call.caller, name) : undefined
     if (reply.kind === 'unknown-group') return { groupId, groupState: 'Dead', authorizedOperations }
@@ -110,7 +111,7 @@ export async function consumerGroupDescribe(
   })
   const groups = await call.map(new Set(request.groupIds), async (groupId) => {
     const name = escapeName(groupId)
-    const reply = call.groupDenial('getGroup', name) ?? (await call.broker.groups.read(name))
+    const reply = call.groupDenial('getGroup', name) ?? (await call.permitted.groups.read(name))
     if (reply instanceof Failure) return { groupId, ...reply }
     if (reply.kind !== 'described') return { groupId, ...groupFailure(reply) }
     // The client then sends DescribeGroups.
@@ -175,7 +176,7 @@ export async function deleteGroups(
 ): Promise<KafkaResponse<'DeleteGroups'>> {
   const results = await call.mapConcurrently([...new Set(request.groupsNames)], async (groupId) => {
     const group = escapeName(groupId)
-    const reply = call.groupDenial('deleteGroup', group) ?? (await call.broker.groups.delete(group))
+    const reply = call.groupDenial('deleteGroup', group) ?? (await call.permitted.groups.delete(group))
     if (reply instanceof Failure) return { groupId, ...reply }
     if (reply.kind !== 'deleted') return { groupId, ...groupFailure(reply) }
     call.auditChange({ group })

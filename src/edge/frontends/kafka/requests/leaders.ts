@@ -34,7 +34,7 @@ export function findTopicByUuid(call: Call, operation: OperationOn<'topic'>, uui
 
 /** `clientEpoch` is the leader epoch in the client's metadata, or -1. */
 export function findLeader(
-  { broker }: Call,
+  call: Call,
   topic: TopicImage | Failure,
   partition: number,
   clientEpoch = -1,
@@ -45,6 +45,8 @@ export function findLeader(
   if (leaderEpoch === undefined) return { finalOffset: finalOffsetOf(topic, partition) ?? 0 }
   if (clientEpoch >= 0 && clientEpoch !== leaderEpoch)
     return new Failure(clientEpoch < leaderEpoch ? 'FENCED_LEADER_EPOCH' : 'UNKNOWN_LEADER_EPOCH')
-  const replica = broker.route(topic.id)?.replica(partition) ?? null
-  return replica === null || replica.hasEnded || replica.isRestoring || !broker.member.hasLease ? NOT_LEADER : replica
+  const replica = call.permitted.route(topic.id)?.replica(partition) ?? null
+  return replica === null || replica.hasEnded || replica.isRestoring || !call.broker.member.hasLease
+    ? NOT_LEADER
+    : replica
 }

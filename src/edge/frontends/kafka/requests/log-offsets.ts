@@ -70,7 +70,7 @@ async function searchLog(call: Call, replica: Replica, query: OffsetQuery): Prom
   const { topic, timestamp, isUncommitted, deadlineMs } = query
   const { partition } = replica
   const start = { kind: 'earliest' } as const
-  const session = await broker.openFetch({
+  const session = await call.permitted.openFetch({
     topics: [topic],
     partition,
     start,
@@ -140,14 +140,13 @@ export async function deleteRecords(
 
 /** Resolves to the new log start offset. An offset of -1 means the high watermark. */
 async function trim(call: Call, topic: string, partition: number, offset: number): Promise<number | Failure> {
-  const { broker } = call
   const leader = findLeader(call, findTopic(call, 'trimTopic', topic), partition)
   if (!(leader instanceof Replica)) return leader instanceof Failure ? leader : leader.finalOffset
-  if (broker.route(leader.topicId)?.config.cleanup === 'compact') return new Failure('POLICY_VIOLATION')
+  if (call.permitted.route(leader.topicId)?.config.cleanup === 'compact') return new Failure('POLICY_VIOLATION')
   if (offset < -1) return new Failure('OFFSET_OUT_OF_RANGE')
   if (leader.isCommitUnknown) return NOT_LEADER
   const from = leader.startOffset
-  const trimmed = await submitTrim(broker, topic, partition, offset === -1 ? leader.highWatermark : offset)
+  const trimmed = await submitTrim(call.permitted, topic, partition, offset === -1 ? leader.highWatermark : offset)
   if ('kind' in trimmed) return partitionFailure(trimmed)
   call.auditChange(
     { topic, partition },

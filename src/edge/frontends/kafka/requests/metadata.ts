@@ -68,7 +68,7 @@ async function findOrCreateTopic(call: Call, name: string, mayCreate: boolean): 
   if (found === UNKNOWN_PARTITION && isReservedName(broker.image, name))
     return topicFailure({ kind: 'internal-name', name })
   if (found !== UNKNOWN_PARTITION || !mayCreate) return found
-  const reply = await ensureTopic(broker, call.caller, name, {
+  const reply = await ensureTopic(call.permitted, call.caller, name, {
     config: { kafkaProducers: 'on' },
     isKafkaUse: true,
     ...defaultPartitioner(call),

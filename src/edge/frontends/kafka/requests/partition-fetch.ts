@@ -175,7 +175,7 @@ export class PartitionFetch {
   }
 
   async #readLog(): Promise<void> {
-    const { broker, context } = this.#call
+    const { permitted: broker, context } = this.#call
     this.#offset = this.#knownGaps.skipDeleted(this.#offset, this.replica.startOffset)
     const config = broker.route(this.#topic.id)?.config
     // Compaction and sparse cleaning could remove a record of a shared range.
@@ -295,7 +295,8 @@ export class PartitionFetch {
 
   /** Returns true if all records of the batch have been converted. */
   #convertBatch(bytes: Uint8Array, at: number, inflated: Uint8Array | null): boolean {
-    const { outbound, broker } = this.#call.context
+    const { broker } = this.#call
+    const { outbound } = this.#call.context
     const leaderEpoch = leaderEpochOf(bytes, at)
     // The timestamp type may have changed while the fetch was waiting.
     const topic = broker.image.topicById(this.#topic.id) ?? this.#topic

@@ -137,7 +137,7 @@ async function appendBatch(request: ProduceRequest, call: Call, write: Partition
   if (topic instanceof Failure) return topic
   const replica = validateWritable(topic) ?? findLeader(call, topic, partition)
   if (!(replica instanceof Replica)) return replica instanceof Failure ? replica : UNKNOWN_PARTITION
-  const config = conversionConfigOf(broker.route(topic.id)!, partition)
+  const config = conversionConfigOf(call.permitted.route(topic.id)!, partition)
   // Only the lookup of a transaction proves that the caller owns such an id.
   if (!batch.isTransactional && batch.producer !== null && isKafkaSessionId(batch.producer.producerId))
     return new Failure('INVALID_TXN_STATE', 'A transactional producer can write only in a transaction')
@@ -228,7 +228,7 @@ function inTransaction(batch: InboundBatch, transaction: SessionTransaction | nu
 
 async function appendStored(
   { acks, timeoutMs }: ProduceRequest,
-  { broker, session }: Call,
+  { permitted: broker, session }: Call,
   { name, partition, batch, onAppended }: PartitionWrite,
   stored: Uint8Array,
   rule: KafkaSequenceRule,
@@ -311,7 +311,7 @@ async function markTopic(call: Call, { id, name, config }: TopicImage): Promise<
     const command = { kind: 'alter-topic', name, config: { kafkaProducers: 'on' }, isKafkaUse: true } as const
     // Only a change of the value belongs in the audit log.
     const submitted =
-      config.kafkaProducers === 'on' ? submitTopicChange(broker, command) : call.submitTopicChange(command)
+      config.kafkaProducers === 'on' ? submitTopicChange(call.permitted, command) : call.submitTopicChange(command)
     topicMarks.set(
       id,
       submitted.finally(() => topicMarks.delete(id)),

@@ -40,7 +40,7 @@ async function reassign(
   { partitionIndex: partition, replicas }: Move,
   call: Call,
 ): Promise<Failure | null> {
-  const { image, member } = call.broker
+  const { image, member } = call.permitted
   const known = findPartition(topic, partition)
   if (known === undefined) return UNKNOWN_PARTITION
   if (replicas === null && known.adding.length + known.removing.length === 0)

@@ -16,7 +16,8 @@ export async function changeTopic(
   validateOnly: boolean,
   adjustments: readonly string[] = [],
 ): Promise<TopicImage | Failure> {
-  const { broker, events, topicDefaults } = call.context
+  const broker = call.permitted
+  const { events, topicDefaults } = call.context
   const preview = previewTopicCommand(broker.image, command, broker.nowMs(), topicDefaults)
   // The controller would take a command with an invalid name or count for a corrupt message.
   const isInvalid = preview.kind === 'invalid-name' || preview.kind === 'invalid-topic'

@@ -43,11 +43,12 @@ export async function listTransactions(
   request: KafkaRequest<'ListTransactions'>,
   call: Call,
 ): Promise<KafkaResponse<'ListTransactions'>> {
-  const { coordinators } = call.broker.transactions
+  const mayMonitor = call.admits('listTransactions')
+  if (!mayMonitor && !call.admits('beginTransaction')) return { transactionStates: [] }
+  const { coordinators } = call.permitted.transactions
   const [states, producerIds] = [new Set(request.stateFilters), new Set(request.producerIdFilters)]
   const startedBefore = request.durationFilter < 0 ? Infinity : call.context.clock.now() - request.durationFilter
-  const { mayMonitor, owner } = call
-  const isProducer = call.caller.mayOnSomeTopic('write')
+  const { owner } = call
   const transactionStates: ReturnType<typeof summarize>[] = []
   for (const { partition, remoteCoordinator } of coordinators.partitions()) {
     // Flink aborts what this list shows, so it must not omit the transactions of a coordinator that is unavailable.
@@ -58,7 +59,7 @@ export async function listTransactions(
     await call.broker.inSlices(records.values(), (record) => {
       // A producer id whose epochs are used up has a successor with the same name.
       if (record.session?.epoch === EXHAUSTED_SESSION_EPOCH && isTransactionComplete(record)) return
-      if (!hasSession(record) || !(mayMonitor || (isProducer && (record.owner ?? owner) === owner))) return
+      if (!hasSession(record) || !(mayMonitor || (record.owner ?? owner) === owner)) return
       if (record.startedAt >= startedBefore || (producerIds.size > 0 && !producerIds.has(record.producerId))) return
       const summary = summarize(record)
       if (states.size === 0 || states.has(summary.transactionState)) transactionStates.push(summary)
@@ -91,18 +92,19 @@ export async function describeTransactions(
 }
 
 async function findSession(name: string, call: Call): Promise<SessionRecord | Failure> {
-  const coordinator = (call.mayMonitor ? null : call.transactionDenial(name)) ?? (await localCoordinator(name, call))
+  const coordinator =
+    (call.admits('listTransactions') ? null : call.transactionDenial(name)) ?? (await localCoordinator(name, call))
   if (coordinator instanceof Failure) return coordinator
   const records = await coordinator.records()
   if ('kind' in records) return transactionFailure(records)
   const own = coordinator.sessionNamed(name, call.owner)
   // An operator who has terminated a transaction has a session too, which must not hide that of the producer.
-  const used = call.mayMonitor ? coordinator.usedSessionsNamed(name) : []
+  const used = call.admits('listTransactions') ? coordinator.usedSessionsNamed(name) : []
   let found = used.find(({ state }) => state === 'open') ?? used.at(0) ?? own
   const keepNewest = (record: TransactionStateRecord): void => {
     if (hasSession(record) && record.name === name && record.startedAt > (found?.startedAt ?? -1)) found = record
   }
-  if (found === null && call.mayMonitor) await call.broker.inSlices(records.values(), keepNewest)
+  if (found === null && call.admits('listTransactions')) await call.broker.inSlices(records.values(), keepNewest)
   return found ?? new Failure('TRANSACTIONAL_ID_NOT_FOUND')
 }
 

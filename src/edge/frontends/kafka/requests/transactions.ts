@@ -54,8 +54,8 @@ export async function initProducerId(
 }
 
 async function newProducer(call: Call): Promise<KafkaResponse<'InitProducerId'>> {
-  if (!call.caller.mayOnSomeTopic('write')) return new Failure('CLUSTER_AUTHORIZATION_FAILED')
-  const producer = await call.broker.newProducer('kafka')
+  if (!call.admits('createProducer')) return new Failure('CLUSTER_AUTHORIZATION_FAILED')
+  const producer = await call.permitted.newProducer('kafka')
   return 'kind' in producer ? new Failure('COORDINATOR_LOAD_IN_PROGRESS') : producer
 }
 
@@ -166,7 +166,7 @@ export async function findTransaction(
 ): Promise<SessionTransaction | Failure> {
   const id = sessionIdOf(fields, call)
   if (id instanceof Failure) return id
-  const found = await call.broker.transactions.findSessionTransaction(
+  const found = await call.permitted.transactions.findSessionTransaction(
     id,
     (await usesTransactionEpochs(call)) ? participants() : null,
   )
@@ -175,8 +175,8 @@ export async function findTransaction(
   return found.kind === 'session-transaction' ? found : (forgottenIdFailure(found, call) ?? toFailure(found))
 }
 
-export async function localCoordinator(name: string, { broker }: Call): Promise<TransactionCoordinator | Failure> {
-  const found = (await broker.transactions.coordinators.of(name, true)) ?? ({ kind: 'coordinator-loading' } as const)
+export async function localCoordinator(name: string, { permitted }: Call): Promise<TransactionCoordinator | Failure> {
+  const found = (await permitted.transactions.coordinators.of(name, true)) ?? ({ kind: 'coordinator-loading' } as const)
   return 'kind' in found ? transactionFailure(found) : found
 }
 

@@ -1,7 +1,7 @@
 // Maps the operations of a WebSocket to those of the catalogue, and applies their grants and quotas.
 
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
-import { authorize, charge, type OperationName, type OperationRule, OPERATIONS } from '../../../operations/index.ts'
+import { charge, type OperationName, type OperationRule, OPERATIONS, type Permit } from '../../../operations/index.ts'
 import type { ClientOp, InvalidClientOp } from '../schemas/push-ops.ts'
 import { Problem } from '../../../wire/index.ts'
 import { resolveSubscriptionFilter } from './socket-ops.ts'
@@ -27,18 +27,18 @@ export function ruleOf({ op }: ClientOp | InvalidClientOp): OperationRule {
   return OPERATIONS[op === 'refused' ? 'connect' : OPERATION_OF[op]]
 }
 
-/** An operation with `sub` refers to a subscription, which is authorized when it opens and whenever a grant changes. */
-export function authorizeClientOp(caller: AuthenticatedCaller, op: ClientOp): Problem | null {
-  if (caller.permissions.isFree) return null
+/** Adds an operation to its permit. One with `sub` runs under the permit of that subscription. */
+export function admitClientOp(permit: Permit, op: ClientOp): Problem | null {
+  const { caller } = permit
   // The response to a commit reveals whether its topics exist.
   if (op.op === 'commit') return caller.topicsRefusal('describe', op.offsets?.map(({ topic }) => topic) ?? [])
   if ('sub' in op || op.op === 'hello' || op.op === 'ping') return null
-  if (op.op !== 'subscribe') return authorize(caller, ruleOf(op), op)
+  if (op.op !== 'subscribe') return permit.admit(ruleOf(op), op)
   const { group, topics } = op
   const filter = resolveSubscriptionFilter(op, caller)
   return (
-    (group === undefined ? null : authorize(caller, OPERATIONS.actAsMember, { group })) ??
-    authorize(caller, ruleOf(op), { topics }) ??
+    (group === undefined ? null : permit.admit(OPERATIONS.actAsMember, { group })) ??
+    permit.admit(ruleOf(op), { topics }) ??
     (filter instanceof Problem ? filter : null)
   )
 }

@@ -32,7 +32,7 @@ export class SocketAuthContext {
     this.#unwatch = context.gate.watch(caller, onAccessChanged)
   }
 
-  get current(): AuthenticatedCaller {
+  get caller(): AuthenticatedCaller {
     return this.#current
   }
 

@@ -43,7 +43,7 @@ import { type QueueDeliverySink, PushQueueReceiver } from '../queue/queue-receiv
 import { SocketSendQueue, type RawClientSocket } from './socket-send-queue.ts'
 import type { SlowConsumerConnection } from '../slow-consumer-tracker.ts'
 import { SocketAuthContext } from './socket-auth-context.ts'
-import { authorizeClientOp, chargeClientOp } from './op-authorization.ts'
+import { admitClientOp, chargeClientOp } from './op-authorization.ts'
 import { PushCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-limits.ts'
 import {
   createInitialCredit,
@@ -54,20 +54,18 @@ import {
   recordTooLargeForFrameError,
 } from './socket-ops.ts'
 import { handleSocketProduce, type ProduceResponder } from './socket-produce.ts'
+import { Permit } from '../../../operations/index.ts'
 
 export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, SlowConsumerConnection, ProduceResponder {
   readonly transport = 'ws'
   readonly acceptsBatches: boolean
   readonly #context: PushContext
-  readonly #caller: SocketAuthContext
+  readonly #auth: SocketAuthContext
   readonly #raw: RawClientSocket
   readonly #sendQueue: SocketSendQueue
   readonly #subscriptions = new Map<string, ActiveSubscription>()
-  /**
-   * The operation that opened each subscription. When the caller's permissions change, the operation is authorized
-   * again.
-   */
-  readonly #openingOps = new WeakMap<ActiveSubscription, SubscribeOp | ReceiveOp>()
+  /** The operation that opened each subscription, and its permit. */
+  readonly #openings = new WeakMap<ActiveSubscription, { op: SubscribeOp | ReceiveOp; permit: Permit }>()
   /** Resolves when the latest asynchronous operation finishes. Null if none is in progress. */
   #pendingOperation: Promise<void> | null = null
   /** Total size of the operations that have been received but have no response yet. */
@@ -92,7 +90,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   ) {
     this.acceptsBatches = acceptsBatches
     this.#context = context
-    this.#caller = new SocketAuthContext(context, caller, address, () => this.reauthorize())
+    this.#auth = new SocketAuthContext(context, caller, address, () => this.reauthorize())
     this.#raw = raw
     this.#sendQueue = new SocketSendQueue(
       raw,
@@ -100,7 +98,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
       () => this.#onStalled(),
       () => this.disconnect(),
     )
-    this.#send(this.#caller.welcome())
+    this.#send(this.#auth.welcome())
   }
 
   get subscriptionCount(): number {
@@ -135,7 +133,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    * that are no longer allowed, and resumes the others.
    */
   reauthorize(): void {
-    const { ended } = this.#caller.current.permissions
+    const { ended } = this.#auth.caller.permissions
     // A broker that is cut off from its cluster cannot verify keys, so it uses a close code that makes the client
     // retry.
     if (ended !== null)
@@ -150,7 +148,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    * subscription finishes opening, because `reauthorize` checks only subscriptions that are already open.
    */
   #endIfDenied(subscription: ActiveSubscription): boolean {
-    const denied = authorizeClientOp(this.#caller.current, this.#openingOps.get(subscription)!)
+    const denied = this.#openings.get(subscription)!.permit.denial
     if (denied !== null) this.sendEnd(subscription, denied)
     return denied !== null
   }
@@ -168,7 +166,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   onClosed(): void {
     if (this.#isClosed) return
     this.#isClosed = true
-    this.#caller.end()
+    this.#auth.end()
     this.#sendQueue.clear()
     this.#context.slow.delete(this)
     for (const subscription of this.#subscriptions.values())
@@ -209,7 +207,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   // --- Subscription output ---
 
   get isWritable(): boolean {
-    return !this.#sendQueue.isStalled && !this.#isClosed && !this.#isDraining && !this.#caller.isThrottled
+    return !this.#sendQueue.isStalled && !this.#isClosed && !this.#isDraining && !this.#auth.isThrottled
   }
 
   /**
@@ -223,7 +221,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
       this.#sendError(subscription, recordTooLargeForFrameError(chunk, bytes))
       return -1
     }
-    this.#send(this.#caller.chargeQuota(frame))
+    this.#send(this.#auth.chargeQuota(frame))
     return bytes
   }
 
@@ -236,7 +234,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   }
 
   sendDelivery({ name }: ActiveSubscription, records: string, full: readonly number[]): void {
-    this.#send(this.#caller.chargeQuota(encodeDeliveryMessage(name, records, full)))
+    this.#send(this.#auth.chargeQuota(encodeDeliveryMessage(name, records, full)))
   }
 
   sendReset({ name }: ActiveSubscription, reset: SubscriptionOffsetReset): void {
@@ -275,8 +273,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
 
   #sendError(subscription: ActiveSubscription, problem: Problem): void {
     // A member can be fenced while it is still joining.
-    const op = this.#openingOps.get(subscription)
-    if (op !== undefined) this.#caller.fail(op, problem)
+    const op = this.#openings.get(subscription)?.op
+    if (op !== undefined) this.#auth.fail(op, problem)
     this.#send(encodeErrorMessage({ sub: subscription.name }, problem))
   }
 
@@ -286,16 +284,17 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   #perform(op: ClientOp | InvalidClientOp, bytes: number): void | Promise<void> {
     if (this.#isClosed) return
     if (op.op === 'refused') return this.#respond(op, op.problem)
-    const denied = authorizeClientOp(this.#caller.current, op) ?? chargeClientOp(this.#caller.current, op)
+    const permit = new Permit(this.#context.gate, this.#auth)
+    const denied = admitClientOp(permit, op) ?? chargeClientOp(this.#auth.caller, op)
     if (denied !== null) return this.#refuse(op, denied)
     switch (op.op) {
       case 'hello':
-        if (op.token === undefined) return this.#respond(op, this.#caller.welcome())
-        return this.#caller.reauthenticate(op.token).then((result) => this.#respond(op, result))
+        if (op.token === undefined) return this.#respond(op, this.#auth.welcome())
+        return this.#auth.reauthenticate(op.token).then((result) => this.#respond(op, result))
       case 'ping':
         return this.#respond(op, encodeReplyMessage('pong', op.id))
       case 'subscribe':
-        return this.#subscribe(op)
+        return this.#subscribe(op, permit)
       case 'credit':
         return this.#grant(op)
       case 'commit':
@@ -305,10 +304,10 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
       case 'unsubscribe':
         return this.#unsubscribe(op)
       case 'receive':
-        return this.#receive(op)
+        return this.#receive(op, permit)
       case 'produce':
         this.#beginOperation(bytes)
-        return handleSocketProduce(this.#context, this.#caller.current, op, bytes, this)
+        return handleSocketProduce(this.#context, this.#auth.caller, op, bytes, this)
       default:
         return this.#settle(op, bytes)
     }
@@ -316,13 +315,13 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
 
   /** Records an operation and sends its response. */
   #respond(op: ClientOp | InvalidClientOp, result: string | Problem, startedMs?: number): void {
-    this.#caller.finish(op, typeof result === 'string' ? null : result, startedMs)
+    this.#auth.finish(op, typeof result === 'string' ? null : result, startedMs)
     this.#send(typeof result === 'string' ? result : encodeErrorMessage({ ...op, id: op.id ?? null }, result))
   }
 
   /** Refuses an operation before it has reached its subscription, which the error therefore does not name. */
   #refuse(op: ClientOp | InvalidClientOp, problem: Problem): void {
-    this.#caller.finish(op, problem)
+    this.#auth.finish(op, problem)
     this.#send(encodeErrorMessage({ id: op.id ?? null }, problem))
   }
 
@@ -331,12 +330,13 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#endOperation(frameBytes)
   }
 
-  async #subscribe(op: SubscribeOp): Promise<void> {
+  async #subscribe(op: SubscribeOp, permit: Permit): Promise<void> {
     const { id, group, member } = op
-    if (group !== undefined && member !== undefined) return this.#join(op, this.#caller.buildJoin(op, group, member))
+    if (group !== undefined && member !== undefined)
+      return this.#join(op, permit, this.#auth.buildJoin(op, group, member))
     const request =
       validateNewSubscription(op, this.#subscriptions) ??
-      toPushSubscriptionRequest(op, this.#caller.current, this.#context.broker.nowMs())
+      toPushSubscriptionRequest(op, this.#auth.caller, this.#context.broker.nowMs())
     const opened = request instanceof Problem ? request : await openPushSession(this.#context.broker, request)
     if (opened instanceof Problem) return this.#respond(op, opened)
     if (this.#isClosed) return opened.session.close()
@@ -348,7 +348,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
       request as PushSubscriptionRequest,
       opened,
     )
-    this.#add(subscription, op)
+    this.#add(subscription, op, permit)
     const { session } = opened
     this.#respond(
       op,
@@ -361,7 +361,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   /**
    * Joins a consumer group. If another socket uses the same member name, that socket is fenced after the join succeeds.
    */
-  async #join(op: SubscribeOp, join: Omit<JoinCommand, 'kind'>): Promise<void> {
+  async #join(op: SubscribeOp, permit: Permit, join: Omit<JoinCommand, 'kind'>): Promise<void> {
     const error = validateNewSubscription(op, this.#subscriptions)
     if (error !== null) return this.#respond(op, error)
     const { members } = this.#context
@@ -380,22 +380,22 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     }
     if (this.#isClosed) return this.#closeSubscription(member)
     earlier?.replaced()
-    this.#add(member, op)
+    this.#add(member, op, permit)
     this.#respond(op, encodeJoinedMessage(op.id, generation))
     if (!this.#endIfDenied(member)) member.start()
   }
 
-  #receive(op: ReceiveOp): void {
-    const receiving = new PushQueueReceiver(op, this.#context, this, this.#caller.current)
+  #receive(op: ReceiveOp, permit: Permit): void {
+    const receiving = new PushQueueReceiver(op, this.#context, this, this.#auth.caller)
     const error = validateNewSubscription(op, this.#subscriptions) ?? receiving.remoteCoordinatorError
     if (error !== null) return this.#respond(op, error)
-    this.#add(receiving, op)
+    this.#add(receiving, op, permit)
     this.#respond(op, encodeReplyMessage('ok', op.id))
     receiving.resume()
   }
 
-  #add(subscription: ActiveSubscription, op: SubscribeOp | ReceiveOp): void {
-    this.#openingOps.set(subscription, op)
+  #add(subscription: ActiveSubscription, op: SubscribeOp | ReceiveOp, permit: Permit): void {
+    this.#openings.set(subscription, { op, permit })
     this.#subscriptions.set(subscription.name, subscription)
     this.#context.pulse.add(subscription)
   }
@@ -417,7 +417,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     const receiving = this.#subscriptions.get(op.sub)
     if (!(receiving instanceof PushQueueReceiver)) return this.#respond(op, unknownSubscriptionError(op.sub))
     const hasValues = 'valueTexts' in op
-    const refusal = hasValues ? this.#caller.current.chargeWrite(bytes) : null
+    const refusal = hasValues ? this.#auth.caller.chargeWrite(bytes) : null
     if (refusal !== null) return this.#respond(op, refusal)
     this.#respondWhenDone(op, receiving.settle(op), hasValues ? bytes : 0)
   }
@@ -425,7 +425,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   #commit(op: Extract<ClientOp, { op: 'commit' }>): void {
     const member = this.#subscriptions.get(op.sub)
     if (!(member instanceof PushGroupMember)) return this.#respond(op, unknownMemberSubscriptionError(op.sub))
-    this.#respondWhenDone(op, member.commit(op, this.#caller.current))
+    this.#respondWhenDone(op, member.commit(op, this.#auth.caller))
   }
 
   /**

@@ -18,7 +18,6 @@ import {
 import type { ParsedFetchRequest } from './fetch-call.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
 import { fetchPositionHeaders } from './fetch-position.ts'
-import { authorizeFetchSession } from './long-poll.ts'
 import { LineResponseStream } from './line-stream.ts'
 
 const CHUNK_BYTES_MAX = 256 * 1024
@@ -29,8 +28,7 @@ export function streamFollowResponse(
   session: FetchSession,
   call: HttpRequestContext,
 ): Response {
-  // The caller may have lost its permission while the session was being opened.
-  const denied = authorizeFetchSession(call, session)
+  const denied = call.permit.denial
   if (denied !== null) {
     session.close()
     return problemResponse(denied)
@@ -44,8 +42,7 @@ export function streamFollowResponse(
   disableIdleTimeout(call)
   const lines = new LineResponseStream(path.responseMemory, () => restoreIdleTimeout(call))
   lines.onDisconnect = () => session.cancelWait()
-  const unwatch = path.authenticator.watch(call.caller, () => {
-    if (authorizeFetchSession(call, session) === null) return
+  const release = call.permit.hold(() => {
     lines.fail(new Error('the caller no longer has permission to read the topic'))
     session.cancelWait()
   })
@@ -58,7 +55,7 @@ export function streamFollowResponse(
       lines.fail(error)
     })
     .finally(() => {
-      unwatch()
+      release()
       share.end()
       session.close()
     })

@@ -35,7 +35,6 @@ import {
 } from './fetch-call.ts'
 import { SEARCH_QUERY } from './fetch-parameters.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
-import { authorizeFetchSession } from './long-poll.ts'
 import { LineResponseStream } from './line-stream.ts'
 
 const SEARCH_PARAMETERS = Object.keys(SEARCH_QUERY)
@@ -66,8 +65,7 @@ export async function searchRecords(
   try {
     const session = await path.broker.openFetch(fetchCall.request)
     if (!(session instanceof FetchSession)) return problemResponse(refusalToProblem(session))
-    // The caller may have lost its permission while the session was being opened.
-    const denied = authorizeFetchSession(call, session)
+    const denied = call.permit.denial
     if (denied !== null) {
       session.close()
       return problemResponse(denied)
@@ -132,8 +130,7 @@ function startSearch(
   disableIdleTimeout(call)
   const lines = new LineResponseStream(path.responseMemory, () => restoreIdleTimeout(call))
   lines.onDisconnect = () => session.cancelWait()
-  const unwatch = path.authenticator.watch(call.caller, () => {
-    if (authorizeFetchSession(call, session) === null) return
+  const release = call.permit.hold(() => {
     lines.fail(new Error('the caller no longer has permission to read the topic'))
     session.cancelWait()
   })
@@ -144,7 +141,7 @@ function startSearch(
       lines.fail(error)
     })
     .finally(() => {
-      unwatch()
+      release()
       share.end()
       session.close()
       path.searches.release(1)

@@ -12,7 +12,6 @@ import {
   restoreIdleTimeout,
   type RouteParams,
 } from '../../../../http/index.ts'
-import { watchClient } from '../../../../operations/index.ts'
 import { findValueResponse } from '../fetch/fetch-value.ts'
 import { parseKeyRequest } from './key-call.ts'
 import { KEY_READ_QUERY } from './key-parameters.ts'
@@ -53,23 +52,21 @@ export async function readRecordKey(
 
 /** Waits for a change. Stops early if the client disconnects or loses its read permission. */
 async function longPoll(
-  { broker, authenticator }: DataPathDeps,
+  { broker }: DataPathDeps,
   call: HttpRequestContext,
   topic: string,
   key: Uint8Array,
   wait: KeyWaitCondition & { ms: number },
 ): Promise<KeyReadResult | ProduceRefusal | Problem> {
-  const { caller } = call
+  const { permit, request } = call
   const cancellation = new Cancellation()
-  const cancel = (): void => cancellation.cancel()
-  const denial = (): Problem | null => (caller.permissions.isFree ? null : caller.topicsRefusal('read', [topic]))
-  const unwatch = watchClient(authenticator, call, denial, cancel)
+  const release = permit.hold(() => cancellation.cancel(), { signal: request.signal })
   disableIdleTimeout(call)
   try {
     const result = await broker.keys.read({ topic, key, wait, cancellation })
-    return denial() ?? result
+    return permit.denial ?? result
   } finally {
-    unwatch()
+    release()
     restoreIdleTimeout(call)
   }
 }

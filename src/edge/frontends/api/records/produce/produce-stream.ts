@@ -26,7 +26,7 @@ import {
   disableIdleTimeout,
   restoreIdleTimeout,
 } from '../../../../http/index.ts'
-import { type Intake, openWrite } from '../../../../operations/index.ts'
+import { type Intake, openWrite, type Permit } from '../../../../operations/index.ts'
 import { LineResponseStream } from '../fetch/line-stream.ts'
 import { produceSuccessResponse, formatProduceResultJson } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
@@ -186,10 +186,7 @@ class ProduceStream {
   readonly #intake: Intake
   readonly #body: LineBodyParser | JsonArrayParser
   readonly #lineNumbers = new RecordLineNumberMap()
-  /** Returns an error if the caller no longer has permission to write to the topic, otherwise null. */
-  readonly #authorize: () => Problem | null
-  /** Registers a callback for changes to the caller's permissions and returns a function that unregisters it. */
-  readonly #watchPermissions: (onChange: () => void) => () => void
+  readonly #permit: Permit
   readonly #allowance: PrincipalQuota | null
   /** The chunk that was read before the session was opened. */
   #firstChunk: Uint8Array | null
@@ -207,8 +204,7 @@ class ProduceStream {
     session: ProduceSession,
     first: Uint8Array | null,
   ) {
-    this.#authorize = () => call.caller.topicsRefusal('write', [produceCall.request.topic])
-    this.#watchPermissions = (onChange) => path.authenticator.watch(call.caller, onChange)
+    this.#permit = call.permit
     this.#allowance = call.caller.allowance
     this.#firstChunk = first
     this.#path = path
@@ -230,9 +226,7 @@ class ProduceStream {
   /** If `body` is null, the first chunk is the entire body. */
   async run(body: RequestBodyStream | null, idleMs: number, lines: LineResponseStream | null): Promise<UploadResult> {
     this.#session.onBatch = (batch) => this.#onBatchStored(batch, lines)
-    const unwatch = this.#watchPermissions(() => {
-      if (this.#authorize() !== null) body?.shortenDeadline()
-    })
+    const release = this.#permit.hold(() => body?.shortenDeadline())
     try {
       const error = await this.#read(body, idleMs, lines).catch(async (failure: unknown) => {
         // Draining also frees the memory of the decoders.
@@ -249,7 +243,7 @@ class ProduceStream {
       if (this.#linger !== null) clearTimeout(this.#linger)
       this.#intake.charge(this.#session.storedBytes)
       this.#intake.end()
-      unwatch()
+      release()
     }
   }
 
@@ -261,12 +255,12 @@ class ProduceStream {
     for (;;) {
       const first = this.#firstChunk
       this.#firstChunk = null
-      const chunk = first ?? (await body?.next(this.#authorize() === null ? idleMs : 0)) ?? null
-      if (chunk instanceof Problem) return this.#authorize() ?? chunk
+      const chunk = first ?? (await body?.next(this.#permit.denial === null ? idleMs : 0)) ?? null
+      if (chunk instanceof Problem) return this.#permit.denial ?? chunk
       if (chunk !== null && first === null) this.#intake.receiveChunk(chunk.length)
       // Reading pauses while the quota is exceeded, which applies backpressure to the client.
       if (chunk !== null) await this.#allowance?.throttle('produceBytes', 0)
-      const problem = this.#authorize() ?? (await this.#parse(chunk, lines))
+      const problem = this.#permit.denial ?? (await this.#parse(chunk, lines))
       if (problem === null && this.#session.refusal === null && chunk !== null) continue
       if (chunk !== null) await body?.drain()
       return this.#session.refusal === null ? problem : null
@@ -286,7 +280,7 @@ class ProduceStream {
       this.#pauseAtBytes = session.heldBytes + STEP_BYTES
       if (!parser.isPaused) break
       await this.#allowance?.throttle('produceBytes', 0)
-      const denied = this.#authorize()
+      const denied = this.#permit.denial
       if (denied !== null) return denied
       error = parser.resume()
       if (error === null && chunk === null && !parser.isPaused) error = parser.end()

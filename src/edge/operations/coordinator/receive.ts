@@ -1,0 +1,37 @@
+// Receives the jobs of a queue under a permit.
+
+import { type QueueReceiveRequest, receiptsOf } from '../../../core/services/queues/index.ts'
+import type { Problem } from '../../wire/index.ts'
+import type { Permit } from '../rules/permit.ts'
+import type { QueueAddress, QueueSettleRequest } from './call-codec.ts'
+import type { RoutedQueueCalls } from './routed-calls.ts'
+
+type Reply = Awaited<ReturnType<RoutedQueueCalls['receive']>>
+type Denied = { readonly kind: 'denied'; readonly problem: Problem } & Pick<Reply, 'lost' | 'cancelled'>
+
+/** Stops waiting when the permit ends or the client leaves. Jobs that are leased under an ended permit are released. */
+export async function receiveJobs(
+  queues: Pick<RoutedQueueCalls, 'receive' | 'settle'>,
+  { permit, signal }: { readonly permit: Permit; readonly signal: AbortSignal },
+  address: QueueAddress,
+  request: Omit<QueueReceiveRequest, 'onPark'>,
+  settle?: QueueSettleRequest,
+): Promise<Reply | Denied> {
+  let problem = permit.denial
+  if (problem !== null) return { kind: 'denied', problem }
+  let release = (): void => {}
+  const onPark = (end: () => void): void => {
+    release()
+    release = permit.hold(end, { signal })
+  }
+  try {
+    const reply = await queues.receive(address, { ...request, onPark }, settle)
+    problem = permit.denial
+    if (reply.kind !== 'delivery' || problem === null) return reply
+    const receipts = receiptsOf(reply)
+    if (receipts.length > 0) await queues.settle({ ...address, receipts, settlement: { kind: 'release' } })
+    return { ...reply, kind: 'denied', problem }
+  } finally {
+    release()
+  }
+}

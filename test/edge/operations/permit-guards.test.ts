@@ -1,0 +1,371 @@
+// Crosses every request that waits or streams with every way to lose a credential or one of its permissions.
+
+import { expect, test } from 'bun:test'
+import { createHmac, hash, randomFillSync } from 'node:crypto'
+import type { Grant } from '../../../src/core/foundation/access/index.ts'
+import {
+  type AuthenticatedCaller,
+  deriveSigningHash,
+  generateApiKey,
+  parseApiKey,
+  RequestAuthenticator,
+} from '../../../src/edge/auth/index.ts'
+import { routes } from '../../../src/edge/server/routes.ts'
+import { createPush, createTestApp, withContentLength } from '../../conformance/target.ts'
+import { fetchRequest, type WireClient } from '../../support/kafka/wire-client.ts'
+import { KafkaRig, override } from '../frontends/kafka/kafka-rig.ts'
+import { FakeSocket } from '../frontends/subscriptions/push-rig.ts'
+
+const LATE = 'written-after-the-loss'
+const GRANTS = {
+  read: { actions: ['read'], topics: ['t', 'kv'] },
+  readSecond: { actions: ['read'], topics: ['second'] },
+  write: { actions: ['write'], topics: ['t'] },
+  consume: { actions: ['consume'], groups: ['t'] },
+} as const satisfies Record<string, Grant>
+type Need = keyof typeof GRANTS
+type Credential = 'key' | 'ticket' | 'admin' | 'anonymous'
+
+const grantsWithout = (need?: Need): Grant[] => Object.values(GRANTS).filter((one) => one !== GRANTS[need!])
+
+function signSqs(key: string, target: string, body: string, nowMs: number): Record<string, string> {
+  const time = new Date(nowMs).toISOString().replaceAll(/[-:]|\.\d+/g, '')
+  const scope = `${time.slice(0, 8)}/eu/sqs/aws4_request`
+  const request = `POST\n/\n\nhost:localhost\nx-amz-target:${target}\n\nhost;x-amz-target\n${hash('sha256', body)}`
+  const signature = [...scope.split('/'), `AWS4-HMAC-SHA256\n${time}\n${scope}\n${hash('sha256', request)}`].reduce(
+    (secret, text) => createHmac('sha256', secret).update(text).digest(),
+    Buffer.from(`AWS4${key}`),
+  )
+  const fields = `Credential=${key.split('_')[1]}/${scope}, SignedHeaders=host;x-amz-target, Signature=${signature.toHex()}`
+  return { 'x-amz-date': time, authorization: `AWS4-HMAC-SHA256 ${fields}` }
+}
+
+/** A broker that requires credentials, and one client whose output is collected in `seen`. */
+class World {
+  readonly rig = new KafkaRig().start().create('second')
+  readonly gate = new RequestAuthenticator(this.rig.broker, this.rig.clock, null)
+  readonly push = createPush(this.rig.broker, this.gate, { clock: this.rig.clock })
+  readonly #served = createTestApp(this.rig.broker, this.gate, { push: this.push })
+  readonly keyPath: string
+  adminKey = ''
+  key: string
+  ticket = ''
+  seen = ''
+  /** Sends what the client would send after the loss. */
+  proceed = (): void => {}
+
+  constructor(credential: Credential = 'key') {
+    this.#served.monitor.end()
+    this.rig.listen({ gate: this.gate })
+    this.replaceAdminKey()
+    this.rig.run(this.sqs('CreateQueue', { QueueName: 't' }, this.adminKey))
+    this.admin('PUT', 'topics/kv', { config: { keyIndex: 'on' } })
+    this.admin('PUT', 'access', {
+      mode: 'required',
+      anonymous: { grants: credential === 'anonymous' ? grantsWithout() : [] },
+    })
+    const { id, key } = this.admin('POST', 'keys', { name: 'app', grants: grantsWithout(), sqs: true })
+    this.keyPath = `keys/${id}`
+    this.key = { key, admin: this.adminKey, ticket: '', anonymous: '' }[credential]
+    if (credential !== 'ticket') return
+    const issuer = this.gate.authenticate(`Bearer ${key}`) as AuthenticatedCaller
+    this.ticket = this.gate.issueTicket(issuer, ['t', 'kv', 'second'], this.rig.broker.nowMs() + 8_000)
+  }
+
+  replaceAdminKey(): void {
+    this.adminKey = generateApiKey(randomFillSync)
+    this.gate.replaceAdminKey({ ...parseApiKey(this.adminKey)!, signingHash: deriveSigningHash(this.adminKey) })
+  }
+
+  async send(method: string, path: string, body?: unknown, key = this.key, more = {}): Promise<Response> {
+    const headers = { 'content-type': 'application/json', ...(key && { authorization: `Bearer ${key}` }), ...more }
+    const init =
+      body instanceof ReadableStream
+        ? { method, headers, body }
+        : withContentLength({ method, headers, body: JSON.stringify(body) })
+    return this.#served.app.fetch(new Request(new URL(path, 'http://localhost/v1/'), init))
+  }
+
+  admin(method: string, path: string, body?: unknown, key = this.adminKey) {
+    const response = this.rig.run(this.send(method, path, body, key))
+    const text = this.rig.run(response.text())
+    if (!response.ok) throw new Error(text)
+    return JSON.parse(text)
+  }
+
+  sqs(action: string, body: object, key = this.key): Promise<Response> {
+    const target = `AmazonSQS.${action}`
+    return this.send('POST', '/', body, '', {
+      host: 'localhost',
+      'content-type': 'application/x-amz-json-1.0',
+      'x-amz-target': target,
+      ...(key && signSqs(key, target, JSON.stringify(body), this.rig.broker.nowMs())),
+    })
+  }
+
+  /** Returns a test of whether the request has ended with an error. */
+  follow(request: Promise<unknown>): () => boolean {
+    let hasEnded = false
+    const read = async (result: unknown): Promise<void> => {
+      if (!(result instanceof Response)) this.seen += JSON.stringify(result)
+      else for await (const chunk of result.body!) this.seen += Buffer.from(chunk).toString()
+    }
+    void request
+      .then(read)
+      .catch(() => (this.seen += 'disconnected'))
+      .then(() => (hasEnded = true))
+    return () => hasEnded
+  }
+
+  socket(...ops: object[]): FakeSocket {
+    const { gate, key, ticket } = this
+    const caller = ticket ? gate.authenticateTicket(ticket) : gate.authenticate(key ? `Bearer ${key}` : undefined)
+    const socket = new FakeSocket(this as never, caller as AuthenticatedCaller)
+    void this.push.websocket.open!(socket.raw)
+    for (const op of ops) socket.say({ id: 's', ...op })
+    return socket
+  }
+
+  settle(): void {
+    this.rig.pass(5)
+  }
+
+  kafka(): WireClient {
+    const client = this.rig.listener.connect()
+    if (this.key !== '') this.rig.run(client.authenticate(this.key))
+    return client
+  }
+
+  /** Writes a record to each topic, and returns the jobs that a permitted worker then gets. */
+  writeAndReceive(): unknown[] {
+    for (const topic of ['t', 'kv', 'second'])
+      this.admin('POST', `topics/${topic}/records`, [{ key: 'k', value: LATE }])
+    this.rig.pass(500)
+    return this.admin('POST', 'topics/t/queues/t/receive?limit=10').records
+  }
+}
+
+interface Wait {
+  readonly needs: readonly Need[]
+  readonly takesTickets?: boolean
+  /** Starts the request, and returns a test of whether it has ended. */
+  open(world: World): () => boolean
+}
+
+const get = (path: string, needs: Need[] = ['read'], accept = '*/*'): Wait => ({
+  needs,
+  takesTickets: true,
+  open: (world) => world.follow(world.send('GET', world.ticket ? `${path}&ticket=${world.ticket}` : path, undefined, world.key, { accept })),
+})
+const receive = (query: string): Wait => ({
+  needs: ['read', 'consume'],
+  open: (world) => world.follow(world.send('POST', `topics/t/queues/t/receive?wait=20s${query}`)),
+})
+const asMember = (action: string, needs: Need[]): Wait => ({
+  needs,
+  open(world) {
+    world.admin('PUT', 'groups/t/members/m', { topics: ['t', 'second'] }, world.key)
+    const { generation } = world.admin('POST', 'groups/t/members/m/poll', undefined, world.key)
+    const body = action === 'poll' ? undefined : { generation }
+    return world.follow(world.send('POST', `groups/t/members/m/${action}?wait=20s`, body))
+  },
+})
+const onSocket = (op: object, needs: Need[]): Wait => ({
+  needs,
+  takesTickets: !needs.includes('consume'),
+  open(world) {
+    const socket = world.socket(op)
+    return () => {
+      world.seen = socket.texts.join() + (socket.closed === null ? '' : 'disconnected')
+      return socket.closed !== null || socket.last('error') !== undefined
+    }
+  },
+})
+const KAFKA_JOIN = {
+  groupId: 't',
+  sessionTimeoutMs: 60_000,
+  rebalanceTimeoutMs: 60_000,
+  protocolType: 'custom',
+  protocols: [{ name: 'p', metadata: new Uint8Array(0) }],
+}
+
+/** The name of an HTTP request starts with its operation. */
+const WAITS: Record<string, Wait> = {
+  fetch: get('topics/t/records?wait=20s'),
+  'fetch with follow': get('topics/t/records?follow=true', ['read'], 'application/x-ndjson'),
+  fetchPartition: get('topics/t/partitions/0/records?wait=20s'),
+  fetchBatches: get('topics/t/partitions/0/batches?wait=20s'),
+  fetchTopics: get('records?topics=t,second&wait=20s', ['read', 'readSecond']),
+  stream: get('topics/t/records/stream?from=earliest'),
+  streamTopics: get('records/stream?topics=t,second', ['read', 'readSecond']),
+  getKeyValue: get('topics/kv/keys/k?wait=20s'),
+  receive: receive(''),
+  'receive at most once': receive('&ack=now'),
+  poll: asMember('poll', ['read', 'readSecond', 'consume']),
+  heartbeat: asMember('heartbeat', ['consume']),
+  'SQS ReceiveMessage': {
+    needs: ['read', 'consume'],
+    open: (world) => world.follow(world.sqs('ReceiveMessage', { QueueUrl: 't', WaitTimeSeconds: 20 })),
+  },
+  'WebSocket subscriber': onSocket({ op: 'subscribe', topics: ['t', 'second'] }, ['read', 'readSecond']),
+  'WebSocket member': onSocket({ op: 'subscribe', topics: ['t'], group: 't', member: 'm' }, ['read', 'consume']),
+  'WebSocket worker': onSocket({ op: 'receive', topic: 't', queue: 't', credit: 1 }, ['read', 'consume']),
+  'Kafka Fetch': { needs: ['read'], open: (world) => world.follow(world.kafka().fetch('t', 0, { maxWaitMs: 20_000 })) },
+  'Kafka Fetch in a session': {
+    needs: ['read'],
+    open(world) {
+      const client = world.kafka()
+      const { sessionId } = world.rig.run(client.send('Fetch', { ...fetchRequest('t', 0), sessionEpoch: 0 }, 12))
+      return world.follow(client.send('Fetch', { sessionId, sessionEpoch: 1, minBytes: 1, maxWaitMs: 20_000 }, 12))
+    },
+  },
+  'Kafka JoinGroup': {
+    needs: ['consume'],
+    open(world) {
+      world.rig.run(world.kafka().send('JoinGroup', KAFKA_JOIN, 3))
+      return world.follow(world.kafka().send('JoinGroup', KAFKA_JOIN, 3))
+    },
+  },
+  'Kafka SyncGroup': {
+    needs: ['consume'],
+    open(world) {
+      const [leader, follower] = [world.kafka(), world.kafka()]
+      const first = world.rig.run(leader.send('JoinGroup', KAFKA_JOIN, 3))
+      const joining = follower.send('JoinGroup', KAFKA_JOIN, 3)
+      world.rig.pass(100)
+      world.rig.run(leader.send('JoinGroup', { ...KAFKA_JOIN, memberId: first.memberId }, 3))
+      const { memberId, generationId } = world.rig.run(joining)
+      return world.follow(follower.send('SyncGroup', { groupId: 't', memberId, generationId }, 3))
+    },
+  },
+  'produce as an upload': {
+    needs: ['write'],
+    open(world) {
+      const body = new ReadableStream({
+        start(upload) {
+          upload.enqueue(Buffer.from('\n'))
+          world.proceed = () => (upload.enqueue(Buffer.from('{"value":"uploaded"}\n')), upload.close())
+        },
+      })
+      const headers = { 'content-type': 'application/x-ndjson' }
+      return world.follow(world.send('POST', 'topics/t/records', body, world.key, headers))
+    },
+  },
+}
+
+type Loss = [name: string, credential: Credential, lose: (world: World) => unknown]
+
+function lossesOf({ needs, takesTickets }: Wait): Loss[] {
+  const ofKey = (credential: Credential): Loss[] => [
+    ['is revoked', credential, (w) => w.admin('DELETE', w.keyPath)],
+    ['is rotated', credential, (w) => w.admin('POST', `${w.keyPath}/rotate`, {})],
+    ['outlives its overlap', credential, (w) => w.admin('POST', `${w.keyPath}/rotate`, { overlapMs: 1_000 })],
+    ['expires', credential, (w) => w.admin('PATCH', w.keyPath, { expiresAt: w.rig.broker.nowMs() + 1_000 })],
+    ...needs.map((need): Loss => [
+      `loses ${need}`,
+      credential,
+      (w) => w.admin('PATCH', w.keyPath, { grants: grantsWithout(need) }),
+    ]),
+  ]
+  const ofTicket: Loss[] = [...ofKey('ticket'), ['reaches its own expiry', 'ticket', (w) => w.rig.pass(8_000)]]
+  return [
+    ...ofKey('key'),
+    ...(takesTickets ? ofTicket : []),
+    ...needs.map((need): Loss => [
+      `loses ${need}`,
+      'anonymous',
+      (w) => w.admin('PUT', 'access', { mode: 'required', anonymous: { grants: grantsWithout(need) } }),
+    ]),
+    ['is replaced', 'admin', (w) => w.replaceAdminKey()],
+    ['cannot be verified', 'key', (w) => override(w.rig.broker.member, { hasLease: false })],
+  ]
+}
+
+const DENIAL = /not-allowed|token-|no-leader|AccessDenied|Token|"errorCode":(29|30)|disconnected/
+
+for (const [name, wait] of Object.entries(WAITS)) {
+  for (const [loss, credential, lose] of lossesOf(wait)) {
+    // SQS hides this failure behind a pause on the real clock.
+    if (name.startsWith('SQS') && loss === 'cannot be verified') continue
+    test(`${name} ends and takes nothing when its credential (${credential}) ${loss}`, () => {
+      const world = new World(credential)
+      const hasEnded = wait.open(world)
+      world.rig.pass(500)
+      expect(hasEnded() && world.seen).toBe(false)
+      const undo = lose(world) as Partial<Disposable> | undefined
+      world.rig.pass(2_100)
+      world.proceed()
+      world.settle()
+      expect(hasEnded() ? world.seen : 'still open').toMatch(DENIAL)
+      undo?.[Symbol.dispose]?.()
+      expect(world.writeAndReceive()).toMatchObject([{ value: LATE, attempt: 1 }])
+      expect(hasEnded() && world.seen).not.toContain(LATE)
+    })
+  }
+
+  test(`${name} continues when its key loses only other permissions`, () => {
+    const world = new World()
+    const hasEnded = wait.open(world)
+    world.rig.pass(500)
+    world.admin('PATCH', world.keyPath, { grants: wait.needs.map((need) => GRANTS[need]) })
+    world.rig.pass(2_100)
+    expect(hasEnded() && world.seen).toBe(false)
+  })
+}
+
+test('the table has every HTTP operation that waits or streams', async () => {
+  const { paths } = await Bun.file(new URL('../../../openapi/openapi.json', import.meta.url)).json()
+  const waiting = routes.filter(
+    ({ isStream, path, method }) =>
+      isStream ||
+      paths[path]?.[method.toLowerCase()]?.parameters?.some(({ name }: { name: string }) => name === 'wait'),
+  )
+  // The end of a transaction is decided before its wait. A search never waits for new records.
+  expect(waiting.flatMap(({ operation }) => operation?.id ?? []).filter((id) => !(id in WAITS))).toEqual([
+    'commitTransaction',
+    'abortTransaction',
+    'search',
+  ])
+})
+
+test.each(['receive', 'SQS ReceiveMessage'])('%s releases a job that was leased just before the loss', (name) => {
+  const world = new World()
+  const { queues } = world.rig.broker
+  const [lease, loss] = [queues.receive.bind(queues), Promise.withResolvers<void>()]
+  queues.receive = async (...call) => (await Promise.all([lease(...call), loss.promise]))[0]
+  const hasEnded = WAITS[name].open(world)
+  world.admin('POST', 'topics/t/records', [{ value: LATE }])
+  world.rig.pass(500)
+  expect(world.admin('GET', 'topics/t/queues/t').leased).toBe(1)
+  world.admin('PATCH', world.keyPath, { grants: grantsWithout('consume') })
+  loss.resolve()
+  world.rig.pass(100)
+  expect(hasEnded() && world.seen).toMatch(DENIAL)
+  expect(world.admin('POST', 'topics/t/queues/t/receive').records).toMatchObject([{ value: LATE, attempt: 1 }])
+})
+
+test('a receive whose body arrives after the loss consumes nothing', () => {
+  const world = new World()
+  const body = new ReadableStream({ start: (upload) => void (world.proceed = () => upload.close()) })
+  const hasEnded = world.follow(world.send('POST', 'topics/t/queues/t/receive?ack=now', body))
+  world.admin('DELETE', world.keyPath)
+  world.admin('POST', 'topics/t/records', [{ value: LATE }])
+  world.proceed()
+  world.rig.pass(100)
+  expect(hasEnded() && world.seen).toMatch(DENIAL)
+  expect(world.admin('POST', 'topics/t/queues/t/receive').records).toHaveLength(1)
+})
+
+test('subscriptions and fetches outlive the old secret if their connection has presented the new one', () => {
+  const world = new World()
+  const [socket, kafka] = [world.socket({ op: 'subscribe', topics: ['t'] }), world.kafka()]
+  const { key } = world.admin('POST', `${world.keyPath}/rotate`, { overlapMs: 1_000 })
+  socket.say({ op: 'hello', token: key })
+  world.rig.run(kafka.authenticate(key))
+  const fetching = kafka.fetch('t', 0, { maxWaitMs: 20_000 })
+  world.rig.pass(2_000)
+  world.admin('PATCH', world.keyPath, { grants: grantsWithout('write') })
+  world.writeAndReceive()
+  expect(socket.texts.join()).toContain(LATE)
+  expect(Buffer.from(world.rig.run(fetching).records!).toString()).toContain(LATE)
+})
