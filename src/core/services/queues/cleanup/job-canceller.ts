@@ -22,6 +22,7 @@ import type {
   RecordLocation,
 } from '../requests.ts'
 import type { JobResultWriter } from '../results/job-result-writer.ts'
+import { candidateOf, chooseJob } from '../inspection/job-choice.ts'
 
 type FoundJob = RecordLocation & Pick<JobRecord, 'keyHash'> & Partial<Pick<JobRecord, 'batch' | 'isCancelled'>>
 /** `moved` means that the job has changed its place since it was found, so the request must start again. */
@@ -41,6 +42,8 @@ const MOVED = { kind: 'moved' } as const
 const MOVING_WAIT_MS = 5_000
 /** How long the cancellation of a job in the topic waits for the coordinator of the delayed jobs. */
 const DELAYED_WAIT_MS = 200
+/** How long it waits if the choice depends on them. */
+const DELAYED_WAIT_MS_MAX = 5_000
 const NOT_FOUND: JobCancelResult = { job: null, isCancelled: false }
 const HIDDEN: QueueServiceRefusal = { kind: 'job-hidden' }
 const UNREADABLE: QueueServiceRefusal = { kind: 'unreadable', refusal: { kind: 'loading' } }
@@ -84,29 +87,62 @@ export class JobCanceller {
     return 'keyHash' in found ? this.#cancelRecord(target, found) : found
   }
 
-  /** Cancels the newest job in the topic. Only if there is none to cancel does it need the delayed jobs. */
-  async #cancelNewest(search: Search, knownJobs?: readonly DelayedJob[]): Promise<Outcome> {
+  async #cancelNewest(search: Search): Promise<Outcome> {
+    const found = await this.#findCandidates(search)
+    if (!('record' in found)) return found
+    const { record, delayed } = found
+    const [newest, ...older] = delayed ?? []
+    if (
+      record !== null &&
+      (newest === undefined || chooseJob(candidateOf(search.state, record), newest) === 'in-topic')
+    ) {
+      const seenUntil = delayed && (newest?.scheduledAt ?? 0)
+      return withRemaining(await this.#cancelRecord(search, record, seenUntil), delayed ?? [])
+    }
+    return (
+      (await this.#passOver(search, record, newest)) ??
+      withRemaining(await this.#cancelDelayed(search, [newest]), older)
+    )
+  }
+
+  /** Resolves to at least one candidate, or else to the answer. `delayed` is undefined if their coordinator is down. */
+  async #findCandidates(
+    search: Search,
+    known?: readonly DelayedJob[],
+  ): Promise<{ record: JobRecord | null; delayed: readonly DelayedJob[] | undefined } | Outcome> {
     const { route, state, settings, before } = search
+    const { timers } = this.#context
     const finder = new JobFinder(this.#context, route, settings, search, state)
-    const lookup = knownJobs === undefined ? finder.findDelayed() : Promise.resolve(knownJobs)
-    const jobs = await this.#context.timers.within(DELAYED_WAIT_MS, lookup)
-    const delayed = jobs?.at(0)
+    const lookup = known === undefined ? finder.findDelayed() : Promise.resolve(known)
+    const delayed = (await timers.within(DELAYED_WAIT_MS, lookup)) ?? undefined
+    const newest = delayed?.at(0)
     const starts = new Map(state.view.places.map((place) => [place.partition, place.firstHeld ?? place.nextOffset]))
     const offsetOf = (partition: number): number =>
       Math.min(starts.get(partition) ?? 0, ...(state.partitions.get(partition)?.cancelled.lowest(1) ?? []))
-    const record = await finder.findRecord(null, [], before, delayed && { time: delayed.scheduledAt, offsetOf })
-    if (record !== null && precedesDelayed(state, record, delayed))
-      return withRemaining(await this.#cancelRecord(search, record), jobs ?? [])
+    const record = await finder.findRecord(null, [], before, newest && { time: newest.scheduledAt, offsetOf })
     const mayMissJob = finder.unsearched.entries().some(([partition, end]) => end > (starts.get(partition) ?? 0))
     if (record === null && mayMissJob) return withContinuation(NOT_FOUND, finder)
-    if (!jobs) {
+    const inTopic = record && candidateOf(state, record).state
+    if (inTopic === 'unfinished' || newest !== undefined) return { record, delayed }
+    if (delayed === undefined) {
       // A job may become due before a late reply, so the topic is searched again.
-      const late = await lookup
-      return late === null ? UNREADABLE : this.#cancelNewest(search, late)
+      const late = await timers.within(DELAYED_WAIT_MS_MAX, lookup)
+      if (late) return this.#findCandidates(search, late)
+      // A cancellation that did not need that coordinator can be repeated without it.
+      return inTopic === 'cancelled' && !record!.isCancelled ? { record, delayed } : UNREADABLE
     }
-    if (delayed !== undefined) return withRemaining(await this.#cancelDelayed(search, [delayed]), jobs.slice(1))
     if ((record === null || hasRun(state, record)) && (await finder.isHidden())) return HIDDEN
-    return record === null ? withContinuation(NOT_FOUND, finder) : this.#cancelRecord(search, record)
+    return record === null ? withContinuation(NOT_FOUND, finder) : { record, delayed }
+  }
+
+  /** Stores that a finished job precedes the cancellation of a delayed one, unless their times show that. */
+  async #passOver({ state }: Search, record: JobRecord | null, delayed: DelayedJob): Promise<Outcome | null> {
+    if (record === null || chooseJob(candidateOf(state, record), { ...delayed, isCancelled: true }) === 'delayed')
+      return null
+    const { partition, offset, keyHash } = record
+    const job = { ...state.name, partition, offset, keyHash, seenUntil: delayed.scheduledAt }
+    const reply = await this.#coordinator.submit({ kind: 'cancel', ...job, isPassedOver: true })
+    return reply.kind === 'cancelled' ? null : reply
   }
 
   async #cancelAll(search: Search): Promise<Outcome> {
@@ -150,7 +186,7 @@ export class JobCanceller {
     return refusal === null ? { job: null, isCancelled: true, delayed: { deliverAt } } : { kind: 'unknown-outcome' }
   }
 
-  async #cancelRecord({ state: queue, rewinds }: Target, found: FoundJob): Promise<Outcome> {
+  async #cancelRecord({ state: queue, rewinds }: Target, found: FoundJob, seenUntil?: number): Promise<Outcome> {
     const { partition, offset, keyHash, batch } = found
     if (found.isCancelled === true) return { job: { partition, offset, state: 'finished' }, isCancelled: true }
     const log = await this.#coordinator.rewindIfTruncated(queue, partition)
@@ -163,6 +199,7 @@ export class JobCanceller {
       partition,
       offset,
       keyHash,
+      seenUntil,
       epoch: batch && leaderEpochOf(batch, 0),
     } as const
     const { results } = queue.record!.settings
@@ -211,13 +248,6 @@ export class JobCanceller {
       ? NOT_FOUND
       : { partition, offset, keyHash: slice.keyHashes[0], batch: slice.batches[0] }
   }
-}
-
-/** Whether an id selects the record instead of a delayed job. It does if it is cancelled, so that a retry changes nothing. */
-function precedesDelayed(queue: QueueState, record: JobRecord, delayed: DelayedJob | undefined): boolean {
-  if (record.isCancelled) return delayed !== undefined && record.rankedAt > delayed.scheduledAt
-  const isCancelled = queue.partitions.get(record.partition)?.cancelled.has(record.offset) === true
-  return isCancelled || jobStateOf(queue, record, record.keyHash) !== 'finished'
 }
 
 function withRemaining(outcome: Outcome, others: readonly DelayedJob[]): Outcome {

@@ -9,17 +9,19 @@ import { NO_KEY_HASH } from './key-index.ts'
 import { bitmapPageOf } from './offset-bitmap.ts'
 import type { QueuePartition } from './queue-partition.ts'
 import { isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
-import { queuePositionRecord } from './records.ts'
+import { queuePositionRecord, type QueueRecord } from './records.ts'
 import { CANCELLED_REASON, type UnacknowledgedRecord } from './unacknowledged-record.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 
 export function decideCancelJob(
   queue: QueueState,
   job: CancelJobCommand,
-  { has }: DecisionContext,
+  { has, now }: DecisionContext,
 ): QueueDecision<'cancel'> {
   const { partition, offset, keyHash } = job
   const state = jobStateOf(queue, job, keyHash)
+  if (job.isPassedOver)
+    return { records: orderRecords(queue, job, now), reply: { kind: 'cancelled', state, isCancelled: false } }
   if (state === 'finished')
     return { records: [], reply: { kind: 'cancelled', state, isCancelled: skipReasonOf(queue, job) === 'cancelled' } }
   const refusal = checkCancellable(queue, job)
@@ -32,7 +34,7 @@ export function decideCancelJob(
   if (isTracked) draft.set(partition, offset, staysLeased ? { ...tracked, reason: CANCELLED_REASON } : null)
   else if (state === 'dead') draft.setBit('evicted', partition, offset, false)
   draft.setBit('cancelled', partition, offset, true)
-  const records = draft.records()
+  const records = [...draft.records(), ...orderRecords(queue, job, now)]
   if (known !== undefined && !hasRoomToCancel(known, offset))
     records.push({ kind: 'cancelled', ...queue.name, partition, page: findPassedPage(known)!, bits: null })
   if (offset >= (known?.nextOffset ?? 0)) {
@@ -51,6 +53,28 @@ export function decideCancelJob(
     records.push(queuePositionRecord(queue.name, partition, known.nextOffset!, deferred, known.epoch))
   }
   return { records, reply: { kind: 'cancelled', state, isCancelled: true }, counts: { cancelled: staysLeased ? 0 : 1 } }
+}
+
+function orderRecords(
+  queue: QueueState,
+  { partition, offset, seenUntil }: CancelJobCommand,
+  now: number,
+): QueueRecord[] {
+  if (!queue.ordersCancellations) return []
+  return [
+    ...forgetCancellations(queue, queue.cancellations.size + 1 - limits.QUEUE_ORDERED_CANCELLATIONS_MAX),
+    { kind: 'seen', ...queue.name, job: `${partition}/${offset}`, until: seenUntil ?? Math.ceil(now) },
+  ]
+}
+
+/** Returns the tombstones of the oldest entries in `queue.cancellations`. */
+export function forgetCancellations({ name, cancellations }: QueueState, count: number): QueueRecord[] {
+  return Array.from(cancellations.keys().take(Math.max(0, count)), (job) => ({
+    kind: 'seen',
+    ...name,
+    job,
+    until: null,
+  }))
 }
 
 function limitsItsKey({ record }: QueueState, { state, keyHash = NO_KEY_HASH }: UnacknowledgedRecord): boolean {

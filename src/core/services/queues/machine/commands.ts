@@ -46,6 +46,10 @@ export interface CancelJobCommand extends QueueId {
   readonly keyHash: number | null
   /** The leader epoch of the record, unless the queue tracks it. */
   readonly epoch?: number | undefined
+  /** When the newest delayed job with the same id was sent, or 0 if there is none. If that is unknown, the present time counts. */
+  readonly seenUntil?: number | undefined
+  /** Set if the job has finished and that delayed job is cancelled instead. Only `seenUntil` is then stored. */
+  readonly isPassedOver?: true
 }
 
 /** Pauses or resumes the delivery of an existing queue. */

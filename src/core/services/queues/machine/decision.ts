@@ -33,6 +33,7 @@ export type QueueFeature =
   | 'jobOutcomes'
   | 'fullCancellation'
   | 'storedFairness'
+  | 'cancellationOrder'
 
 /** The circumstances under which a command is decided. */
 export interface DecisionContext {

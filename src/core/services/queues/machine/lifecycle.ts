@@ -10,6 +10,7 @@ import { type QueueSettingsRecord, type QueueRecord } from './records.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
 import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
 import { lacksRatesSince, servedTimeTombstones } from './served-times.ts'
+import { forgetCancellations } from './cancelling.ts'
 
 /** Maximum number of state blocks that one decision deletes. These blocks hold the state of unacknowledged records. */
 const REMOVED_PER_DECISION = 2_000
@@ -192,6 +193,7 @@ export function decideRotatePushSecret(
 export function decideDeleteQueue(queue: QueueState): QueueDecision<'delete-queue'> {
   const records = queuePartitionTombstones(queue, () => true, REMOVED_PER_DECISION)
   records.push(...servedTimeTombstones(queue, REMOVED_PER_DECISION + 1 - records.length))
+  records.push(...forgetCancellations(queue, REMOVED_PER_DECISION + 1 - records.length))
   if (queue.history !== null) records.unshift({ kind: 'removals', ...queue.name, history: null })
   if (queue.totals !== null) records.unshift({ kind: 'totals-removed', ...queue.name })
   if (queue.record !== null) records.unshift({ kind: 'queue-removed', ...queue.name })

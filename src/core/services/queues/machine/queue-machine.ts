@@ -310,6 +310,10 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       case 'removals':
         queue.history = record.history
         return NO_TIMERS
+      case 'seen':
+        queue.cancellations.delete(record.job)
+        if (record.until !== null) queue.cancellations.set(record.job, record.until)
+        return NO_TIMERS
       case 'served':
         queue.servedAt.delete(record.keyHash)
         if (record.at !== null) queue.servedAt.set(record.keyHash, record.at)
@@ -390,10 +394,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
 
   snapshot(): Iterable<QueueRecord> {
     const records: QueueRecord[] = [...this.reservations.records.values()]
-    for (const { name, record, totals, history, partitions, servedAt } of this.#queues.values()) {
+    for (const { name, record, totals, history, partitions, servedAt, cancellations } of this.#queues.values()) {
       if (record !== null) records.push(record)
       if (totals !== null) records.push({ kind: 'totals', ...name, totals })
       if (history !== null) records.push({ kind: 'removals', ...name, history })
+      for (const [job, until] of cancellations) records.push({ kind: 'seen', ...name, job, until })
       for (const [keyHash, at] of servedAt) records.push({ kind: 'served', ...name, keyHash, at })
       for (const {
         partition,

@@ -59,6 +59,8 @@ export class QueueState {
   readonly keys = new KeyIndex()
   /** The wall-clock time of the latest delivery of each key under a low rate limit, oldest first (see served-times.ts). */
   readonly servedAt = new Map<number, number>()
+  /** The `seenUntil` of the latest cancellations by `partition/offset`, oldest first (see job-choice.ts). */
+  readonly cancellations = new Map<string, number>()
   /**
    * Maps each timer to a set of offset blocks. When the timer fires, a lease or a retry backoff ends for some records
    * in those blocks.
@@ -87,12 +89,16 @@ export class QueueState {
     return this.#host.has('blockPatches')
   }
 
+  get ordersCancellations(): boolean {
+    return this.#host.has('cancellationOrder')
+  }
+
   get hasNoState(): boolean {
     return (
       this.record === null &&
       this.totals === null &&
       this.history === null &&
-      this.partitions.size + this.servedAt.size === 0
+      this.partitions.size + this.servedAt.size + this.cancellations.size === 0
     )
   }
 

@@ -10,6 +10,7 @@
 //   cancelled/<topic id>/<queue>/<partition>/<n> the cancelled records among the same offsets
 //   removals/<topic id>/<queue>                  the latest losses, expiries and purges
 //   reserved/<topic id>/<queue>                  the jobs that are held for the successor of the queue
+//   seen/<topic id>/<queue>/<partition>/<offset> the newest delayed job that the cancellation of a job has seen
 //   served/<topic id>/<queue>/<key hash>         the time of a key's latest delivery under a low rate limit
 //
 // Names never contain a slash. A record without a value is a tombstone. An unknown field was written by a newer version
@@ -153,6 +154,13 @@ export interface ServedTimeRecord extends QueueId {
   readonly at: number | null
 }
 
+/** An entry of `QueueState.cancellations`, or its tombstone if `until` is null. Stored from feature level 11. */
+interface SeenJobsRecord extends QueueId {
+  readonly kind: 'seen'
+  readonly job: string
+  readonly until: number | null
+}
+
 /** An entry of `Reservations`, or its tombstone if `starts` is null. Stored from feature level 9. */
 export interface ReservationRecord extends QueueId {
   readonly kind: 'reserved'
@@ -162,6 +170,7 @@ export interface ReservationRecord extends QueueId {
 export type QueueRecord =
   | ReservationRecord
   | ServedTimeRecord
+  | SeenJobsRecord
   | (QueueId & { readonly kind: 'removals'; readonly history: RemovalHistory | null })
   | BitmapPageRecord
   | QueueSettingsRecord
@@ -286,6 +295,10 @@ export const queueRecordCodec = {
       const bits = value === null ? null : parseStoredJson(kind, value, { bits: isBitmapPage }).bits
       return { kind, topicId, queue, partition, page: block, bits }
     }
+    if (kind === 'seen' && numbers.length === 2) {
+      const until = value && parseStoredJson(kind, value, { until: isCount }).until
+      return { kind, topicId, queue, job: numbers.join('/'), until }
+    }
     if (kind === 'served' && numbers.length === 1) {
       const at = value === null ? null : parseStoredJson(kind, value, { at: isCount }).at
       return { kind, topicId, queue, keyHash: Number(numbers[0]), at }
@@ -312,6 +325,8 @@ function keyOf(record: QueueRecord): string {
     case 'patch':
     case 'patch-removed':
       return `patch/${name}/${record.partition}/${record.block}`
+    case 'seen':
+      return `seen/${name}/${record.job}`
     case 'served':
       return `served/${name}/${record.keyHash}`
     case 'removals':
@@ -335,6 +350,8 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
       const { packed, strings } = packRuns(record.runs)
       return encoder.encode(JSON.stringify({ packed, strings, mask: record.mask }))
     }
+    case 'seen':
+      return record.until === null ? null : encoder.encode(JSON.stringify({ until: record.until }))
     case 'served':
       return record.at === null ? null : encoder.encode(JSON.stringify({ at: record.at }))
     case 'reserved':
