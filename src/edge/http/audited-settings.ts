@@ -2,6 +2,7 @@
 // has forwarded the request.
 
 import type { AuditDetails } from '../auth/index.ts'
+import { jsonResponse } from './responses.ts'
 
 const AUDITED_SETTINGS_HEADER = 'naru-audited-settings'
 const DETAILS_HEADER = 'naru-audited-details'
@@ -13,6 +14,11 @@ const DETAILS = new WeakMap<Response, AuditDetails | null>()
 export function withAuditDetails(response: Response, details: AuditDetails | null): Response {
   DETAILS.set(response, details)
   return response
+}
+
+/** Responds to an audited request that can succeed without changing anything. */
+export function changeResponse(view: object, hasChanged: boolean): Response {
+  return withAuditDetails(jsonResponse(view), hasChanged ? {} : { unchanged: true })
 }
 
 /** Returns undefined if the handler has attached nothing. */

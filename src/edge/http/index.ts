@@ -72,6 +72,7 @@ export {
   forwardAuditDetails,
   receiveAuditDetails,
   takeAuditedSettings,
+  changeResponse,
   withAuditDetails,
   withAuditedSettings,
 } from './audited-settings.ts'

@@ -11,15 +11,8 @@ export {
   type TopicChangeReply,
   trimPartition,
 } from './changes/topic-changes.ts'
-export {
-  planQueueUpdate,
-  type ChangeRequest,
-  lateRetryWarning,
-  planPause,
-  listUses,
-  observedEffect,
-  planFor,
-} from './changes/plans.ts'
+export { type ChangeRequest, lateRetryWarning, listUses, observedEffect, planFor } from './changes/plans.ts'
+export { changeQueue } from './changes/queue-changes.ts'
 export { CoordinatorRouter, FAILOVER_TIMEOUT_MS } from './coordinator/coordinator-router.ts'
 export { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
 export { HttpGroupClient } from './coordinator/http-group-client.ts'

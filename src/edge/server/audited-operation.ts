@@ -14,14 +14,13 @@ import {
 } from '../http/index.ts'
 import { OPERATIONS, watchChanges } from '../operations/index.ts'
 
-/** The fields of a response that tell what a request has affected. */
+/** The fields of a response that the entry repeats. The handler reports whether anything has changed. */
 const RESULT_FIELDS = [
   'count',
   'job',
   'delayed',
   'operation',
   'offsets',
-
   'featureLevel',
   'was',
   'moves',
@@ -68,31 +67,7 @@ function describeParameters(operation: ControlOperation, { request, body }: Cont
 
 function describeResult(reply: Fields): AuditDetails {
   const result = RESULT_FIELDS.filter((name) => name in reply).map((name) => [name, reply[name]] as const)
-  return {
-    ...(result.length > 0 && { result: Object.fromEntries(result) }),
-    ...(isUnchanged(reply) && { unchanged: true }),
-  }
-}
-
-function isUnchanged({
-  dryRun,
-  count,
-  operation,
-  isCancelled,
-  job,
-  delayed,
-  moves,
-  offsets,
-  was,
-  featureLevel,
-}: Fields): boolean {
-  if (dryRun === true) return true
-  if (count !== undefined) return count === 0 && !operation
-  if (isCancelled !== undefined)
-    return !isCancelled || (!delayed && schema.isObject(job) && job['state'] === 'finished')
-  if (Array.isArray(moves)) return moves.length === 0
-  if (Array.isArray(offsets)) return offsets.every(({ before, nextOffset }: Fields) => before === nextOffset)
-  return was !== undefined && was === featureLevel
+  return result.length === 0 ? {} : { result: Object.fromEntries(result) }
 }
 
 function fieldsOf(json: Uint8Array): Fields {

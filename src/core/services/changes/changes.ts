@@ -114,6 +114,7 @@ export class ChangeService {
       partitions: topic === null ? topicDefaults.partitions : activeCount(topic),
       partitioner: topic?.partitioner ?? 'naru',
       isSqs: topic?.sqs !== undefined,
+      queueKeep: (topic?.sqs ?? topic?.config.keep) === undefined ? topicDefaults.queueKeep : undefined,
       inSyncReplicas: Math.min(...limited.map(({ isr }) => isr.length)),
     }
   }

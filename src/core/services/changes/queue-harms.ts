@@ -30,7 +30,11 @@ interface QueueUpdate {
   readonly namesDeleteDone?: boolean
 }
 
-export type QueueChange = QueueUpdate | { readonly kind: 'purge' | 'delete-queue'; readonly queue: string }
+export type QueueChange =
+  | QueueUpdate
+  | { readonly kind: 'purge' | 'delete-queue'; readonly queue: string }
+  /** `ageMs` is the age of the oldest job at the end of the pause. */
+  | { readonly kind: 'pause'; readonly queue: string; readonly ageMs: number }
 
 type Rule = (before: QueueSettings, after: QueueSettings, topic: TopicState, queue: string) => Iterable<Harm>
 
@@ -58,10 +62,18 @@ const RULES: RuleTable<QueueSettings, Rule> = {
 }
 
 export function* findQueueHarms(topic: TopicState, change: QueueChange): Iterable<Harm> {
+  if (change.kind === 'pause') return yield* pausing(topic, change.ageMs)
   if (change.kind !== 'queue') return yield* removal(topic, change.queue, change.kind === 'delete-queue')
   const { before, after, queue } = change
+  if (before === null) {
+    const host = { ...topic, keep: topic.queueKeep ?? topic.keep }
+    return yield* [
+      ...exposure(host, change),
+      ...creation(host, change),
+      ...(after.paused ? pausing(host, Infinity) : []),
+    ]
+  }
   yield* exposure(topic, change)
-  if (before === null) return yield* creation(topic, change)
   if (before.deleteDone && change.namesDeleteDone === true) yield blockedDeletion(queue)
   for (const rule of selectRules(RULES, before, after)) yield* rule(before, after, topic, queue)
 }
@@ -165,6 +177,13 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
       `A queue that replaces "${queue}" runs the finished and cancelled jobs again that the topic still has. ` +
       'Change the queue in place, or give the new one a "from".',
   }
+}
+
+function* pausing(topic: TopicState, ageMs: number): Iterable<Harm> {
+  if (ageMs <= retentionPeriodMs(topic)) return
+  const advice = topic.isSqs ? '' : ` ${keepAdvice(topic.name)}`
+  const message = `The retention of topic "${topic.name}" also deletes the jobs of a paused queue.${advice}`
+  yield { ...note('pause-outlasts-retention', message), isCertain: true }
 }
 
 function* skipping({ name, keep }: TopicState): Iterable<Harm> {

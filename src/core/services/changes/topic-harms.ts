@@ -16,6 +16,8 @@ export interface TopicState extends TopicSettings {
   readonly isSqs: boolean
   /** The highest `minInSyncReplicas` with which all partitions would accept writes now. */
   readonly inSyncReplicas: number
+  /** The value of `keep` that a new queue gives the topic. */
+  readonly queueKeep?: 'both' | undefined
 }
 
 type Rule = (before: TopicState, after: TopicState) => Iterable<Harm>

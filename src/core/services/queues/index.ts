@@ -54,3 +54,4 @@ export { FINISHED_RECORDS_PROTOCOL, FinishedRecordDeleter } from './cleanup/fini
 export { selectsMore } from './machine/lifecycle.ts'
 export { receiptsOf } from './delivery/receipts.ts'
 export { keepsRunning } from './machine/settling.ts'
+export { countCancelled } from './cleanup/job-canceller.ts'

@@ -155,7 +155,7 @@ export class JobCanceller {
         return count === 0 || outcome.kind === 'moved' || outcome.kind === 'uncopied'
           ? outcome
           : { kind: 'unknown-outcome' }
-      count += outcome.count ?? Number(outcome.isCancelled && outcome.job?.state !== 'finished')
+      count += countCancelled(outcome)
       if (!result.isCancelled) result = outcome
     }
     return withContinuation({ ...result, count }, finder)
@@ -248,6 +248,10 @@ export class JobCanceller {
       ? NOT_FOUND
       : { partition, offset, keyHash: slice.keyHashes[0], batch: slice.batches[0] }
   }
+}
+
+export function countCancelled({ count, isCancelled, job }: JobCancelResult): number {
+  return count ?? Number(isCancelled && job?.state !== 'finished')
 }
 
 function withRemaining(outcome: Outcome, others: readonly DelayedJob[]): Outcome {

@@ -28,6 +28,7 @@ import {
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
+  changeResponse,
 } from '../../../http/index.ts'
 
 export const clusterOperations: readonly ControlOperation[] = [
@@ -169,7 +170,7 @@ async function upgradeCluster({ broker }: ControlPathDeps, { body }: ControlRequ
     was: reply.was,
     ...(isDryRun ? { dryRun: true } : {}),
   }
-  return jsonResponse(view)
+  return changeResponse(view, !isDryRun && reply.level !== reply.was)
 }
 
 /** Builds the error for a rejected feature level change. It lists any brokers that block the upgrade and the remedy. */

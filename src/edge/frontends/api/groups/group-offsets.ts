@@ -38,6 +38,7 @@ import {
   withAuditDetails,
   forwardControlRequest,
   isForwardedRequest,
+  changeResponse,
 } from '../../../http/index.ts'
 import { groupErrorResponse } from './groups.ts'
 
@@ -217,7 +218,7 @@ async function deleteOffsets(
   const { topicId } = only![0]
   const reply = await path.broker.groups.deleteOffsets(group, topicId, partition ?? null)
   if (reply.kind !== 'offsets-deleted') return groupErrorResponse(path, reply)
-  return jsonResponse({ group, topic, partition, count: reply.count })
+  return changeResponse({ group, topic, partition, count: reply.count }, reply.count > 0)
 }
 
 async function resetOffsets(
@@ -244,7 +245,7 @@ async function resetOffsets(
     before,
     nextOffset,
   }))
-  return jsonResponse({ group, dryRun, offsets })
+  return changeResponse({ group, dryRun, offsets }, !dryRun && offsets.some((one) => one.before !== one.nextOffset))
 }
 
 /** Resolves the topic and partition that a request selects. Returns null if the request applies to all topics. */

@@ -2,8 +2,13 @@
 
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../../core/foundation/base/index.ts'
-import { JOB_STATES } from '../../../../core/services/queues/index.ts'
-import { type ControlPathDeps, type ControlRequestContext, jsonResponse, problemResponse } from '../../../http/index.ts'
+import { JOB_STATES, countCancelled } from '../../../../core/services/queues/index.ts'
+import {
+  type ControlPathDeps,
+  type ControlRequestContext,
+  problemResponse,
+  changeResponse,
+} from '../../../http/index.ts'
 import { parseJsonWithSchema, PartitionNumberSchema, Problem, queueRefusalToProblem } from '../../../wire/index.ts'
 
 const Position = z.strictObject({
@@ -64,5 +69,6 @@ export async function cancelJob(
   const job = parseJsonWithSchema(CancelJobRequestSchema, body)
   if (job instanceof Problem) return problemResponse(job)
   const result = await broker.queues.cancel({ topic, queue, job })
-  return 'kind' in result ? problemResponse(queueRefusalToProblem(result, topic)) : jsonResponse(result)
+  if ('kind' in result) return problemResponse(queueRefusalToProblem(result, topic))
+  return changeResponse(result, countCancelled(result) > 0)
 }

@@ -2,7 +2,7 @@
 
 import { isReservedName } from '../../../../core/cluster/metadata/index.ts'
 import { isValidResourceName } from '../../../../core/foundation/base/index.ts'
-import { pushOrigin, type PutQueueResult, QUEUE_SETTINGS } from '../../../../core/services/queues/index.ts'
+import { pushOrigin, QUEUE_SETTINGS } from '../../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
   authorizeRecordCopyToTopics,
@@ -13,7 +13,7 @@ import {
   withAuditedSettings,
   type ChangeRequestContext,
 } from '../../../http/index.ts'
-import { observedEffect, PLACEHOLDER_TOPIC_ID, planQueueUpdate, type Effect } from '../../../operations/index.ts'
+import { observedEffect, type Effect, changeQueue } from '../../../operations/index.ts'
 import {
   omitUndefined,
   parseJsonWithSchema,
@@ -58,22 +58,18 @@ export async function putQueue(path: ControlPathDeps, call: ChangeRequestContext
     isPausedIfNew,
     from,
   }
-  const preview = await broker.queues.previewPut(request, PLACEHOLDER_TOPIC_ID)
-  const declared = { startsLate: from.kind !== 'earliest', namesDeleteDone: request.settings.deleteDone === true }
-  if (!('kind' in preview)) effects.push(...(await planQueueUpdate(broker, call, preview, declared)))
-  const put = call.isDryRun ? preview : await broker.queues.put(request)
+  const put = await changeQueue(broker, call, queue, { kind: 'put', request })
   if ('kind' in put) {
     const needsLogin = put.kind === 'push-queue-protected' && caller.isAnonymous
     return problemResponse(needsLogin ? caller.refusal('push', { topic }) : queueRefusalToProblem(put, topic))
   }
-  const isNew = 'before' in put ? put.before === null : put.isNew
-  if (isNew && given.deadLetter === undefined && put.queue.settings.deadLetter === null)
+  const described = put.queue!
+  if (put.isNew === true && given.deadLetter === undefined && described.settings.deadLetter === null)
     effects.unshift(observedEffect('no-dead-letter', missingDeadLetterWarning(caller, defaultDeadLetterOf(address))))
-  if ('before' in put)
-    return jsonResponse({ ...buildQueueView(broker, caller, topic, put.queue), ...planFields(effects, true) })
-  const view = buildQueueView(broker, caller, topic, put.queue, put.isPushNew ? push?.secretIfNew : undefined)
-  const plan = planFields([...effects, ...observeEffects(topic, put)], false)
-  const current = put.queue.settings.push
+  const view = buildQueueView(broker, caller, topic, described, put.isPushNew === true ? push?.secretIfNew : undefined)
+  const plan = planFields([...effects, ...put.effects], call.isDryRun)
+  if (call.isDryRun) return jsonResponse({ ...view, ...plan })
+  const current = described.settings.push
   return withAuditedSettings(jsonResponse({ ...view, ...plan }, put.isNew ? 201 : 200), {
     ...((push !== undefined || put.isPushChanged) && { push: current === null ? 'off' : pushOrigin(current.url) }),
     ...(put.isPushChanged && Object.keys(settings).length > 0 && { changed: Object.keys(settings).join() }),
@@ -131,21 +127,6 @@ async function prepareTopics(
   if (results !== null && results === deadLetter)
     return problemResponse(Problem.at('/results', 'must differ from the dead-letter topic'))
   return (await createTopicOfQueue(path, call)) ?? (results === null ? [] : prepareResultsTopic(path, results, call))
-}
-
-function* observeEffects(topic: string, put: PutQueueResult): Iterable<Effect> {
-  if (put.missesRecords)
-    yield observedEffect(
-      'records-missed',
-      `The queue does not get the earliest records of topic "${topic}", because they were deleted or finished ` +
-        'before it was created. To run every job, create the queue before producing.',
-    )
-  if (put.readWithOldTags > 0)
-    yield observedEffect(
-      'read-ahead',
-      `The queue has already read ahead with its previous tags (jobs waiting: ${put.readWithOldTags}). It may still deliver ` +
-        'those jobs, and may not return to the records that it skipped. To apply the new tags to the whole backlog, create a new queue.',
-    )
 }
 
 /**

@@ -36,7 +36,7 @@ import {
   omitUndefined,
   planFields,
 } from '../../../wire/index.ts'
-import { parseAckBody, lateRetryWarning, planFor, planQueueUpdate, planPause } from '../../../operations/index.ts'
+import { parseAckBody, lateRetryWarning, planFor, changeQueue } from '../../../operations/index.ts'
 import { rotatePushSecret } from './push.ts'
 import { buildQueueView } from './queue-view.ts'
 import { queueJobOperations } from './queue-jobs.ts'
@@ -55,6 +55,7 @@ import {
   type ChangeRequestContext,
   defineChangeHandler,
   withAuditDetails,
+  changeResponse,
 } from '../../../http/index.ts'
 import { putQueue } from './put-queue.ts'
 import { cancelJob, CancelJobRequestSchema, JobCancellationSchema } from './cancel-job.ts'
@@ -149,7 +150,7 @@ export const queueOperations: readonly ControlOperation[] = [
     summary: 'Delete a queue',
     responses: { 200: { about: 'The queue was deleted.', shape: QueueDeletedSchema } },
     problems: DEAD_RECORD_PROBLEMS,
-    ...defineChangeHandler(deleteQueue),
+    ...defineChangeHandler((path, call) => change(path, call, { kind: 'delete-queue' })),
   },
   {
     id: 'pauseQueue',
@@ -182,7 +183,7 @@ export const queueOperations: readonly ControlOperation[] = [
     summary: 'Purge a queue',
     responses: { 200: { about: 'The purged queue.', shape: QueueSchema } },
     problems: [...DEAD_RECORD_PROBLEMS, 'unsupported', 'no-leader'],
-    ...defineChangeHandler(purgeQueue),
+    ...defineChangeHandler((path, call) => change(path, call, { kind: 'purge' })),
   },
   {
     id: 'setQueueOrder',
@@ -406,45 +407,28 @@ async function setPaused(
   const described = await broker.queues.setPaused(address, paused, until)
   if ('kind' in described) return queueErrorResponse(described, address.topic)
   const ageMs = (until ?? Infinity) - (described.oldestAt ?? broker.nowMs())
-  const effects = paused ? planPause(broker.changes.stateOf(address.topic), ageMs) : []
+  const request = { caller, topic: address.topic, isDryRun: false }
+  const effects = paused ? await planFor(broker, request, { kind: 'pause', queue: address.queue, ageMs }) : []
   return jsonResponse({ ...buildQueueView(broker, caller, address.topic, described), ...planFields(effects, false) })
 }
 
-async function setOrder({ broker }: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
-  const { address, caller, topic, isDryRun } = call
+async function setOrder(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(QueueOrderRequestSchema, call.body)
-  if (given instanceof Problem) return problemResponse(given)
-  const preview = await broker.queues.preview(address, given.order)
-  if ('kind' in preview) return queueErrorResponse(preview, topic)
-  const effects = await planQueueUpdate(broker, call, preview)
-  const described = isDryRun ? preview.queue : await broker.queues.setOrder(address, given.order)
-  if ('kind' in described) return queueErrorResponse(described, topic)
-  return jsonResponse({ ...buildQueueView(broker, caller, topic, described), ...planFields(effects, isDryRun) })
+  return given instanceof Problem ? problemResponse(given) : change(path, call, { kind: 'order', order: given.order })
 }
 
-async function purgeQueue({ broker }: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
-  const { address, caller, topic, isDryRun } = call
-  const effects = await planFor(broker, call, { kind: 'purge', queue: address.queue })
-  const before = call.watch && (await broker.queues.describe(address))
-  const reply = await (isDryRun ? broker.queues.preview(address) : broker.queues.purge(address))
-  if ('kind' in reply) return queueErrorResponse(reply, topic)
-  const view = buildQueueView(broker, caller, topic, 'before' in reply ? reply.queue : reply)
-  const response = jsonResponse({ ...view, ...planFields(effects, isDryRun) })
-  if (before === undefined || 'kind' in before) return response
-  const { backlog, ready, waiting, leased, dead } = buildQueueView(broker, caller, topic, before)
-  const purged = { backlog, ready, waiting, leased, dead: dead - view.dead }
-  return withAuditDetails(
-    response,
-    Object.values(purged).every((count) => count === 0) ? { unchanged: true } : { result: { purged } },
-  )
-}
-
-async function deleteQueue({ broker }: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
-  const { address, topic, isDryRun } = call
-  const effects = await planFor(broker, call, { kind: 'delete-queue', queue: address.queue })
-  const reply = await (isDryRun ? broker.queues.preview(address) : broker.queues.delete(address))
-  if ('kind' in reply && reply.kind !== 'deleted') return queueErrorResponse(reply, topic)
-  return jsonResponse({ topic, queue: address.queue, ...planFields(effects, isDryRun) })
+async function change(
+  { broker }: ControlPathDeps,
+  call: ChangeRequestContext,
+  command: Parameters<typeof changeQueue>[3],
+): Promise<Response> {
+  const { topic, queue } = call.address
+  const changed = await changeQueue(broker, call, queue, command)
+  if ('kind' in changed) return queueErrorResponse(changed, topic)
+  const view =
+    command.kind === 'delete-queue' ? { topic, queue } : buildQueueView(broker, call.caller, topic, changed.queue!)
+  const response = jsonResponse({ ...view, ...planFields(changed.effects, call.isDryRun) })
+  return changed.audit === undefined ? response : withAuditDetails(response, changed.audit)
 }
 
 type SettleRequestSchema =
@@ -538,7 +522,7 @@ async function retryNow({ broker }: ControlPathDeps, { address, body }: ControlR
 }
 
 function bulkResponse(done: BulkResult | QueueServiceRefusal, topic: string): Response {
-  return 'kind' in done
-    ? queueErrorResponse(done, topic)
-    : jsonResponse({ count: done.count, operation: done.operation, deadEvicted: done.deadEvicted })
+  if ('kind' in done) return queueErrorResponse(done, topic)
+  const { count, operation, deadEvicted } = done
+  return changeResponse({ count, operation, deadEvicted }, count > 0 || Boolean(operation))
 }

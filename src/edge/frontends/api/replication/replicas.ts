@@ -38,6 +38,7 @@ import {
   flagParameter,
   type QueryValues,
   defineQueryParamHandler,
+  changeResponse,
 } from '../../../http/index.ts'
 import { voterChangeProblem } from '../admin/index.ts'
 import { awaitResumedLoss, describeDiscarded, findLastReplicas } from './accepted-losses.ts'
@@ -318,7 +319,7 @@ async function balance({ broker }: ControlPathDeps, { body }: ControlRequestCont
     return problemResponse(controllerReplyToProblem(reply))
   }
   const view: BalanceResultView = { moves: reply.moves.map((move) => ({ ...move })), left: reply.left, dryRun }
-  return jsonResponse(view)
+  return changeResponse(view, !dryRun && view.moves.length > 0)
 }
 
 function drain(path: ControlPathDeps, { address, body, watch }: ControlRequestContext): Promise<Response> | Response {

@@ -33,6 +33,7 @@ import {
   type QueryValues,
   defineQueryParamHandler,
   withAuditDetails,
+  changeResponse,
 } from '../../../http/index.ts'
 
 const SCHEDULED_RECORD_PATH = '/v1/topics/{topic}/scheduled/{scheduled}'
@@ -147,7 +148,7 @@ async function cancelAllScheduled(
   const image = broker.image.topicNamed(topic)
   const done = image === null ? unknownTopicRefusal(topic) : await broker.schedules.cancelAll(image.id)
   return done.kind === 'scheduled-count'
-    ? jsonResponse({ count: done.count })
+    ? changeResponse({ count: done.count }, done.count > 0)
     : problemResponse(scheduleRefusalToProblem(done, topic))
 }
 

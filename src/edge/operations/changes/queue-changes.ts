@@ -1,0 +1,105 @@
+// The operations that create, change, purge and delete queues. Each plans, acts unless the request is a dry run, and
+// returns what the audit log cannot find by comparing the queue's settings.
+
+import type { Effect, QueueChange } from '../../../core/services/changes/index.ts'
+import type {
+  DescribedQueue,
+  PutQueueResult,
+  QueuePreview,
+  QueueServiceRefusal,
+  QueueSettings,
+} from '../../../core/services/queues/index.ts'
+import type { AuditDetails } from '../../auth/index.ts'
+import { queueView } from '../../wire/index.ts'
+import type { Broker } from '../broker.ts'
+import { PLACEHOLDER_TOPIC_ID } from '../delayed/dry-run-session.ts'
+import { type ChangeRequest, observedEffect, planFor } from './plans.ts'
+
+type Command =
+  | { readonly kind: 'put'; readonly request: Parameters<Broker['queues']['put']>[0] }
+  | { readonly kind: 'order'; readonly order: QueueSettings['order'] }
+  | { readonly kind: 'purge' | 'delete-queue' }
+
+/** `queue` is absent after a deletion. */
+interface Changed extends Partial<PutQueueResult> {
+  readonly effects: Effect[]
+  readonly audit?: AuditDetails
+}
+
+export async function changeQueue(
+  broker: Broker,
+  request: ChangeRequest,
+  queue: string,
+  command: Command,
+): Promise<Changed | QueueServiceRefusal> {
+  const { queues } = broker
+  const address = { topic: request.topic, queue }
+  const preview = await (command.kind === 'put'
+    ? queues.previewPut(command.request, PLACEHOLDER_TOPIC_ID)
+    : queues.preview(address, command.kind === 'order' ? command.order : undefined))
+  // A preview can be stale, so only the change itself refuses a real request.
+  const effects = 'kind' in preview ? [] : await planFor(broker, request, changeOf(command, preview))
+  if (request.isDryRun)
+    return 'kind' in preview ? preview : { queue: preview.queue, isNew: preview.before === null, effects }
+  switch (command.kind) {
+    case 'put': {
+      const put = await queues.put(command.request)
+      return 'kind' in put ? put : { ...put, effects: [...effects, ...observeEffects(request.topic, put)] }
+    }
+    case 'order': {
+      const ordered = await queues.setOrder(address, command.order)
+      return 'kind' in ordered ? ordered : { queue: ordered, effects }
+    }
+    case 'purge': {
+      const before = request.watch && (await queues.describe(address))
+      const purged = await queues.purge(address)
+      if ('kind' in purged) return purged
+      return {
+        queue: purged,
+        effects,
+        audit: before === undefined || 'kind' in before ? {} : describePurge(before, purged),
+      }
+    }
+    case 'delete-queue': {
+      const reply = await queues.delete(address)
+      return reply.kind === 'deleted' ? { effects } : reply
+    }
+  }
+}
+
+function changeOf(command: Command, { before, queue: { queue, settings: after } }: QueuePreview): QueueChange {
+  if (command.kind === 'order') return { kind: 'queue', queue, before, after, startsLate: false }
+  if (command.kind !== 'put') return { kind: command.kind, queue }
+  const { from, settings } = command.request
+  return {
+    kind: 'queue',
+    queue,
+    before,
+    after,
+    startsLate: from.kind !== 'earliest',
+    namesDeleteDone: settings.deleteDone === true,
+  }
+}
+
+function describePurge(before: DescribedQueue, after: DescribedQueue): AuditDetails {
+  const [{ backlog, ready, waiting, leased, dead }, left] = [before, after].map((one) =>
+    queueView(one, '', () => false),
+  )
+  const purged = { backlog, ready, waiting, leased, dead: dead - left.dead }
+  return Object.values(purged).every((count) => count === 0) ? { unchanged: true } : { result: { purged } }
+}
+
+function* observeEffects(topic: string, put: PutQueueResult): Iterable<Effect> {
+  if (put.missesRecords)
+    yield observedEffect(
+      'records-missed',
+      `The queue does not get the earliest records of topic "${topic}", because they were deleted or finished ` +
+        'before it was created. To run every job, create the queue before producing.',
+    )
+  if (put.readWithOldTags > 0)
+    yield observedEffect(
+      'read-ahead',
+      `The queue has already read ahead with its previous tags (jobs waiting: ${put.readWithOldTags}). It may still deliver ` +
+        'those jobs, and may not return to the records that it skipped. To apply the new tags to the whole backlog, create a new queue.',
+    )
+}
