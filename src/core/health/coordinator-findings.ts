@@ -1,7 +1,7 @@
 // Health findings for the groups, queues and transactions that this broker coordinates.
 
 import type { Broker } from '../broker/index.ts'
-import type { TopicConfig } from '../cluster/metadata/index.ts'
+import { type TopicConfig, refusedCopies } from '../cluster/metadata/index.ts'
 import type { UnreadOffsetWithAppendTime } from '../data/fetch/index.ts'
 import { isOpenAsPlanned } from '../services/transactions/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, reportWorst } from './finding.ts'
@@ -185,10 +185,11 @@ async function queueFindings(broker: Broker): Promise<HealthFinding[]> {
 }
 
 /** Explains which dead records the topic rejects because of settings that were changed after it was chosen. */
-function describeUnfitDeadLetterTopic(name: string, { cleanup, keyIndex }: TopicConfig): string {
+function describeUnfitDeadLetterTopic(name: string, config: TopicConfig): string {
+  const refused = refusedCopies(config)
   const target = `cannot be copied to the dead-letter topic ${name}`
-  if (keyIndex === 'on') return `. They ${target}, because it has a key index`
-  return cleanup === 'delete' ? '' : `. Records without a key ${target}, because it is compacted`
+  if (refused === 'all') return `. They ${target}, because it has a key index`
+  return refused === 'none' ? '' : `. Records without a key ${target}, because it is compacted`
 }
 
 function pushFindings({ queues }: Broker): HealthFinding[] {

@@ -4,6 +4,7 @@ import type { Broker } from '../broker/index.ts'
 import { retryTopicsOf } from '../services/redelivery/index.ts'
 import type { LocalPartition } from '../data/replicas/index.ts'
 import type { HealthFinding } from './finding.ts'
+import { refusedCopies } from '../cluster/metadata/index.ts'
 
 const OVERDUE_ADVICE = {
   group: 'Start the consumers of the group. If it is no longer needed, run `naru group delete GROUP`.',
@@ -63,12 +64,12 @@ function singleReplicaFinding({ replica, topic: { name, config } }: LocalPartiti
 
 function retryFinding(broker: Broker, group: string, name: string): HealthFinding | null {
   const topic = broker.image.topicNamed(name)
-  const config = topic && broker.metadataRouteOf(topic).config
-  if (config === null || (config.keyIndex === 'off' && config.cleanup === 'delete')) return null
+  const refused = topic === null ? 'none' : refusedCopies(broker.metadataRouteOf(topic).config)
+  if (refused === 'none') return null
   return {
     code: 'writes-refused',
     subject: { topic: name, group },
-    what: `Topic ${name} refuses the failed records of consumer group ${group}${config.keyIndex === 'on' ? '' : ' that have no key'}`,
+    what: `Topic ${name} refuses the failed records of consumer group ${group}${refused === 'all' ? '' : ' that have no key'}`,
     doNext: 'Run `naru topic alter TOPIC --config keyIndex=off cleanup=delete`.',
   }
 }

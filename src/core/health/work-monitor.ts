@@ -2,7 +2,7 @@
 
 import { isBugInjected, limits, type TopicId } from '../foundation/base/index.ts'
 import type { Broker } from '../broker/index.ts'
-import { retentionPeriodMs, retentionSizeBytes, type TopicConfig } from '../cluster/metadata/index.ts'
+import { retentionPeriodMs, retentionSizeBytes, type TopicConfig, compactsJobs } from '../cluster/metadata/index.ts'
 import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
 import { QUEUE_LOSS_REPORT_MS, sqsAdviceFor } from './coordinator-findings.ts'
 import { DeadLetterMonitor } from './dead-letter-findings.ts'
@@ -130,7 +130,7 @@ export class WorkMonitor {
       if (bytesPerOffset * (status.endOffset - work.nextOffset) >= share * retentionSizeBytes(config))
         return { what: `that are near the size limit of partition ${work.partition}`, doNext: SIZE_ADVICE }
     }
-    const isExposed = work.queue !== undefined && config.cleanup !== 'delete' && config.keep === 'recent'
+    const isExposed = work.queue !== undefined && compactsJobs(config)
     return isExposed && ageMs >= COMPACTION_EXPOSURE_MS
       ? { what: 'that compaction deletes if their keys are written again' }
       : null

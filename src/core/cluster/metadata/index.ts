@@ -126,6 +126,7 @@ export { partitionEndsOf } from './partition-ends.ts'
 export { RESIZE_LEVEL_MESSAGE, SEALING_TIMEOUT_MS } from './topics/resizing.ts'
 export { PARTITION_SETS_SCHEMA } from './partition-set-schemas.ts'
 export { type Feature, FEATURE_LEVELS, hasFeature, NEWEST_FEATURE_LEVEL } from './features.ts'
+export { compactsJobs, isCompacted, isKeyed, refusedCopies } from './topics/key-rules.ts'
 export { retentionPeriodMs, retentionSizeBytes } from './topics/keeping.ts'
 export {
   KAFKA_MESSAGE_BYTES_MAX,

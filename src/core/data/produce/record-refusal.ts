@@ -1,6 +1,6 @@
 // Checks a well-formed record against its topic's configuration, for both immediate and delayed delivery.
 
-import { hasFeature } from '../../cluster/metadata/index.ts'
+import { hasFeature, isCompacted } from '../../cluster/metadata/index.ts'
 import { exceedsRecordSize, type RecordFieldSpans } from '../../storage/record/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import type { TopicRoutingTable } from '../replicas/index.ts'
@@ -27,12 +27,12 @@ export function validateRecordForTopic(
 
 /** The checks of `validateRecordForTopic` that also apply to a record without a TTL. */
 export function findRecordFault(
-  { recordBytesMax, cleanup }: Pick<TopicRoutingTable['config'], 'recordBytesMax' | 'cleanup'>,
+  config: Pick<TopicRoutingTable['config'], 'recordBytesMax' | 'cleanup'>,
   record: RecordFieldSpans,
   isCopy = false,
 ): 'record-too-large' | 'key-required' | null {
-  if (exceedsRecordSize(record, recordBytesMax) && !isCopy) return 'record-too-large'
-  return record.keyStart < 0 && cleanup !== 'delete' ? 'key-required' : null
+  if (exceedsRecordSize(record, config.recordBytesMax) && !isCopy) return 'record-too-large'
+  return record.keyStart < 0 && isCompacted(config) ? 'key-required' : null
 }
 
 /** Returns an error if the topic or the cluster does not support records with a TTL. */

@@ -1,7 +1,8 @@
 // What adding, replacing, trimming and removing partitions can do to the uses of a topic.
 
 import { type Harm, hasRecords, implied, note } from './effect.ts'
-import { isCompacted, resultsHarm, type TopicState } from './topic-harms.ts'
+import { resultsHarm, type TopicState } from './topic-harms.ts'
+import { isCompacted } from '../../cluster/metadata/index.ts'
 
 export type PartitionChange =
   | { readonly kind: 'grow' | 'resize' | 'delete-topic' }

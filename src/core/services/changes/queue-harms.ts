@@ -1,6 +1,6 @@
 // What creating, changing, purging or deleting a queue can do to its jobs and to the other uses of its topic.
 
-import { isArchived, retentionPeriodMs } from '../../cluster/metadata/index.ts'
+import { isArchived, retentionPeriodMs, compactsJobs, isKeyed } from '../../cluster/metadata/index.ts'
 import {
   DEFAULT_QUEUE_SETTINGS,
   pushOrigin,
@@ -9,14 +9,7 @@ import {
   selectsMore,
 } from '../queues/index.ts'
 import { type Harm, hasRecords, implied, note, type RuleTable, selectRules } from './effect.ts'
-import {
-  compactsJobs,
-  finishedKeysMessage,
-  finishedRecordsHarm,
-  isKeyed,
-  keepAdvice,
-  type TopicState,
-} from './topic-harms.ts'
+import { finishedKeysMessage, finishedRecordsHarm, keepAdvice, type TopicState } from './topic-harms.ts'
 
 interface QueueUpdate {
   readonly kind: 'queue'

@@ -1,6 +1,15 @@
 // What a change to the settings of a topic can do to its uses.
 
-import { isArchived, retentionPeriodMs, retentionSizeBytes, type TopicConfig } from '../../cluster/metadata/index.ts'
+import {
+  isArchived,
+  retentionPeriodMs,
+  retentionSizeBytes,
+  type TopicConfig,
+  compactsJobs,
+  isCompacted,
+  isKeyed,
+  refusedCopies,
+} from '../../cluster/metadata/index.ts'
 import type { Partitioner } from '../../foundation/base/index.ts'
 import { type Harm, hasRecords, implied, note, type RuleTable, selectRules } from './effect.ts'
 
@@ -67,18 +76,6 @@ export function* findSettingHarms(
 
 export function keepAdvice(topic: string): string {
   return `To keep unfinished work, run \`naru topic alter ${topic} --config keep=both\`.`
-}
-
-export function isCompacted({ cleanup }: TopicConfig): boolean {
-  return cleanup !== 'delete'
-}
-
-export function isKeyed(config: TopicConfig): boolean {
-  return isCompacted(config) || config.keyIndex === 'on'
-}
-
-export function compactsJobs(config: TopicConfig): boolean {
-  return isCompacted(config) && config.keep === 'recent'
 }
 
 /** Returns how long retention keeps a record that no reader holds. */
@@ -200,7 +197,7 @@ function copyHarm(kind: 'deletes' | 'stops', { name }: TopicState, consequence: 
 }
 
 function* indexedCopies(_before: TopicState, after: TopicState): Iterable<Harm> {
-  if (after.keyIndex === 'on')
+  if (refusedCopies(after) === 'all')
     yield { ...copyHarm('stops', after, 'With a key index, the topic rejects all copies'), isCertain: true }
 }
 

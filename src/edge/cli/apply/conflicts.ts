@@ -2,6 +2,7 @@
 
 import { isInternalName } from '../../../core/foundation/base/index.ts'
 import { groupOf, labelOf, type Resource, type Settings } from './resources.ts'
+import { isCompacted, isKeyed, refusedCopies } from '../../../core/cluster/metadata/index.ts'
 
 /** Returns one message for each conflict. `existing` has the resources of the cluster by label. */
 export function findConflicts(declared: readonly Resource[], existing: ReadonlyMap<string, Resource>): string[] {
@@ -30,14 +31,6 @@ export function findConflicts(declared: readonly Resource[], existing: ReadonlyM
   })
 }
 
-function isCompacted(config: Settings): boolean {
-  return (config['cleanup'] ?? 'delete') !== 'delete'
-}
-
-function isKeyed(config: Settings): boolean {
-  return isCompacted(config) || config['keyIndex'] === 'on'
-}
-
 function* topicConflicts(settings: Settings, current: Settings | undefined): Generator<string> {
   const config = groupOf(settings, 'config')!
   if (!isKeyed(config)) return
@@ -63,7 +56,7 @@ function* targetConflicts(
   const topics = [topic, deadLetter, results].filter((name) => name !== null)
   if (new Set(topics).size < topics.length) yield 'its topic, deadLetter and results must be different topics'
   if (topics.some(isInternalName)) yield 'deadLetter and results cannot be internal topics'
-  if (deadLetter !== null && isKeyed(configOf(deadLetter) ?? {}))
+  if (deadLetter !== null && refusedCopies(configOf(deadLetter) ?? {}) !== 'none')
     yield `its dead-letter topic ${deadLetter} must not be compacted or indexed`
   const config = results === null ? null : configOf(results)
   if (config !== null && config['keyIndex'] !== 'on') yield `its results topic ${results} needs keyIndex: "on"`

@@ -4,6 +4,7 @@ import { FEATURE_LEVELS, hasFeature } from '../features.ts'
 import type { InvalidField } from '../topic-config-check.ts'
 import { resolveTopicConfig, type TopicConfig, type TopicConfigPatch } from '../topic-config.ts'
 import { isArchived } from './archiving.ts'
+import { isKeyed } from './key-rules.ts'
 
 /** Validates the explicit settings that a topic would have after a change. */
 export function validateKeep(
@@ -21,7 +22,7 @@ export function validateKeep(
   const invalid = (message: string): InvalidField[] => [{ pointer: '/config/keep', code: 'bounds', message }]
   if (keep !== 'recent' && isSqs)
     return invalid('must be "recent" for an SQS queue, whose messages expire with its MessageRetentionPeriod')
-  if (keep === 'unfinished' && (cleanup !== 'delete' || keyIndex === 'on'))
+  if (keep === 'unfinished' && isKeyed({ cleanup, keyIndex }))
     return invalid(
       'cannot be "unfinished" for a compacted or indexed topic, because keys would lose their values. Use "both".',
     )

@@ -1,6 +1,6 @@
 // Finds the jobs of each queue that cleanup would delete first: the oldest in each partition, and the latest retry.
 
-import { retentionPeriodMs, retentionSizeBytes } from '../../../cluster/metadata/index.ts'
+import { retentionPeriodMs, retentionSizeBytes, compactsJobs } from '../../../cluster/metadata/index.ts'
 import { type FetchSessionDependencies, OldestUnreadTimestampCache, RecordCounter } from '../../../data/fetch/index.ts'
 import type { StatusSource } from '../delivery/gap-classifier.ts'
 import type { QueueId } from '../machine/commands.ts'
@@ -53,10 +53,7 @@ export class ExposedJobFinder {
 }
 
 function mayDeleteJobs({ config }: NonNullable<ReturnType<FetchSessionDependencies['route']>>): boolean {
-  return (
-    Math.min(retentionPeriodMs(config), retentionSizeBytes(config)) < Infinity ||
-    (config.cleanup !== 'delete' && config.keep === 'recent')
-  )
+  return Math.min(retentionPeriodMs(config), retentionSizeBytes(config)) < Infinity || compactsJobs(config)
 }
 
 function findLatestRetry(at: QueuePartition): Pick<JobPlace, 'nextOffset' | 'dueAt'> {

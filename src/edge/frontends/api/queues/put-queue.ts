@@ -1,6 +1,6 @@
 // Creates or updates a queue: checks the request, prepares the topics that it names, and reports what needs attention.
 
-import { isReservedName } from '../../../../core/cluster/metadata/index.ts'
+import { isReservedName, refusedCopies } from '../../../../core/cluster/metadata/index.ts'
 import { isValidResourceName } from '../../../../core/foundation/base/index.ts'
 import { pushOrigin, QUEUE_SETTINGS } from '../../../../core/services/queues/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
@@ -155,11 +155,9 @@ async function validateDeadLetterTopic(
   const denied = await authorizeRecordCopyToTopics(path, caller, [name])
   const topic = denied === null ? path.broker.image.topicNamed(name) : null
   if (topic === null) return denied
-  const { cleanup, keyIndex } = path.broker.metadataRouteOf(topic).config
-  if (cleanup === 'delete' && keyIndex === 'off') return null
+  const refused = refusedCopies(path.broker.metadataRouteOf(topic).config)
+  if (refused === 'none') return null
   const why =
-    cleanup === 'delete'
-      ? 'has a key index and cannot take dead records'
-      : 'is compacted and could discard dead records'
+    refused === 'all' ? 'has a key index and cannot take dead records' : 'is compacted and could discard dead records'
   return Problem.at('/deadLetter', `topic "${name}" ${why}. Set "deadLetter" to another topic or to null.`)
 }
