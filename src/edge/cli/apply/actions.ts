@@ -17,6 +17,7 @@ import { labelOf, type Resource } from './resources.ts'
 import { findWarnings } from './warnings.ts'
 import { formatYaml } from './yaml-text.ts'
 import { addEffects, adviseForManifest } from './effects.ts'
+import { describeLosses } from './losses.ts'
 
 export interface ApplyOptions extends ApiClientOptions, PlanOptions {
   yes?: true
@@ -150,9 +151,4 @@ function topicNames(resources: readonly Resource[]): string[] {
 
 function isChange({ action }: Step): boolean {
   return action !== 'keep'
-}
-
-function describeLosses(steps: readonly Step[]): string | null {
-  const lines = steps.flatMap(({ resource, losses }) => losses.map((loss) => `\n  ${labelOf(resource)}: ${loss}`))
-  return lines.length === 0 ? null : `these changes may discard data or weaken its protection:${lines.join('')}`
 }

@@ -16,13 +16,7 @@ import {
   type Settings,
 } from './resources.ts'
 import { isOwnedBySqs, withKeptSettings } from './kept-settings.ts'
-
-/** A changed setting. The values contain no secrets, and null stands for a setting that is not set. */
-export interface Difference {
-  readonly setting: string
-  readonly from: unknown
-  readonly to: unknown
-}
+import { DELETION_LOSSES, type Difference, findLosses } from './losses.ts'
 
 export interface Step {
   readonly action: 'create' | 'update' | 'delete' | 'keep'
@@ -30,10 +24,7 @@ export interface Step {
   /** The settings in the cluster, or null if the resource does not exist. */
   readonly current: Settings | null
   readonly differences: readonly Difference[]
-  /**
-   * The ways in which the step may discard data or weaken its protection, whoever uses the topic. They always need a
-   * confirmation, so a new one would fail existing deployments.
-   */
+  /** They always need a confirmation. */
   readonly losses: readonly string[]
   /** The harmful ones need a confirmation with `--strict`. */
   readonly effects?: readonly Effect[]
@@ -42,11 +33,6 @@ export interface Step {
 export interface PlanOptions {
   readonly prune?: true
   readonly dryRun?: true
-}
-
-const DELETION_LOSSES: Partial<Record<Resource['kind'], readonly string[]>> = {
-  queue: ['its unfinished and dead jobs are discarded'],
-  webhook: ['its URL stops working and cannot be restored'],
 }
 
 /** Returns the steps in order. Deletions come last, so that a replacement exists before its predecessor is removed. */
@@ -70,11 +56,7 @@ export function planChanges(
     const action = current === null ? 'create' : differences.length > 0 ? 'update' : 'keep'
     const topic = existing.get(`topic ${resource.topic}`)
     if (topic === undefined) return { action, resource, current, differences, losses: [] }
-    const inherited = flatten({ config: topic.inheritedConfig })
-    const losses = differences.flatMap(({ setting, from, to }) => {
-      const change = { setting, from: from ?? inherited[setting] ?? null, to: to ?? inherited[setting] ?? null }
-      return describeLoss(change, current === null) ?? (current && describeWeakening(change, resource)) ?? []
-    })
+    const losses = findLosses(resource, differences, flatten({ config: topic.inheritedConfig }), current === null)
     return { action, resource, current, differences, losses }
   })
   const labels = new Set(declared.map(labelOf))
@@ -165,73 +147,6 @@ function normalizeRecord(record: Settings): Settings {
 /** Returns the headers of a schedule's record without the one that the broker sets. */
 export function declaredHeaders(record: Settings): Settings {
   return filterSettings(groupOf(record, 'headers') ?? {}, (_, name) => name !== 'naru-writer')
-}
-
-/** Describes the data that a change may discard. If a topic setting returns to an unknown default, the worst is assumed. */
-function describeLoss({ setting, from, to }: Difference, isNew: boolean): string | null {
-  if (setting === 'deleteDone') return to === true ? 'deleteDone deletes processed records from the topic' : null
-  if (isNew || from === to) return null
-  if (/^config\.\w*retention/i.test(setting)) {
-    const isLonger = to === -1 || (from !== -1 && to !== null && Number(to) > Number(from))
-    return isLonger ? null : `${setting} may delete older records`
-  }
-  switch (setting) {
-    case 'config.cleanup':
-      return from === 'both' ? null : 'the new cleanup policy may delete records'
-    case 'config.archive':
-      return to === 'copy' || from === 'off' ? null : 'records that are only in the archive may become unreadable'
-    case 'config.keyIndex':
-      return from === 'on' ? 'keys can no longer be read, and queues that store their results here stop' : null
-    case 'results':
-      return to === null ? 'the results of further jobs are discarded' : null
-    case 'deadLetterExpired':
-      return to === false ? 'expired jobs are discarded' : null
-    case 'keepDead':
-      return to === false ? 'dead jobs are removed from the queue' : null
-    case 'tags': {
-      const [before, after] = [new Set(from as string[]), new Set(to as string[])]
-      return after.size === 0 || (before.size > 0 && before.isSubsetOf(after))
-        ? null
-        : 'jobs without the new tags are skipped'
-    }
-    default:
-      return null
-  }
-}
-
-/** Describes the protection that a change to an existing resource may remove. */
-function describeWeakening({ setting, from, to }: Difference, { kind }: Resource): string | null {
-  if (from === null || from === to) return null
-  const mayBeLower = to === null || Number(to) < Number(from)
-  switch (setting) {
-    case 'replicationFactor':
-    case 'config.minInSyncReplicas':
-      return mayBeLower && from !== 1 ? `${setting} may leave records on fewer brokers` : null
-    case 'config.flush':
-      return from === 'group' ? 'a power failure may lose acknowledged records' : null
-    case 'config.idempotencyMs':
-      return mayBeLower ? 'late retries may be stored twice' : null
-    case 'config.keep':
-      if (to === 'unfinished') return 'records that every queue and group has finished will be deleted'
-      return to === 'both' ? null : 'retention and compaction may delete unfinished jobs'
-    case 'config.writerHeader':
-      return from === 'on' ? 'writers may be able to forge the naru-writer header' : null
-    case 'config.archiveCaching':
-      return from === 'none' ? 'shared caches may serve archived records to anyone' : null
-    case 'deadLetter':
-      return to === null ? 'dead jobs are no longer copied to a topic' : null
-    case 'push.url':
-      if (to === null) return 'pushing stops, and the signing secret is deleted'
-      return /^https:/i.test(from as string) && /^http:/i.test(to as string) ? 'jobs are pushed without TLS' : null
-    case 'verify.scheme':
-      return to === null ? 'anyone who has the URL can post without a signature' : null
-    case 'idHeader':
-      return 'repeated deliveries may be stored twice'
-    case 'ratePerS':
-      return kind === 'webhook' && to === null ? 'deliveries are no longer limited' : null
-    default:
-      return null
-  }
 }
 
 /** Formats a step as lines of a diff. */
