@@ -826,6 +826,10 @@ export type TopicUses = {
      */
     isComplete: boolean;
     /**
+     * The `keep` that a new queue gives a topic without that setting.
+     */
+    queueKeep?: 'both';
+    /**
      * Whether Kafka clients can connect to the cluster.
      */
     hasKafkaListener: boolean;
@@ -848,6 +852,14 @@ export type TopicUse = {
      * Upper bound of the stored, archived, delayed or unfinished records. At most 1 if the name is hidden.
      */
     count?: number;
+    /**
+     * Size of the largest partition, if all records are local.
+     */
+    partitionBytes?: number;
+    /**
+     * Whether the queue selects its records by tag.
+     */
+    hasTags?: boolean;
     /**
      * Whether the queue has `deleteDone`.
      */
@@ -2768,7 +2780,7 @@ export type JobCancel = {
     offset: number;
 } | {
     /**
-     * Id of the job. It selects the newest job in the topic with that id, or a delayed one if that is absent or has run.
+     * Id of the job. It selects the newest job in the topic with that id. If there is none, or it has finished, it selects the newest delayed job.
      */
     id: string;
     /**
@@ -3445,6 +3457,14 @@ export type Webhook = {
      * Time until which an earlier URL is valid, in Unix milliseconds. Null if only the current URL is valid.
      */
     previousUrlExpiresAt: number | null;
+    /**
+     * What the change does to those who use the topic.
+     */
+    effects?: Array<Effect>;
+    /**
+     * The messages of the effects that are not implied.
+     */
+    warnings?: Array<string>;
 };
 
 /**

@@ -156,5 +156,6 @@ async function readSecret(path: string): Promise<string> {
 
 /** Prints the path of a new webhook URL. The user must prepend the address at which the sender can reach the broker. */
 function printResult(webhook: Webhook, { json }: WebhookOptions): Promise<void> {
+  for (const message of webhook.warnings ?? []) warn(message)
   return json === true ? printJson(webhook) : print(`${webhook.url ?? `updated ${webhook.name}`}\n`)
 }

@@ -3,7 +3,7 @@
 import { beforeEach, expect, test } from 'bun:test'
 import type { Effect } from '../../../src/core/services/changes/index.ts'
 import { encodeBatch } from '../../support/kafka/batches.ts'
-import { FrontEndRig } from './front-end-rig.ts'
+import { declare, FrontEndRig } from './front-end-rig.ts'
 
 let rig: FrontEndRig
 
@@ -257,4 +257,85 @@ test('deleting the topic of an SQS dead-letter queue warns that dead letters bec
   })
   rig.sqs('CreateQueue', { QueueName: 's', Attributes: { RedrivePolicy } })
   expect(codesOf(rig.http('DELETE', 'topics/dead'))).toContain('stops sqs-dead-letters')
+})
+
+const harmsOf = (plan: { effects?: Effect[] }) => codesOf(plan).filter((code) => !code.startsWith('note'))
+
+test.each([
+  [{}, { cleanup: 'compact' }],
+  [{ keep: 'both' }, { keep: 'recent' }],
+])('changing an empty topic from %j to %j warns of the later jobs of its queue', (before, after) => {
+  rig.http('PUT', 'topics/empty', { config: before })
+  rig.http('PUT', 'topics/empty/queues/q')
+  expect(harmsOf(rig.http('PATCH', 'topics/empty', { config: after }))).toEqual(['deletes unfinished-work'])
+})
+
+test('a manifest that renames a queue repeats its jobs, but one that adds a queue does not', () => {
+  settle(4, 'ack')
+  rig.serve([{ actions: ['read'], topics: ['*'] }])
+  const plan = (omitted: string, settings = {}) =>
+    harmsOf(
+      rig.planManifest('t', (all) => declare('queue', 'new', settings)(all).filter(({ name }) => name !== omitted)),
+    )
+  expect([plan('q'), plan('q', { from: 'latest' }), plan('')]).toEqual([['repeats queue-renamed'], [], []])
+})
+
+test('apply and the API warn that a compacted topic refuses a webhook without its keyPointer', () => {
+  alter({ cleanup: 'compact' })
+  expect(harmsOf(rig.http('PUT', 'topics/t/webhooks/w', { keyPointer: '/id' }))).toEqual([])
+  const plans = [
+    rig.planManifest('t', declare('webhook', 'w', { keyPointer: null })),
+    rig.http('PUT', 'topics/t/webhooks/w', {}),
+  ]
+  for (const plan of plans) expect(harmsOf(plan)).toEqual(['stops key-required'])
+})
+
+test('apply knows that a new queue turns on the default of keep', () => {
+  rig = new FrontEndRig({
+    topicDefaults: { partitions: 1, replicationFactor: 1, config: {}, queueKeep: 'both' },
+  }).start()
+  rig.create('t', 1, { cleanup: 'compact' })
+  expect(harmsOf(rig.planManifest('t', declare('queue', 'q', {})))).toEqual([])
+})
+
+test('apply says that wider tags give the workers further records', () => {
+  rig.http('PUT', 'topics/t/queues/q', { tags: ['a'] })
+  expect(rig.planManifest('t', declare('queue', 'q', { tags: [] })).warnings.join()).toContain(
+    'will receive every record',
+  )
+})
+
+test('a plan names the archive that a retirement deletes, and the keys that an index would miss', () => {
+  alter({ archive: 'copy', segmentMs: 1_000, retentionBytes: 0 })
+  rig.pass(60_000)
+  rig.http('POST', 'topics/t/partitions', { count: 2 })
+  expect(codesOf(rig.http('POST', 'topics/t/partitions/0/retire?dryRun=true', { afterMs: 1_000 }))).toContain(
+    'deletes archived-records',
+  )
+  alter({ archive: 'off', retentionMs: -1, retentionBytes: -1 })
+  expect(codesOf(alter({ keyIndex: 'on' }, '?dryRun=true'))).toEqual(
+    expect.arrayContaining(['note keys-archived', 'note keys-misplaced']),
+  )
+})
+
+test('growing and a size limit are harmful only if the topic has records that they affect', () => {
+  const grow = () => rig.http('POST', 'topics/plain/partitions?dryRun=true', { count: 2 })
+  const limit = (retentionBytes: number) =>
+    rig.http('PATCH', 'topics/plain?dryRun=true', { config: { retentionBytes } })
+  rig.create('plain')
+  expect(harmsOf(grow())).toEqual([])
+  rig.http('POST', 'topics/plain/records', [{ value: 1 }])
+  expect([grow(), limit(100 * 2 ** 30), limit(1)].map(harmsOf)).toEqual([
+    ['reorders keys-move'],
+    [],
+    ['deletes older-records'],
+  ])
+  expect(grow().warnings.join()).not.toContain('resize')
+})
+
+test('the plan of a purge counts the jobs for a caller who may see them', () => {
+  const plan = () => rig.http('POST', 'topics/t/queues/q/purge?dryRun=true').effects[0].message
+  expect(plan()).toContain('(up to 4)')
+  rig.serve([{ actions: ['alter'], topics: ['t'] }])
+  expect(plan()).not.toContain('4')
 })

@@ -1,22 +1,36 @@
 // A simulated broker with an archive, its HTTP and SQS front ends, a Kafka listener and a health monitor.
 
 import type { Grant } from '../../../src/core/foundation/access/index.ts'
-import { NO_PUSH_SENDER } from '../../../src/core/foundation/ports/index.ts'
+import type { PushRequest } from '../../../src/core/foundation/ports/index.ts'
 import { AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { cachingCronEvaluator } from '../../../src/edge/host/index.ts'
 import { createPush, createTestApp, withContentLength } from '../../conformance/target.ts'
 import { SimArchive } from '../../sim/archive.ts'
 import { KafkaRig } from '../frontends/kafka/kafka-rig.ts'
+import { ApiClient } from '../../../src/edge/cli/api-client.ts'
+import { planManifest } from '../../../src/edge/cli/apply/actions.ts'
+import { readClusterResources } from '../../../src/edge/cli/apply/cluster-resources.ts'
+import { type Resource, withDefaults } from '../../../src/edge/cli/apply/resources.ts'
 
 export class FrontEndRig extends KafkaRig {
   #served!: ReturnType<typeof createTestApp>
 
-  constructor() {
+  /** The requests that the endpoint of the push queues has accepted. It requires an Authorization header. */
+  readonly pushed: PushRequest[] = []
+
+  constructor(settings: NonNullable<ConstructorParameters<typeof KafkaRig>[0]>['settings'] = {}) {
     const archive = new SimArchive(() => this.clock)
     super({
-      settings: { archive: { archive, cacheBytes: 1 << 20 } },
+      settings: { archive: { archive, cacheBytes: 1 << 20 }, ...settings },
       cronTimes: cachingCronEvaluator,
-      pushSender: { ...NO_PUSH_SENDER, check: () => Promise.resolve(null) },
+      pushSender: {
+        check: () => Promise.resolve(null),
+        send: (request) => {
+          const isAccepted = request.headers.some(({ name }) => name === 'authorization')
+          if (isAccepted) this.pushed.push(request)
+          return Promise.resolve({ kind: 'response', status: isAccepted ? 200 : 401, retryAfterMs: null })
+        },
+      },
     })
   }
 
@@ -48,10 +62,40 @@ export class FrontEndRig extends KafkaRig {
     return this.run(send())
   }
 
+  /** Runs `naru apply --dry-run` on a manifest that declares the topic as it is, apart from what `edit` changes. */
+  planManifest(topic: string, edit: (resources: Resource[]) => Resource[], options: { prune?: true } = {}) {
+    const api = new ApiClient({
+      server: 'http://localhost',
+      fetch: (url, init) => this.#served.app.fetch(new Request(url, withContentLength(init))),
+    })
+    const declared = edit(this.run(readClusterResources(api, [topic])).filter((one) => one.topic === topic))
+    const warnings: string[] = []
+    const steps = this.run(
+      planManifest(api, declared.map(withDefaults), (text) => warnings.push(text), { ...options, dryRun: true }),
+    )
+    return {
+      effects: steps.flatMap(({ effects = [] }) => effects),
+      warnings,
+      isChange: steps.some(({ action }) => action !== 'keep'),
+    }
+  }
+
   sqs(action: string, body: object) {
     return this.http('POST', '/', body, {
       'content-type': 'application/x-amz-json-1.0',
       'x-amz-target': `AmazonSQS.${action}`,
     })
+  }
+}
+
+/** Returns the edit that merges settings into a resource of a manifest, or adds the resource. */
+export function declare(kind: Resource['kind'], name: string, given: Record<string, unknown>) {
+  return (resources: Resource[]): Resource[] => {
+    const old = resources.find((one) => one.kind === kind && one.name === name)
+    const config = Object.entries({ ...(old?.settings.config as object), ...given.config! }).filter(
+      ([, value]) => value !== null,
+    )
+    const settings = { ...old?.settings, ...given, ...(kind === 'topic' && { config: Object.fromEntries(config) }) }
+    return [...resources.filter((one) => one !== old), { kind, topic: resources[0].topic, name, settings, given }]
   }
 }

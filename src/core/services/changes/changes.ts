@@ -14,7 +14,7 @@ import {
 import type { EventLogger } from '../../foundation/ports/index.ts'
 import type { Effect } from './effect.ts'
 import { type Change, needsSurvey, planChange, type PlanOptions } from './plan.ts'
-import type { TopicState } from './topic-harms.ts'
+import { type TopicState, countInSyncReplicas } from './topic-harms.ts'
 import { TopicTroubles } from './troubles.ts'
 import { UseSurvey, type UseSurveyContext } from './use-survey.ts'
 import { detectPartitioner } from './partitioner-detection.ts'
@@ -104,8 +104,6 @@ export class ChangeService {
   stateOf(name: string, topic: TopicImage | null = this.#context.image().topicNamed(name)): TopicState {
     const { topicDefaults } = this.#context
     const resolved = resolveTopicConfig(topic?.config ?? {}, topicDefaults.config)
-    // A replicated partition never needs more replicas than it has.
-    const limited = topic?.partitions.filter(({ isr, replicas }) => isr.length < Math.max(2, replicas.length)) ?? []
     return {
       ...resolved.config,
       name,
@@ -115,7 +113,7 @@ export class ChangeService {
       partitioner: topic?.partitioner ?? 'naru',
       isSqs: topic?.sqs !== undefined,
       queueKeep: (topic?.sqs ?? topic?.config.keep) === undefined ? topicDefaults.queueKeep : undefined,
-      inSyncReplicas: Math.min(...limited.map(({ isr }) => isr.length)),
+      inSyncReplicas: countInSyncReplicas(topic?.partitions ?? []),
     }
   }
 

@@ -25,6 +25,9 @@ export interface Use {
   readonly topic?: string | undefined
   /** An upper bound of the stored, unfinished or delayed records, or of those that only the archive has. */
   readonly count?: number | undefined
+  /** The size of the largest partition, unless some records are only in the archive. */
+  readonly partitionBytes?: number | undefined
+  readonly hasTags?: boolean | undefined
   readonly deletesDone?: boolean | undefined
   /** Whether it writes records that a compacted topic refuses. */
   readonly isKeyless?: boolean | undefined
@@ -55,14 +58,22 @@ export interface Effect {
 export interface Harm extends Pick<Effect, 'kind' | 'code'> {
   readonly on: readonly UseKind[]
   readonly when?: (use: Use, usage: Usage) => boolean
+  /** A condition on all surveyed uses together. If it is false, the effect is only a note. */
+  readonly harmsIf?: (usage: Usage) => boolean
+  /** Set if an incomplete survey is no reason to suspect this harm. It is reported for the first matching use. */
+  readonly needsEvidence?: true
   readonly isCertain?: boolean
   readonly isImplied?: boolean
   /** `who` names the use at the start of a sentence. */
-  readonly message: string | ((who: string, use: Use) => string)
+  readonly message: string | ((who: string, use: Use, usage: Usage) => string)
 }
 
 export function hasRecords({ count = 0 }: Use): boolean {
   return count > 0
+}
+
+export function mayHaveRecords({ uses, isComplete }: Usage): boolean {
+  return !isComplete || uses.some(({ kind }) => kind === 'records')
 }
 
 /** A harm that follows from the meaning of a setting, whoever uses the topic. */

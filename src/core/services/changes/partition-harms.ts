@@ -1,8 +1,8 @@
 // What adding, replacing, trimming and removing partitions can do to the uses of a topic.
 
-import { type Harm, hasRecords, implied, note } from './effect.ts'
+import { type Harm, hasRecords, implied, note, mayHaveRecords } from './effect.ts'
 import { resultsHarm, type TopicState } from './topic-harms.ts'
-import { isCompacted } from '../../cluster/metadata/index.ts'
+import { isCompacted, isArchived } from '../../cluster/metadata/index.ts'
 
 export type PartitionChange =
   | { readonly kind: 'grow' | 'resize' | 'delete-topic' }
@@ -24,7 +24,7 @@ export function findPartitionHarms(topic: TopicState, change: PartitionChange): 
   switch (change.kind) {
     case 'grow':
       return [
-        movedKeysHarm(topic, 'grow'),
+        { ...movedKeysHarm(topic, 'grow'), harmsIf: mayHaveRecords },
         {
           ...note(
             'kafka-late-discovery',
@@ -65,8 +65,9 @@ export function findPartitionHarms(topic: TopicState, change: PartitionChange): 
 }
 
 function movedKeysHarm(topic: TopicState, change: 'grow' | 'retire'): Harm {
-  const message =
-    topic.kafkaProducers === 'on' && !isCompacted(topic)
+  // A resize would stop Kafka clients, and its own plan advises against it.
+  const message: Harm['message'] = (_who, _use, { hasKafkaListener }) =>
+    (hasKafkaListener || topic.kafkaProducers === 'on') && !isCompacted(topic)
       ? MOVED_KEYS
       : partitionChangeWarning(change, isCompacted(topic))
   return { kind: 'reorders', code: 'keys-move', on: ['topic'], message }
@@ -118,6 +119,13 @@ function* retirement(
         'After that, a retry of an earlier write to this topic may be stored again or fail with key-conflict.',
     }
   yield deletedRecordsHarm()
+  yield {
+    kind: 'deletes',
+    code: 'archived-records',
+    on: [isArchived(topic) ? 'records' : 'archive'],
+    needsEvidence: true,
+    message: `The archive of partition ${partition} is deleted with it, whatever archiveRetentionMs says. To keep it, do not retire the partition.`,
+  }
   yield unfinishedHarm(`has not finished partition ${partition}, and loses the records that remain when it is deleted.`)
   if (isActive) yield kafkaHarm('stops', 'can never write to a topic that has retired a partition.')
 }

@@ -3,13 +3,14 @@
 import { type Effect, type Harm, SURVEYED_KINDS, type Usage, type Use, type UseKind } from './effect.ts'
 import { findPartitionHarms, type PartitionChange } from './partition-harms.ts'
 import { findQueueHarms, type QueueChange } from './queue-harms.ts'
-import { findSettingHarms, type TopicState } from './topic-harms.ts'
+import { findSettingHarms, type TopicState, findWebhookHarms, type WebhookChange } from './topic-harms.ts'
 
 /** `topic` is the state before the change. That of a new topic has the default settings. */
 export type Change = { readonly topic: TopicState } & (
   | { readonly kind: 'create-topic' | 'settings'; readonly after: TopicState; readonly named?: readonly string[] }
   | PartitionChange
   | QueueChange
+  | WebhookChange
 )
 
 export interface PlanOptions {
@@ -30,7 +31,9 @@ const NOUNS: Partial<Record<UseKind, string>> = { 'dead-letters': 'queue', resul
 export function planChange(change: Change, usage: Usage, options: PlanOptions): Effect[] {
   const harms = findHarms(change, options)
   const effects = harms.flatMap((harm) => effectsOf(harm, usage, options))
-  const unchecked = usage.isComplete ? [] : harms.filter((harm) => harm.kind !== 'note' && isSurveyed(harm))
+  const unchecked = usage.isComplete
+    ? []
+    : harms.filter((harm) => harm.kind !== 'note' && !harm.needsEvidence && isSurveyed(harm))
   for (const [kind, alike] of Map.groupBy(unchecked, (harm) => harm.kind))
     effects.push({
       kind,
@@ -47,7 +50,7 @@ export function planChange(change: Change, usage: Usage, options: PlanOptions): 
 
 /** Whether the plan depends on more than the metadata. An unchanged declaration does only if it names `deleteDone`. */
 export function needsSurvey(change: Change, options: PlanOptions): boolean {
-  return findHarms(change, options).some(isSurveyed)
+  return findHarms(change, options).some((harm) => isSurveyed(harm) || harm.harmsIf !== undefined)
 }
 
 function isSurveyed({ on }: Harm): boolean {
@@ -61,7 +64,9 @@ function findHarms(change: Change, { isDryRun }: PlanOptions): Harm[] {
       ? findQueueHarms(topic, change)
       : 'after' in change
         ? findSettingHarms(topic, change.after, change.named)
-        : findPartitionHarms(topic, change)
+        : change.kind === 'webhook'
+          ? findWebhookHarms(topic, change)
+          : findPartitionHarms(topic, change)
   return [...harms].filter(({ on, isImplied = false }) =>
     change.kind === 'create-topic'
       ? !isImplied && on.some((kind) => EARLY_KINDS.includes(kind))
@@ -70,14 +75,16 @@ function findHarms(change: Change, { isDryRun }: PlanOptions): Harm[] {
 }
 
 function effectsOf(harm: Harm, usage: Usage, { maySee }: PlanOptions): Effect[] {
-  const { kind, code, message, isCertain = false, isImplied = false } = harm
+  const { code, message, isCertain = false, isImplied = false } = harm
+  const kind = harm.harmsIf?.(usage) === false ? 'note' : harm.kind
   const uses: Use[] = [{ kind: 'topic' }, ...usage.uses]
   const harmed = uses.filter((use) => harm.on.includes(use.kind) && (harm.when?.(use, usage) ?? true))
-  return harmed.slice(0, NAMED_USES_MAX).map((use, i) => {
-    const { name, topic } = maySee?.(use) === false ? ({} as Use) : use
+  return harmed.slice(0, harm.needsEvidence ? 1 : NAMED_USES_MAX).map((use, i) => {
+    const shown = maySee?.(use) === false && use.name !== undefined ? { kind: use.kind } : use
+    const { name, topic }: Use = shown
     const subject = { kind: use.kind, ...(name !== undefined && { name }), ...(topic !== undefined && { topic }) }
     const omitted = i === NAMED_USES_MAX - 1 ? harmed.length - NAMED_USES_MAX : 0
-    const text = typeof message === 'string' ? message : message(describeSubject(subject), use)
+    const text = typeof message === 'string' ? message : message(describeSubject(subject), shown, usage)
     return {
       kind,
       code,

@@ -7,8 +7,9 @@ import {
   type QueueSettings,
   redeliveryBackoffMs,
   selectsMore,
+  allDeleteDone,
 } from '../queues/index.ts'
-import { type Harm, hasRecords, implied, note, type RuleTable, selectRules } from './effect.ts'
+import { type Harm, hasRecords, implied, note, type RuleTable, selectRules, type Use } from './effect.ts'
 import { finishedKeysMessage, finishedRecordsHarm, keepAdvice, type TopicState } from './topic-harms.ts'
 
 interface QueueUpdate {
@@ -30,6 +31,8 @@ export type QueueChange =
   | { readonly kind: 'pause'; readonly queue: string; readonly ageMs: number }
 
 type Rule = (before: QueueSettings, after: QueueSettings, topic: TopicState, queue: string) => Iterable<Harm>
+
+const CREDENTIAL_HEADER = /auth|key|token|secret|password|signature|cookie/
 
 const RULES: RuleTable<QueueSettings, Rule> = {
   tags: [filtering],
@@ -96,6 +99,17 @@ function* exposure(topic: TopicState, { before, after, queue }: QueueUpdate): It
 function* creation(topic: TopicState, { queue, after, startsLate }: QueueUpdate): Iterable<Harm> {
   yield* deletingDone(DEFAULT_QUEUE_SETTINGS, after, topic, queue)
   if (startsLate || after.tags.length > 0) yield* skipping(topic)
+  if (after.push !== null && after.tags.length === 0)
+    yield {
+      kind: 'exposes',
+      code: 'push-unfiltered',
+      on: ['queue'],
+      when: ({ hasTags }) => hasTags === true,
+      needsEvidence: true,
+      message: (who) =>
+        `${who} selects its records by tag, but the new queue "${queue}" has no tags, so its endpoint receives every ` +
+        'record of the topic. Check the name of the queue, or give it tags.',
+    }
   if (startsLate) return
   // A push queue delivers without a worker that someone has to start, and an archive has jobs that were finished long ago.
   const isSurprising = after.push !== null || (topic.keep === 'both' && isArchived(topic))
@@ -127,7 +141,8 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
     on: ['queue'],
     when: (use) => use.name === queue && hasRecords(use),
     isImplied: true,
-    message: (who) => `${who} loses its waiting, running and dead jobs.`,
+    message: (who, { count }) =>
+      `${who} loses its waiting, running and dead jobs${count === undefined ? '' : ` (up to ${count})`}.`,
   }
   if (!isDeleted)
     return yield {
@@ -148,6 +163,16 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
       ),
       on: ['queue'],
       when: (use) => use.name === queue && hasRecords(use),
+    }
+  if (!isArchived(topic) && topic.keep !== 'unfinished')
+    yield {
+      ...finishedRecordsHarm(
+        topic,
+        'The remaining queues all have deleteDone. To keep the records, turn that off first.',
+      ),
+      when: (_, { uses }) => !deletesFinished(uses) && deletesFinished(uses.filter(({ name }) => name !== queue)),
+      isImplied: false,
+      needsEvidence: true,
     }
   if (topic.isSqs && queue === topic.name)
     yield {
@@ -170,6 +195,11 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
       `A queue that replaces "${queue}" runs the finished and cancelled jobs again that the topic still has. ` +
       'Change the queue in place, or give the new one a "from".',
   }
+}
+
+function deletesFinished(uses: readonly Use[]): boolean {
+  const queues = uses.filter(({ kind }) => kind === 'queue')
+  return allDeleteDone({ queueCount: queues.length, deletingCount: queues.filter((one) => one.deletesDone).length })
 }
 
 function* pausing(topic: TopicState, ageMs: number): Iterable<Harm> {
@@ -268,4 +298,13 @@ function* pushing({ push: before }: QueueSettings, { push: after }: QueueSetting
   if (after === null) return yield implied('stops', 'push-off', 'Pushing stops, and the signing secret is deleted.')
   if (before === null || pushOrigin(before.url) !== pushOrigin(after.url))
     yield implied('exposes', 'push-moved', `The jobs of the queue are sent to ${pushOrigin(after.url)}.`)
+  const removed =
+    before?.headerNames.filter((name) => CREDENTIAL_HEADER.test(name) && !after.headerNames.includes(name)) ?? []
+  if (removed.length > 0)
+    yield {
+      kind: 'stops',
+      code: 'push-credential-removed',
+      on: ['topic'],
+      message: `Requests no longer have the header ${removed.join(' or ')}. If the endpoint requires it, every job fails. To keep it, list it in push.headers.`,
+    }
 }

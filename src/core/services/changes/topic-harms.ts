@@ -9,6 +9,7 @@ import {
   isCompacted,
   isKeyed,
   refusedCopies,
+  type PartitionImage,
 } from '../../cluster/metadata/index.ts'
 import type { Partitioner } from '../../foundation/base/index.ts'
 import { type Harm, hasRecords, implied, note, type RuleTable, selectRules } from './effect.ts'
@@ -74,6 +75,28 @@ export function* findSettingHarms(
   for (const rule of rules) yield* rule(before, after)
 }
 
+/** Computes `inSyncReplicas`. A replicated partition never needs more replicas than it has. */
+export function countInSyncReplicas(partitions: readonly Pick<PartitionImage, 'isr' | 'replicas'>[]): number {
+  return Math.min(
+    ...partitions.flatMap(({ isr, replicas }) => (isr.length < Math.max(2, replicas.length) ? isr.length : [])),
+  )
+}
+
+export interface WebhookChange {
+  readonly kind: 'webhook'
+  readonly settings: { readonly keyPointer?: unknown; readonly cloudEvents?: unknown }
+}
+
+export function isKeylessWebhook({ keyPointer = null, cloudEvents }: WebhookChange['settings']): boolean {
+  return keyPointer === null && cloudEvents !== true
+}
+
+export function findWebhookHarms(topic: TopicState, { settings }: WebhookChange): Harm[] {
+  if (!isCompacted(topic) || !isKeylessWebhook(settings)) return []
+  const message = `Topic "${topic.name}" is compacted, so it refuses every delivery without a key. Set the keyPointer of the webhook.`
+  return [{ kind: 'stops', code: 'key-required', on: ['topic'], isCertain: true, message }]
+}
+
 export function keepAdvice(topic: string): string {
   return `To keep unfinished work, run \`naru topic alter ${topic} --config keep=both\`.`
 }
@@ -112,26 +135,35 @@ function* deletion(before: TopicState, after: TopicState): Iterable<Harm> {
   const isSmaller = retentionSizeBytes(after) < retentionSizeBytes(before)
   const startsCompacting = compactsJobs(after) && !compactsJobs(before)
   if (isSmaller || startsCompacting || retentionPeriodMs(after) < retentionPeriodMs(before)) {
-    const remedy = isSmaller || after.isSqs ? 'Let it finish them first.' : keepAdvice(after.name)
+    const canKeep = !isSmaller && !after.isSqs
+    const harm = { kind: 'deletes', code: 'unfinished-work', on: ['queue', 'group'] } as const
+    const fate = startsCompacting
+      ? 'compaction deletes if a later record has their key'
+      : 'cleanup can now delete sooner'
     yield {
-      kind: 'deletes',
-      code: 'unfinished-work',
-      on: ['queue', 'group'],
+      ...harm,
       when: hasRecords,
       message: (who) =>
-        `${who} has unfinished records, which ` +
-        `${startsCompacting ? 'compaction deletes if a later record has their key' : 'cleanup can now delete sooner'}. ${remedy}`,
+        `${who} has unfinished records, which ${fate}. ${canKeep ? keepAdvice(after.name) : 'Let it finish them first.'}`,
+    }
+    yield {
+      ...harm,
+      when: (use) => !hasRecords(use),
+      isImplied: before.cleanup === after.cleanup && before.keep === after.keep,
+      message: (who) =>
+        `${who} is idle now, but can later have unfinished records, which ${fate}. ` +
+        (canKeep ? keepAdvice(after.name) : 'Leave room for its longest backlog.'),
     }
   }
-  if (
-    isSmaller ||
-    historyMs(after) < historyMs(before) ||
-    (before.keep !== 'recent' && after.keep === 'recent' && (historyMs(after) < Infinity || isCompacted(after)))
-  )
+  const endsHold =
+    before.keep !== 'recent' && after.keep === 'recent' && (historyMs(after) < Infinity || isCompacted(after))
+  const isShorter = endsHold || historyMs(after) < historyMs(before)
+  if (isSmaller || isShorter)
     yield {
       kind: 'deletes',
       code: 'older-records',
       on: ['records'],
+      when: ({ partitionBytes = Infinity }) => isShorter || partitionBytes > retentionSizeBytes(after),
       isImplied: before.cleanup === after.cleanup,
       message: `Retention can now delete records of topic "${after.name}" that it kept before. Check retentionMs and retentionBytes.`,
     }
@@ -218,6 +250,14 @@ function* indexing(_before: TopicState, after: TopicState): Iterable<Harm> {
     ),
     on: ['records', 'kafka'],
   }
+  const remedy = 'Those keys read as missing until you write them again.'
+  yield {
+    ...note('keys-archived', `The index omits the records that only the archive has. ${remedy}`),
+    on: ['archive'],
+  }
+  // The metadata does not show whether a topic was grown. The response to the change has the exact count.
+  const misplaced = 'If the topic has gained partitions, the index omits the earlier records of the keys that moved.'
+  if (after.partitions > 1) yield { ...implied('note', 'keys-misplaced', `${misplaced} ${remedy}`), on: ['records'] }
   if (after.partitions > 1 && after.partitioner === 'naru')
     yield {
       kind: 'stops',

@@ -17,6 +17,7 @@ import type { QueueService, QueueView } from '../queues/index.ts'
 import { retryTopicsOf } from '../redelivery/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
 import { SURVEYED_KINDS, type Usage, type Use } from './effect.ts'
+import { isKeylessWebhook } from './topic-harms.ts'
 
 const { isBoolean, isCount, isPartitionNumber, isString, listOf, objectWith, oneOf, optional } = schema
 
@@ -63,6 +64,7 @@ const PROTOCOL: PeerProtocol<ListUses> = {
           topic: optional(isString),
           count: optional(isCount),
           deletesDone: optional(isBoolean),
+          hasTags: optional(isBoolean),
           isKeyless: optional(isBoolean),
           recordBytes: optional(isCount),
         }),
@@ -104,11 +106,7 @@ export class UseSurvey {
     if (topic?.config.keyIndex === 'on') uses.push({ kind: 'keys' })
     if (topic?.sqs !== undefined) uses.push({ kind: 'sqs', isKeyless: !name.endsWith('.fifo') })
     for (const webhook of topic === null ? [] : image.webhooks.ofTopic(topic.id))
-      uses.push({
-        kind: 'webhook',
-        name: webhook.name,
-        isKeyless: webhook.settings.keyPointer === null && !webhook.settings.cloudEvents,
-      })
+      uses.push({ kind: 'webhook', name: webhook.name, isKeyless: isKeylessWebhook(webhook.settings) })
     const hasKafkaListener =
       this.hasLocalKafkaListener || [...image.brokers()].some(({ kafkaAddress }) => kafkaAddress !== undefined)
     return { uses, isComplete: true, hasKafkaListener }
@@ -137,8 +135,11 @@ export class UseSurvey {
       counts.records += until - from
       counts.archive += localStartOffset - from
     }
+    const size = counts.archive === 0 && {
+      partitionBytes: Math.max(0, ...ranges.map((one) => known!.get(one.partition)!.bytes)),
+    }
     const stored = (['records', 'archive', 'delayed'] as const)
-      .map((kind) => ({ kind, count: counts[kind] }))
+      .map((kind) => ({ kind, count: counts[kind], ...(kind === 'records' && size) }))
       .filter(({ count }) => count > 0)
     const replies = await this.#askCoordinators({ kind: 'list-uses', topic: name, ranges })
     const coordinated = replies
@@ -186,6 +187,7 @@ export class UseSurvey {
           name: queue,
           count: countUnfinished(view, ranges),
           deletesDone: settings.deleteDone,
+          ...(settings.tags.length > 0 && { hasTags: true }),
         })
       if (settings.deadLetter === name) uses.push({ kind: 'dead-letters', name: queue, topic: source })
       if (settings.results === name) uses.push({ kind: 'results', name: queue, topic: source })

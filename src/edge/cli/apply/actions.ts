@@ -35,7 +35,7 @@ export async function applyManifest(file: string, options: ApplyOptions): Promis
   const onWarning = withoutRepeats((message) => warn(escapeControlChars(message)))
   const declared = readManifest(file, options.dryRun && onWarning)
   const api = new ApiClient(options)
-  const steps = await plan(api, declared, onWarning, options)
+  const steps = await planManifest(api, declared, onWarning, options)
   const changes = steps.filter(isChange)
   if (!options.json) await tryPrint(escapeControlCharsPerLine(changes.map(formatStep).join('')))
   if (options.dryRun) {
@@ -79,7 +79,7 @@ export function createApplyTask(file: string, secretsDir: string | undefined, co
   return async (fetchLocally, events) => {
     const api = new ApiClient({ server: 'http://localhost', keyFile: config.adminKeyFile, fetch: fetchLocally })
     const onWarning = withoutRepeats((why) => events.warn('manifest-warning', { why }))
-    const steps = await plan(api, declared, onWarning)
+    const steps = await planManifest(api, declared, onWarning)
     const losses = describeLosses(steps)
     if (losses !== null)
       throw new CommandError(
@@ -120,7 +120,7 @@ export async function exportManifest(given: readonly string[], options: ExportOp
   await (options.json ? printJson(manifest) : print(formatYaml(manifest)))
 }
 
-async function plan(
+export async function planManifest(
   api: ApiClient,
   declared: readonly Resource[],
   onWarning: (message: string) => void,
@@ -129,11 +129,14 @@ async function plan(
   const cluster = await readClusterResources(api, topicNames(declared))
   if (!options.dryRun) requireVisibleSettings(cluster)
   const steps = await addEffects(api, planChanges(declared, cluster, options), cluster)
-  for (const { resource, effects = [] } of steps)
-    for (const { kind, isImplied, message } of effects)
-      if (!isImplied || (kind !== 'note' && isStrict(options))) onWarning(`${labelOf(resource)}: ${message}`)
+  for (const { resource, losses, effects = [] } of steps)
+    for (const { kind, code, isImplied, message } of effects) {
+      // An omitted line implies nothing to its author. The losses and `checkNewQueues` have their own messages.
+      const isNews = kind === 'note' ? options.dryRun && code !== 'backlog' : isStrict(options) || losses.length === 0
+      if (!isImplied || isNews) onWarning(`${labelOf(resource)}: ${message}`)
+    }
   for (const warning of await findWarnings(api, steps, cluster)) onWarning(warning)
-  return checkNewQueues(api, steps, onWarning)
+  return checkNewQueues(steps, cluster, onWarning)
 }
 
 /** The response to a change repeats the warnings of its plan. */

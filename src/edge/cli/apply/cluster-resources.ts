@@ -105,6 +105,7 @@ async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
       name: topic,
       settings,
       inheritedConfig: { ...selectConfig(false), ...view.overriddenDefaults },
+      partitions: view.partitions,
       pinnedDefaults: view.pinnedDefaults ?? [],
       isKafkaDeclared: view.kafkaProducersDeclared === true,
       isSqsQueue: view.sqs === true,
@@ -131,6 +132,7 @@ function toQueueResource({ topic, queue: name, push: view, ...rest }: Queue): Re
   }
   return withoutStatus({
     kind: 'queue',
+    hasCompletedJobs: rest.completed > 0,
     isPaused: rest.paused,
     topic,
     name,

@@ -1,7 +1,7 @@
-// Plans the steps of a manifest with the uses that the cluster reports. Unlike a dry run on the broker, this needs no
-// permission to make the changes, and each step sees the topic as the earlier steps leave it.
+// Plans the steps of a manifest with the state and the uses that the cluster reports. Unlike a dry run on the broker,
+// this needs no permission to make the changes, and each step sees the topic as the earlier steps leave it.
 
-import { resolveTopicConfig } from '../../../core/cluster/metadata/index.ts'
+import { resolveTopicConfig, effectiveMinInSyncReplicas } from '../../../core/cluster/metadata/index.ts'
 import {
   type Change,
   planChange,
@@ -9,6 +9,7 @@ import {
   UNKNOWN_USAGE,
   type Usage,
   type Effect,
+  countInSyncReplicas,
 } from '../../../core/services/changes/index.ts'
 import { DEFAULT_QUEUE_SETTINGS, type QueueSettings } from '../../../core/services/queues/index.ts'
 import type { PlanView } from '../../wire/index.ts'
@@ -17,6 +18,8 @@ import { callWithRetries } from './cluster-resources.ts'
 import type { Step } from './plan.ts'
 import { apiPathOf, groupOf, growsInPlace, HIDDEN, labelOf, type Resource, type Settings } from './resources.ts'
 
+type TopicUsage = Usage & Pick<TopicState, 'queueKeep'>
+
 export async function addEffects(
   api: ApiClient,
   steps: readonly Step[],
@@ -24,7 +27,7 @@ export async function addEffects(
 ): Promise<Step[]> {
   const existing = new Map(cluster.map((resource) => [labelOf(resource), resource]))
   const declared = new Map(steps.map(({ resource }) => [labelOf(resource), resource.settings]))
-  const usages = new Map<Resource, Promise<Usage>>()
+  const usages = new Map<Resource, Promise<TopicUsage>>()
   const planned: Step[] = []
   for (const step of steps) {
     const label = `topic ${step.resource.topic}`
@@ -33,9 +36,9 @@ export async function addEffects(
       planned.push({ ...step, effects: await planOnNewTopic(api, step, declared.get(label)!) })
       continue
     }
-    const changes = step.action === 'keep' ? [] : changesOf(step, topic, declared.get(label)!)
-    const usage =
-      changes.length === 0 ? UNKNOWN_USAGE : await usages.getOrInsertComputed(topic, (one) => readUsage(api, one))
+    const usage: TopicUsage =
+      step.action === 'keep' ? UNKNOWN_USAGE : await usages.getOrInsertComputed(topic, (one) => readUsage(api, one))
+    const changes = step.action === 'keep' ? [] : changesOf(step, topic, declared.get(label)!, usage.queueKeep)
     planned.push({ ...step, effects: changes.flatMap((change) => planChange(change, usage, { isDryRun: true })) })
   }
   return planned
@@ -69,15 +72,20 @@ export function adviseForManifest(message: string): string {
   )
 }
 
-function readUsage(api: ApiClient, topic: Resource): Promise<Usage> {
-  return callWithRetries<Usage>(api, 'GET', `${apiPathOf(topic)}/uses`).catch((error: unknown) => {
+function readUsage(api: ApiClient, topic: Resource): Promise<TopicUsage> {
+  return callWithRetries<TopicUsage>(api, 'GET', `${apiPathOf(topic)}/uses`).catch((error: unknown) => {
     // Brokers before version 0.6.0 lack the route.
     if (error instanceof BrokerResponseError) return UNKNOWN_USAGE
     throw error
   })
 }
 
-function changesOf({ action, resource, current }: Step, existing: Resource, declared: Settings): Change[] {
+function changesOf(
+  { action, resource, current }: Step,
+  existing: Resource,
+  declared: Settings,
+  queueKeep?: 'both',
+): Change[] {
   const [before, topic] = [stateOf(existing, {}), stateOf(existing, declared)]
   const { kind, name: queue, settings } = resource
   if (kind === 'topic') {
@@ -86,32 +94,32 @@ function changesOf({ action, resource, current }: Step, existing: Resource, decl
       changes.push({ kind: growsInPlace(settings, existing.settings) ? 'grow' : 'resize', topic })
     return changes
   }
+  if (kind === 'webhook' && action !== 'delete') return [{ kind, topic, settings }]
   if (kind !== 'queue') return []
   if (action === 'delete') return [{ kind: 'delete-queue', topic, queue }]
   const startsLate = (settings['from'] ?? 'earliest') !== 'earliest'
-  return [
-    {
-      kind,
-      topic,
-      queue,
-      before: current && queueSettingsOf(current, settings),
-      after: queueSettingsOf(settings, current),
-      startsLate,
-    },
-  ]
+  const takesDefault = !topic.isSqs && groupOf(declared, 'config')!['keep'] === undefined
+  const update = { before: current && queueSettingsOf(current, settings), after: queueSettingsOf(settings, current) }
+  return [{ kind, topic: takesDefault ? { ...topic, queueKeep } : topic, queue, ...update, startsLate }]
 }
 
-function stateOf({ name, settings, inheritedConfig, isSqsQueue = false }: Resource, declared: Settings): TopicState {
+function stateOf(
+  { name, settings, inheritedConfig, isSqsQueue = false, partitions = [] }: Resource,
+  declared: Settings,
+): TopicState {
   const merged = { ...settings, ...declared }
+  const own = groupOf(merged, 'config')!
+  const { config } = resolveTopicConfig({ ...inheritedConfig, ...own })
+  const { sources } = resolveTopicConfig(own)
   return {
-    ...resolveTopicConfig({ ...inheritedConfig, ...groupOf(merged, 'config') }).config,
+    ...config,
+    minInSyncReplicas: effectiveMinInSyncReplicas({ config, sources }, partitions.at(0)?.replicas.length ?? 1),
     name,
     partitions: Number(merged['partitions']),
     replicationFactor: Number(merged['replicationFactor']),
     partitioner: merged['partitioner'] as TopicState['partitioner'],
     isSqs: isSqsQueue,
-    // `findWarnings` compares the minimum with the number of brokers.
-    inSyncReplicas: Infinity,
+    inSyncReplicas: countInSyncReplicas(partitions),
   }
 }
 
@@ -120,9 +128,7 @@ function queueSettingsOf(settings: Settings, other: Settings | null): QueueSetti
   const known = { ...settings }
   if (known['results'] === HIDDEN) known['results'] = other?.['results']
   const push = groupOf(groupOf(settings, 'push')?.['url'] === HIDDEN ? other : settings, 'push')
-  return {
-    ...DEFAULT_QUEUE_SETTINGS,
-    ...known,
-    push: push && { url: new URL(push['url'] as string).href },
-  } as QueueSettings
+  const headerNames: readonly string[] = Object.keys(groupOf(groupOf(settings, 'push'), 'headers') ?? {})
+  const target = push && { url: new URL(push['url'] as string).href, headerNames }
+  return { ...DEFAULT_QUEUE_SETTINGS, ...known, push: target } as QueueSettings
 }

@@ -7,6 +7,7 @@ import {
   type SettingTable,
 } from '../../../core/services/queues/index.ts'
 import { PutWebhookRequestSchema } from '../../frontends/api/webhooks/index.ts'
+import type { Topic } from '../../../../openapi/client/types.gen.ts'
 
 /** The kinds of resources, in the order in which they are created. */
 export const RESOURCE_KINDS = ['topic', 'queue', 'webhook', 'schedule'] as const
@@ -37,7 +38,10 @@ export interface Resource extends ResourceName {
   readonly isSqsQueue?: boolean
   /** True for a topic in a cluster on which a Kafka client has set `LogAppendTime`. */
   readonly usesAppendTime?: boolean
-  /** Set for a queue in a cluster. */
+  /** The replicas and offsets of a topic in a cluster. */
+  readonly partitions?: Topic['partitions']
+  /** These two are set for a queue in a cluster. */
+  readonly hasCompletedJobs?: boolean
   readonly isPaused?: boolean
 }
 

@@ -8,6 +8,7 @@ import {
   type PartitionChange,
   type PlanOptions,
   type QueueChange,
+  type WebhookChange,
 } from '../../../core/services/changes/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import type { Broker } from '../broker.ts'
@@ -33,12 +34,16 @@ export function planOptionsOf({ caller, topic, isDryRun }: ChangeRequest): PlanO
 export function planFor(
   { changes }: Broker,
   request: ChangeRequest,
-  change: PartitionChange | QueueChange,
+  change: PartitionChange | QueueChange | WebhookChange,
 ): Promise<Effect[]> {
   return changes.plan({ ...change, topic: changes.stateOf(request.topic) }, planOptionsOf(request))
 }
 
-export async function listUses({ changes }: Broker, caller: AuthenticatedCaller, topic: string): Promise<Usage> {
+export async function listUses(
+  { changes, queueKeep }: Broker,
+  caller: AuthenticatedCaller,
+  topic: string,
+): Promise<Usage> {
   const usage = await changes.survey.collect(topic)
   const hide = ({ kind, count, deletesDone, isKeyless }: Use): Use => ({
     kind,
@@ -46,7 +51,8 @@ export async function listUses({ changes }: Broker, caller: AuthenticatedCaller,
     deletesDone,
     isKeyless,
   })
-  return { ...usage, uses: usage.uses.map((use) => (maySee(caller, topic, use) ? use : hide(use))) }
+  const uses = usage.uses.map((use) => (maySee(caller, topic, use) ? use : hide(use)))
+  return { ...usage, uses, ...(queueKeep && { queueKeep }) }
 }
 
 /** Returns an effect that is known only once the change has been made. */

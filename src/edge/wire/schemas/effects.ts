@@ -59,6 +59,12 @@ export const TopicUsesSchema = z
               .describe(
                 'Upper bound of the stored, archived, delayed or unfinished records. At most 1 if the name is hidden.',
               ),
+            partitionBytes: z
+              .int()
+              .min(0)
+              .optional()
+              .describe('Size of the largest partition, if all records are local.'),
+            hasTags: z.boolean().optional().describe('Whether the queue selects its records by tag.'),
             deletesDone: z.boolean().optional().describe('Whether the queue has `deleteDone`.'),
             isKeyless: z.boolean().optional().describe('Whether it writes records that a compacted topic refuses.'),
             recordBytes: z.int().min(0).optional().describe('Size of the record of a schedule.'),
@@ -69,6 +75,7 @@ export const TopicUsesSchema = z
     isComplete: z
       .boolean()
       .describe('False if a broker did not respond in time, or the cluster is below feature level 10.'),
+    queueKeep: z.enum(['both']).optional().describe('The `keep` that a new queue gives a topic without that setting.'),
     hasKafkaListener: z.boolean().describe('Whether Kafka clients can connect to the cluster.'),
   })
   .openapi('TopicUses')

@@ -13,6 +13,7 @@ export interface Column {
 /** Values that differ from the default, each with the other settings under which it matters. */
 type Samples = Record<string, readonly (readonly [value: unknown, others?: object])[]>
 
+export const PUSH = { url: 'http://127.0.0.1/hook', headers: { authorization: 'secret' } }
 const COMPACTED = { cleanup: 'compact' }
 
 export const TOPIC_SAMPLES: Samples = {
@@ -84,6 +85,9 @@ export const OPERATION_COLUMNS: Record<string, Column> = {
 export const COLUMNS: Record<string, Column> = {
   ...OPERATION_COLUMNS,
   'set partitioner': { request: ['PATCH', '', { partitioner: 'murmur2' }] },
+  'remove the credential of a push queue': { request: ['PUT', '/queues/p', { push: { ...PUSH, headers: {} } }] },
+  'widen a push queue': { request: ['PUT', '/queues/p', { tags: [] }] },
+  'mistype a push queue': { request: ['PUT', '/queues/typo', { push: PUSH }] },
 }
 for (const [name, samples] of Object.entries(TOPIC_SAMPLES))
   for (const [value, others] of samples) {

@@ -26,13 +26,22 @@ test('every setting and every operation with a dry run has a column', () => {
 
 /** Harms that must be observed, so that a broken probe cannot pass for a kept promise. */
 const KNOWN_HARMS: Record<string, string[]> = {
-  'set cleanup=compact': ['keyed: deletes queue', 'sqs: stops sqs', 'dead-letters: stops dead-letters'],
+  'set cleanup=compact': [
+    'keyed: deletes queue',
+    'plain: deletes queue',
+    'sqs: stops sqs',
+    'dead-letters: stops dead-letters',
+  ],
   'set keyIndex=on': ['kafka: stops kafka', 'retries: stops retries'],
   'reset keyIndex=on': ['results: stops results'],
   'reset archive=copy': ['archive: deletes records'],
   'reset queue tags': ['keyed: exposes queue'],
   'reset queue order': ['keyed: reorders queue'],
   'set partitioner': ['keyed: reorders records'],
+  'remove the credential of a push queue': ['push: stops queue'],
+  'widen a push queue': ['push: exposes queue'],
+  'mistype a push queue': ['push: exposes queue'],
+  deleteQueue: ['plain: deletes records'],
   addPartitions: ['keyed: reorders records'],
 }
 

@@ -3,12 +3,13 @@
 import { spyOn } from 'bun:test'
 import { TOPIC_SETTINGS, type TopicConfigKey } from '../../../../src/core/cluster/metadata/index.ts'
 import type { Effect, Use } from '../../../../src/core/services/changes/index.ts'
-import { FrontEndRig } from '../front-end-rig.ts'
+import { declare, FrontEndRig } from '../front-end-rig.ts'
 import type { Column } from './changes.ts'
 import { type Row, ROWS } from './uses.ts'
 
 const READERS = ['none', 'finished', 'backlog'] as const
-type Readers = (typeof READERS)[number]
+/** The work of `idle` readers arrives after the change. With `two`, a second queue has `deleteDone`, and all have finished. */
+type Readers = (typeof READERS)[number] | 'idle' | 'two'
 
 /** Long enough for a segment to close, and for cleanup or the archive to take it. */
 const CLEANUP_MS = 35_000
@@ -58,7 +59,8 @@ class Cell {
     else this.#call('PUT', '', { partitions: 2 })
     this.#call('PATCH', '', { config: { segmentMs: 1_000, compactionLagMsMax: 1_000, ...row.config } })
     this.#cursor = this.#call('GET', '/records').cursor
-    if (!this.#call('POST', '/records', SEEDS).ok) this.faults.push('the first records were refused')
+    if (this.readers !== 'idle' && !this.#call('POST', '/records', SEEDS).ok)
+      this.faults.push('the first records were refused')
   }
 
   /** Gives the topic its readers and its use, and makes the change. */
@@ -73,7 +75,11 @@ class Cell {
     this.#stored = seedsOf(records)
     if (this.readers !== 'none') {
       this.#call('PUT', '/queues/q', { ...column.queue })
-      if (this.readers === 'finished') {
+      if (this.readers === 'two' && !('deleteDone' in { ...column.queue })) {
+        this.#call('PUT', '/queues/other', { deleteDone: true })
+        this.#call('POST', '/queues/other/receive?limit=100&ack=now&wait=20ms')
+      }
+      if (this.readers === 'finished' || this.readers === 'two') {
         this.#drain()
         this.#cursor = cursor
       }
@@ -85,12 +91,41 @@ class Cell {
     const before = state()
     const plan = this.#call(method, `${path}?dryRun=true`, body)
     if (state().some((part, i) => part !== before[i])) this.faults.push('the dry run changed something')
+    if (plan.ok) this.#compareWithApply(plan.effects)
     const result = this.#call(method, path, body)
     if (plan.ok !== result.ok) this.faults.push(`the dry run gave ${plan.code}, and the change ${result.code}`)
     if (plan.warnings?.some((text: string) => !result.warnings?.includes(text)))
       this.faults.push('the response lacks a warning')
     if (plan.effects?.some(({ code }: Effect) => code === 'uses-unknown')) this.faults.push('the uses are unknown')
     if (result.ok) this.effects = plan.effects
+    if (this.readers === 'idle' && method !== 'DELETE' && this.#call('POST', '/records', SEEDS).ok)
+      this.#stored = seedsOf(SEEDS)
+  }
+
+  #compareWithApply(expected: Effect[]): void {
+    const { rig, topic } = this
+    const [method, path, body = {}] = this.column.request
+    const queue = /^\/queues\/(\w+)(\/order)?$/.exec(path)?.[1]
+    const hasKafkaWriters = rig.broker.image.topicNamed(topic)!.config.kafkaProducers === 'on'
+    let edit: ReturnType<typeof declare>
+    if (method === 'PATCH') edit = declare('topic', topic, body)
+    else if (path === (hasKafkaWriters ? '/partitions' : '/resize'))
+      edit = declare('topic', topic, { partitions: body.count })
+    else if (queue === undefined) return
+    else edit = method === 'DELETE' ? (all) => all.filter(({ name }) => name !== queue) : declare('queue', queue, body)
+    const summarize = (effects: Effect[]): string =>
+      effects
+        .map(({ kind, code, subject }) => `${kind} ${code} ${subject.name ?? subject.kind}`)
+        .sort()
+        .join()
+    try {
+      const { effects, isChange } = rig.planManifest(topic, edit, { prune: true })
+      if (isChange && summarize(effects) !== summarize(expected))
+        this.faults.push(`apply lists [${summarize(effects)}], and the API [${summarize(expected)}]`)
+    } catch (error) {
+      // A manifest cannot express a state that contradicts itself.
+      if (!String(error).includes('cannot apply the file')) throw error
+    }
   }
 
   /** Finishes all jobs. Returns them by delivery, or null if the queue does not deliver. */
@@ -111,8 +146,9 @@ class Cell {
       isHarmed && this.harms.push({ kind, subjects })
     const stored = seedsOf(this.#call('GET', '/records').records)
     const isLost = this.#stored.some((value) => !stored.includes(value))
-    harm(isLost, 'deletes', 'records', 'archive')
-    harm(isLost && readers === 'backlog', 'deletes', 'group')
+    harm(isLost && readers !== 'idle', 'deletes', 'records', 'archive')
+    harm(isLost && readers === 'idle', 'deletes', 'queue')
+    harm(isLost && (readers === 'backlog' || readers === 'idle'), 'deletes', 'group')
     this.#checkSettings()
     if (readers !== 'none') {
       const { tags, order } = { ...this.column.queue } as { tags?: string[]; order?: string }
@@ -125,7 +161,11 @@ class Cell {
         'deletes',
         'queue',
       )
-      harm(readers === 'finished' && own.some((value) => jobs.includes(value)), 'repeats', 'queue')
+      harm(
+        (readers === 'finished' || readers === 'two') && own.some((value) => jobs.includes(value)),
+        'repeats',
+        'queue',
+      )
       harm(
         jobs.some((value) => !own.includes(value)),
         'exposes',
@@ -176,6 +216,8 @@ class Cell {
     if (
       harms.some(({ kind }) => kind === 'stops') &&
       !isGone &&
+      // Health waits for minutes before it reports an endpoint.
+      !effects!.some(({ code }) => code === 'push-credential-removed') &&
       !troubledTopics.has(topic) &&
       !troubledTopics.has(`${topic}-source`)
     )
@@ -198,6 +240,8 @@ export function runColumn(column: Column, turn: number): { faults: string[]; har
       (readers) => new Cell(rig, column, row, readers, name),
     ),
   )
+  for (const readers of ['idle', 'two'] as const)
+    cells.push(new Cell(rig, column, { subjects: [], setUp: () => ({}) }, readers, 'plain'))
   for (const cell of cells) cell.create()
   rig.pass(CLEANUP_MS)
   for (const cell of cells) cell.change()

@@ -2,6 +2,7 @@
 
 import type { Effect, Use } from '../../../../src/core/services/changes/index.ts'
 import type { FrontEndRig } from '../front-end-rig.ts'
+import { PUSH } from './changes.ts'
 
 /** Tells whether a promise holds, by the kind of harm that breaks it. It runs before and after the change. */
 type Probes = Partial<Record<Effect['kind'], () => boolean>>
@@ -120,6 +121,20 @@ export const ROWS: Record<string, Row> = {
     setUp(rig, topic) {
       const { url } = rig.http('PUT', `topics/${topic}/webhooks/w`, {})
       return { stops: () => rig.http('POST', url, { value }).ok }
+    },
+  },
+  push: {
+    subjects: ['queue', 'records'],
+    setUp(rig, topic) {
+      rig.http('PUT', `topics/${topic}/queues/p`, { tags: ['a'], push: PUSH })
+      const arrives = (tag: string): boolean => {
+        const written = write(rig, topic, { key: 'k', tags: [tag] }).partitions?.[0]
+        rig.pass(100)
+        return rig.pushed.some(
+          (one) => one.topic === topic && one.partition === written?.partition && one.offset === written.baseOffset,
+        )
+      }
+      return { stops: () => arrives('a'), exposes: () => !arrives('b') }
     },
   },
   schedule: {

@@ -17,7 +17,10 @@ export interface ReplicaProgress {
 }
 
 /** Whether the topic has queues, and all of them have `deleteDone`. */
-export function allDeleteDone({ queueCount, deletingCount }: ReaderProgress): boolean {
+export function allDeleteDone({
+  queueCount,
+  deletingCount,
+}: Pick<ReaderProgress, 'queueCount' | 'deletingCount'>): boolean {
   return queueCount > 0 && deletingCount === queueCount
 }
 

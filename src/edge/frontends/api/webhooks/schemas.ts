@@ -9,6 +9,7 @@ import {
   WEBHOOK_TEXT_CHARS_MAX,
 } from '../../../../core/cluster/metadata/index.ts'
 import { WEBHOOK_WARNING_CODES } from '../../../../core/health/index.ts'
+import { PLAN_FIELDS } from '../../../wire/index.ts'
 
 const Scheme = z.enum(WEBHOOK_SCHEMES).describe('The signature scheme of the sender.')
 const HeaderName = z.string().regex(/^[A-Za-z0-9_-]{1,64}$/, 'must be an HTTP header name')
@@ -120,6 +121,8 @@ export const WebhookSchema = z
       .describe(
         'Time until which an earlier URL is valid, in Unix milliseconds. Null if only the current URL is valid.',
       ),
+    effects: PLAN_FIELDS.effects,
+    warnings: PLAN_FIELDS.warnings,
   })
   .openapi('Webhook')
 

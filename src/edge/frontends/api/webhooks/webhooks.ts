@@ -26,6 +26,7 @@ import {
   parseJsonWithSchema,
   Problem,
   refusalToProblem,
+  planFields,
 } from '../../../wire/index.ts'
 import { awaitAccessPropagation } from '../admin/index.ts'
 import { mayCarryCredential } from './delivery-record.ts'
@@ -40,7 +41,7 @@ import {
 } from './schemas.ts'
 import { decodeStandardWebhooksSecret } from './signatures.ts'
 import { generateUrlSecret, hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
-import { settingsOfWebhook } from '../../../operations/index.ts'
+import { settingsOfWebhook, planFor } from '../../../operations/index.ts'
 
 const PATH = '/v1/topics/{topic}/webhooks/{webhook}'
 const CHANGE_PROBLEMS = ['invalid', 'unknown-topic', 'operation-conflict', 'outcome-unknown'] as const
@@ -141,7 +142,8 @@ async function putWebhook(
   const webhook = await submit(path, { kind: 'put-webhook', topic, name, by: caller.principal, hash, settings })
   if (webhook instanceof Response) return webhook
   watch?.claim(settingsOfWebhook(webhook.settings))
-  const view = toView(topic, webhook, path.broker.nowMs())
+  const effects = await planFor(path.broker, { caller, topic, isDryRun: false }, { kind: 'webhook', settings })
+  const view = { ...toView(topic, webhook, path.broker.nowMs()), ...planFields(effects, false) }
   if (webhook.urls[0].hash === hash) return jsonResponse({ ...view, url: WEBHOOK_PATH_PREFIX + secret }, 201)
   return (await awaitAccessPropagation(path, caller)) ?? jsonResponse(view)
 }
