@@ -506,8 +506,8 @@ export const HEALTH_FINDING_CATALOGUE = {
     severity: 'notice',
     scope: 'topic',
     means:
-      'In the last hour, a Kafka or SQS client made a change that may delete or stop the work of others. Those ' +
-      'protocols cannot return a warning.',
+      'In the last hour, a change was made that may delete or stop the work of others, and no response could warn of it. ' +
+      'It came from a Kafka or SQS client, or from a restart with other `--topic-defaults`.',
     doNext: 'Run `naru topic describe TOPIC` to see who uses the topic. Undo the change if it was not intended.',
     prevent: 'Try a change with `--dry-run` on the command line first.',
   },

@@ -21,10 +21,7 @@ export async function collectStoppageFindings(broker: Broker): Promise<HealthFin
     for (const topic of Object.values(retryTopicsOf(name))) add(retryFinding(broker, name, topic))
   })
   for (const { kind, topic, why } of broker.changes.troubles.list(broker.image, broker.monotonicMs())) {
-    const what =
-      kind === 'writes-refused'
-        ? `Topic ${topic} keeps refusing writes (${why})`
-        : `A Kafka or SQS client has changed topic ${topic}. ${why.slice(0, -1)}`
+    const what = kind === 'writes-refused' ? `Topic ${topic} keeps refusing writes (${why})` : why.slice(0, -1)
     add({ code: kind, subject: { topic }, what })
   }
   return [...findings.values()]

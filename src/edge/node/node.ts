@@ -72,7 +72,7 @@ import { BUILD_INFO, formatChangedSettings, redactUrl } from './settings.ts'
 import { notifyServiceManager } from './service-manager.ts'
 import { StopSignals } from './stop-signals.ts'
 import { WebSocketRouter } from './websocket-router.ts'
-import { parseTopicDefaults } from './topic-defaults.ts'
+import { parseTopicDefaults, reportChangedDefaults, TOPIC_DEFAULTS_FILE } from './topic-defaults.ts'
 import { watchShutdown } from './shutdown-watchdog.ts'
 import { limits, WeightedSemaphore } from '../../core/foundation/base/index.ts'
 
@@ -89,7 +89,7 @@ const PUSH_REQUEST_DRAIN_MS_MAX = 2_000
 const NETWORK_NOT_UP_CODES: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'EAGAIN', 'ENOTFOUND'])
 /** The memory for Kafka responses, relative to that for HTTP responses. */
 const KAFKA_RESPONSE_SHARE = 1 / 4
-const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, ...ADDRESS_BOOK_FILES]
+const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, TOPIC_DEFAULTS_FILE, ...ADDRESS_BOOK_FILES]
 
 /**
  * Throws if an environment variable enables Bun's debugger, which is available even in compiled executables. This
@@ -319,6 +319,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     )
     for (const [field, port] of kafka?.ports ?? [])
       events.info('kafka-listening', { port, advertised: kafkaAddresses[field] ?? null })
+    await reportChangedDefaults(broker, config)
     events.info('listening', { url: server.url, port: server.port })
     void restrictPartitionFiles(systemClock)
     events.info('stopping', { signal: await signal })

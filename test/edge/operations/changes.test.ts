@@ -60,16 +60,19 @@ test('a plan and the list of uses omit the names that a key may not see', () => 
   expect(rig.http('DELETE', 'topics/t?dryRun=true').code).toBe('not-allowed')
 })
 
-test('compaction that a Kafka client turns on while jobs wait is logged and reported until it is undone', () => {
+test('compaction that a Kafka client turns on while jobs wait is logged and reported for an hour', () => {
   const configs = [{ name: 'cleanup.policy', value: 'compact' }]
   rig.send('IncrementalAlterConfigs', { resources: [{ resourceType: 2, resourceName: 't', configs }] })
   expect(rig.complaints).toContain('harmful-change')
+  rig.write('t', [{ key: 'k', value: 'a' }])
   expect(health()).toMatchObject({
     status: 'ok',
     notices: [{ code: 'harmful-change', what: expect.stringContaining('keep=both') }],
   })
-  alter({ cleanup: 'delete' })
-  expect(health().notices).toBeUndefined()
+  const { image, changes } = rig.broker
+  const countAfter = (minutes: number) =>
+    [...changes.troubles.list(image, rig.broker.monotonicMs() + minutes * 60_000)].length
+  expect([countAfter(59), countAfter(60)]).toEqual([1, 0])
 })
 
 test('indexing a topic that Kafka clients write names the partitioner of its keys', () => {

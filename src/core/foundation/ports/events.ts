@@ -123,7 +123,8 @@ export const LOG_EVENT_CATALOGUE = {
     'topic why',
   ),
   'harmful-change': warn(
-    'A change to a topic may delete, stop or reorder work, and the Kafka or SQS client that made it could not be warned.',
+    'A change to a topic may delete, stop or reorder work, and no response could warn of it. It came from a Kafka ' +
+      'or SQS client, or from a restart with other --topic-defaults.',
     'topic why',
   ),
   'write-refused': info(

@@ -18,6 +18,7 @@ import { type TopicState, countInSyncReplicas } from './topic-harms.ts'
 import { TopicTroubles } from './troubles.ts'
 import { UseSurvey, type UseSurveyContext } from './use-survey.ts'
 import { detectPartitioner } from './partitioner-detection.ts'
+import { forEachTimeSliced, isInternalName } from '../../foundation/base/index.ts'
 
 /** How long a plan waits for the latest metadata. */
 const CATCH_UP_TIMEOUT_MS = 300
@@ -90,19 +91,48 @@ export class ChangeService {
   }
 
   /** Logs the harmful effects of a change whose client cannot be told, and adds them to the health report. */
-  report(name: string, effects: readonly Effect[]): void {
+  report(name: string, effects: readonly Effect[], cause = 'A Kafka or SQS client'): void {
     const { image, events, timers } = this.#context
     const harmful = effects.filter(({ kind }) => kind !== 'note')
     for (const { message } of harmful) events.warn('harmful-change', { topic: name, why: message })
     const known = harmful.find(({ subject }) => subject.kind !== 'topic')
     const topic = image().topicNamed(name)
     if (known !== undefined && topic !== null)
-      this.troubles.note('harmful-change', topic, known.message, timers.nowMs())
+      this.troubles.note(
+        'harmful-change',
+        topic,
+        `${cause} has changed topic ${name}. ${known.message}`,
+        timers.nowMs(),
+      )
+  }
+
+  /** Reports the topics that lose records because the broker has started with other defaults than `previous`. */
+  async reportDefaults(previous: TopicDefaults['config']): Promise<void> {
+    const { image, clock, topicDefaults } = this.#context
+    // Cleanup may have run already, so a survey could miss the records.
+    const usage = {
+      uses: [{ kind: 'records' }, { kind: 'archive' }],
+      isComplete: true,
+      hasKafkaListener: false,
+    } as const
+    await forEachTimeSliced(clock, image().topics(), (one) => {
+      if (isInternalName(one.name)) return
+      const [topic, after] = [previous, topicDefaults.config].map((config) =>
+        this.stateOf(one.name, one, { ...topicDefaults, config }),
+      )
+      const losses = planChange({ kind: 'settings', topic, after }, usage, { isDryRun: true }).filter(
+        ({ kind }) => kind === 'deletes',
+      )
+      this.report(one.name, losses, 'A restart with other --topic-defaults')
+    })
   }
 
   /** A topic that does not exist has the default settings. */
-  stateOf(name: string, topic: TopicImage | null = this.#context.image().topicNamed(name)): TopicState {
-    const { topicDefaults } = this.#context
+  stateOf(
+    name: string,
+    topic: TopicImage | null = this.#context.image().topicNamed(name),
+    topicDefaults = this.#context.topicDefaults,
+  ): TopicState {
     const resolved = resolveTopicConfig(topic?.config ?? {}, topicDefaults.config)
     return {
       ...resolved.config,

@@ -14,7 +14,7 @@ type TroubleKind = keyof typeof KINDS
 interface Trouble {
   readonly kind: TroubleKind
   readonly topicId: TopicId
-  /** A change to the settings ends the trouble. */
+  /** A change to the settings ends `writes-refused`, but does not undo the harm of an earlier change. */
   readonly config: TopicImage['config']
   readonly why: string
   readonly count: number
@@ -34,7 +34,8 @@ export class TopicTroubles {
   *list(image: ClusterImage, nowMs: number): Iterable<{ kind: TroubleKind; topic: string; why: string }> {
     for (const [key, { kind, topicId, config, why, count, atMs }] of this.#entries) {
       const topic = image.topicById(topicId)
-      if (topic?.config !== config || nowMs - atMs > KINDS[kind].lastsMs) this.#entries.delete(key)
+      const isResolved = kind === 'writes-refused' && topic?.config !== config
+      if (topic === null || isResolved || nowMs - atMs > KINDS[kind].lastsMs) this.#entries.delete(key)
       else if (count >= KINDS[kind].countMin) yield { kind, topic: topic.name, why }
     }
   }

@@ -1,0 +1,33 @@
+// Restarts a broker with other topic defaults.
+
+import { afterAll, expect, test } from 'bun:test'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+
+const { folder, remove } = createScratchFolder('defaults')
+afterAll(remove)
+
+test('a restart with a shorter default retention is reported once, for the topics that inherit it', async () => {
+  const reports = []
+  for (const retentionMs of [86_400_000, 3_600_000, 3_600_000]) {
+    const broker = await BrokerProcess.start({
+      data: folder,
+      flags: ['--topic-defaults', `retentionMs=${retentionMs}`],
+    })
+    try {
+      await broker.call('PUT', '/v1/topics/inherits')
+      await broker.call('PUT', '/v1/topics/own', { config: { retentionMs: 86_400_000 } })
+      const health = JSON.stringify(await broker.call('GET', '/v1/health'))
+      reports.push([
+        broker.output.includes('harmful-change'),
+        health.match(/(?<=--topic-defaults has changed topic )\w+/g),
+      ])
+    } finally {
+      await broker.kill()
+    }
+  }
+  expect(reports).toEqual([
+    [false, null],
+    [true, ['inherits']],
+    [false, null],
+  ])
+})
