@@ -75,7 +75,7 @@ export function renderTopicAndQueueSettingsPage(): string {
         ['A terminal without `--strict`', 'Prints the effects first, and continues'],
         ['The console', 'Shows the harmful effects and asks'],
         [
-          'Kafka and SQS',
+          'Kafka, SQS, and a restart with other `--topic-defaults`',
           'The broker logs `harmful-change`. If a known use is affected, the health report has that notice for an hour',
         ],
         [
@@ -88,7 +88,8 @@ export function renderTopicAndQueueSettingsPage(): string {
       '`retire`, `trim` and `delete`, and the `naru queue` commands `create`, `order`, `push`, `stop-push`, `purge` and ' +
       '`delete`. **They do not guard any other command.** The commands for groups, keys, schedules and webhooks, and ' +
       '`naru queue discard`, behave the same with and without `NARU_STRICT`.',
-    'Names that the caller may not list are omitted. If a broker does not answer in time, or the cluster is below feature ' +
+    'An idle queue or group counts as a use, because its work can arrive after the change. ' +
+      'Names that the caller may not list are omitted. If a broker does not answer in time, or the cluster is below feature ' +
       'level 10, the plan has the effect `uses-unknown`. A dry run does not check capacity limits.',
   )
 }

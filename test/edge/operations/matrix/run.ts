@@ -6,6 +6,7 @@ import type { Effect, Use } from '../../../../src/core/services/changes/index.ts
 import { declare, FrontEndRig } from '../front-end-rig.ts'
 import type { Column } from './changes.ts'
 import { type Row, ROWS } from './uses.ts'
+import { collectStoppageFindings } from '../../../../src/core/health/stoppage-findings.ts'
 
 const READERS = ['none', 'finished', 'backlog'] as const
 /** The work of `idle` readers arrives after the change. With `two`, a second queue has `deleteDone`, and all have finished. */
@@ -188,6 +189,8 @@ class Cell {
     if (method !== 'PATCH' && !path.startsWith('/queues/q')) return
     const view = this.#call('GET', method === 'PATCH' ? '' : '/queues/q')
     for (const [name, value] of Object.entries(body.config ?? body)) {
+      // Only an explicit `off` removes the protection.
+      if (name === 'protected' && value === null) continue
       const shown = view.config?.[name]?.value ?? view[name]
       const wanted = value ?? TOPIC_SETTINGS[name as TopicConfigKey]?.default ?? null
       if (!Bun.deepEquals(shown, wanted)) this.faults.push(`${name} is ${shown}`)
@@ -251,7 +254,11 @@ export function runColumn(column: Column, turn: number): { faults: string[]; har
   for (const cell of changed) cell.observe()
   const hasStopped = changed.some(({ harms }) => harms.some(({ kind }) => kind === 'stops'))
   const { findings = [], notices = [] } = hasStopped ? rig.http('GET', 'health') : {}
-  const stoppages = [...findings, ...notices].filter(({ what }) => /refus|reject|cannot|dropped/.test(what))
+  // The report lists fewer findings of one kind than a column has cells.
+  const unlisted = hasStopped ? rig.run(collectStoppageFindings(rig.broker)) : []
+  const stoppages = [...findings, ...notices, ...unlisted].filter(({ what }) =>
+    /refus|reject|cannot|dropped/.test(what),
+  )
   for (const cell of changed) cell.judge(new Set(stoppages.map(({ subject }) => subject.topic)))
   return {
     faults: [...rig.halts, ...cells.flatMap(({ topic, faults }) => faults.map((fault) => `${topic}: ${fault}`))],

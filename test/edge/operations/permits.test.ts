@@ -155,7 +155,10 @@ interface Wait {
 const get = (path: string, needs: Need[] = ['read'], accept = '*/*'): Wait => ({
   needs,
   takesTickets: true,
-  open: (world) => world.follow(world.send('GET', world.ticket ? `${path}&ticket=${world.ticket}` : path, undefined, world.key, { accept })),
+  open: (world) =>
+    world.follow(
+      world.send('GET', world.ticket ? `${path}&ticket=${world.ticket}` : path, undefined, world.key, { accept }),
+    ),
 })
 const receive = (query: string): Wait => ({
   needs: ['read', 'consume'],
