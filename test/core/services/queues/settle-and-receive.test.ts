@@ -63,3 +63,15 @@ test.each([false, true])('the lease starts after a slow sync on the only replica
   expect(rig.settle(decodeDelivery(result), { kind: 'extend', leaseMs: 9_000 })).toEqual([])
   expect(rig.receive()).toEqual([])
 })
+
+test('a receive that acknowledges on delivery takes nothing if the earlier acknowledgement fails late', () => {
+  const { rig } = start(1)
+  const { queues } = rig.add(1, () => 'other').broker
+  queues.settle = (_, onApplied) => {
+    onApplied?.()
+    return new Promise((resolve) => rig.clock.after(100, () => resolve({ kind: 'unknown-outcome' })))
+  }
+  const request = { recordsMax: 1, bytesMax: 999, isDone: true, deadlineMs: Infinity, onPark() {} }
+  const result = rig.run(queues.settleAndReceive({ ...JOBS_QUEUE, receipts: [], settlement: { kind: 'ack' } }, request))
+  expect([result, rig.receive()]).toMatchObject([{ kind: 'unknown-outcome' }, [{ value: 'other' }]])
+})
