@@ -64,6 +64,33 @@ test.each(FRONT_ENDS.filter(({ transport }) => transport === 'sqs' || transport 
   },
 )
 
+test('while a broker hangs, --strict stops a minInSyncReplicas that the others cannot meet', async () => {
+  const server = ['--strict', '--server', cluster.urlOf(1)]
+  const input = 'topics: {t: {config: {minInSyncReplicas: 3}}}'
+  const hasReplicas = (count: number) => async () => {
+    const view = await cluster
+      .broker(1)
+      .call<{ partitions: { isr: number[] }[] }>('GET', '/v1/topics/t')
+      .catch(() => null)
+    return view?.partitions.every(({ isr }) => isr.length === count) === true
+  }
+  process.kill(cluster.broker(3).pid, 'SIGSTOP')
+  try {
+    await waitUntil(hasReplicas(2))
+    for (const command of [
+      ['apply', '-'],
+      ['topic', 'alter', 't', '--config', 'minInSyncReplicas=3'],
+    ])
+      expect(await runCli([...command, ...server], { input })).toMatchObject({
+        code: 1,
+        err: expect.stringContaining('fail until 3 replicas'),
+      })
+  } finally {
+    process.kill(cluster.broker(3).pid, 'SIGCONT')
+  }
+  await waitUntil(hasReplicas(3))
+})
+
 test('a dry run answers within two seconds with 1,000 queues, and while any one broker hangs', async () => {
   for (let i = 0; i < 1_000; i += 20)
     await Promise.all(Array.from({ length: 20 }, (_, j) => call(1, 'PUT', `topics/t/queues/q${i + j}`)))

@@ -60,9 +60,8 @@ async function collect(
   const [keyFile, auditFile, key] = [join(folder, 'key'), join(folder, 'audit'), generateApiKey(randomFillSync)]
   writeFileSync(keyFile, key, { mode: 0o600 })
   const flags = ['--admin-key-file', keyFile, '--audit-file', auditFile, '--kafka-port', '0']
-  const broker = cleanup.adopt(
-    await BrokerProcess.start({ binary, data: join(folder, 'data'), flags }),
-    async (one) => void (await one.kill()),
+  const broker = cleanup.adopt(await BrokerProcess.start({ binary, data: join(folder, 'data'), flags }), (one) =>
+    one.kill(),
   )
   const call = async (method: string, path: string, body?: object) =>
     JSON.parse(await (await request({ broker, key }, method, path, body)).text())

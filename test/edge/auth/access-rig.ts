@@ -44,7 +44,7 @@ export async function createIssuer() {
   return {
     keySet,
     configure,
-    open(fields?: object, warn = (..._: unknown[]): void => {}): JwtVerifier {
+    open(fields?: object, warn: (event: string, fields: unknown) => void = () => {}): JwtVerifier {
       configure(fields)
       return new JwtVerifier(path, { warn })
     },

@@ -15,6 +15,7 @@ import { createPush, createTestApp, withContentLength } from '../../conformance/
 import { fetchRequest, type WireClient } from '../../support/kafka/wire-client.ts'
 import { KafkaRig, override } from '../frontends/kafka/kafka-rig.ts'
 import { FakeSocket } from '../frontends/subscriptions/push-rig.ts'
+import { RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
 
 const LATE = 'written-after-the-loss'
 const GRANTS = {
@@ -201,6 +202,17 @@ const WAITS: Record<string, Wait> = {
   fetchTopics: get('records?topics=t,second&wait=20s', ['read', 'readSecond']),
   stream: get('topics/t/records/stream?from=earliest'),
   streamTopics: get('records/stream?topics=t,second', ['read', 'readSecond']),
+  search: {
+    needs: ['readSecond'],
+    open(world) {
+      const [session, value] = [world.rig.open('second'), Buffer.alloc(50_000, 'x')]
+      for (let i = 0; i < 40; i++) session.add(Object.assign(new RecordFieldSpans(), { value, valueEnd: value.length }))
+      world.rig.run(session.finish())
+      // The search stalls until its client begins to read.
+      const response = world.send('GET', 'topics/second/search?contains=x&from=earliest')
+      return world.follow(new Promise((resolve) => (world.proceed = () => resolve(response))))
+    },
+  },
   getKeyValue: get('topics/kv/keys/k?wait=20s'),
   receive: receive(''),
   'receive at most once': receive('&ack=now'),
@@ -323,11 +335,10 @@ test('the table has every HTTP operation that waits or streams', async () => {
       isStream ||
       paths[path]?.[method.toLowerCase()]?.parameters?.some(({ name }: { name: string }) => name === 'wait'),
   )
-  // The end of a transaction is decided before its wait. A search never waits for new records.
+  // The end of a transaction is decided before its wait.
   expect(waiting.flatMap(({ operation }) => operation?.id ?? []).filter((id) => !(id in WAITS))).toEqual([
     'commitTransaction',
     'abortTransaction',
-    'search',
   ])
 })
 

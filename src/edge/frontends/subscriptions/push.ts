@@ -216,13 +216,16 @@ export class PushServer {
         ? deniedAtStart
         : toStreamResponse(this.#createErrorStream(deniedAtStart))
     }
-    let release = (): void => {}
     const stream: PushEventStream = new PushEventStream(this.#context, permit.caller.allowance, () => {
       release()
       this.#onStreamEnded(stream)
       onEnd()
     })
-    release = permit.hold(() => stream.endWith(permit.denial!))
+    const release = permit.hold(() => {
+      // If the permit has just ended, the stream must be registered before it ends.
+      const problem = permit.denial!
+      queueMicrotask(() => stream.endWith(problem))
+    })
     this.#streams.add(stream)
     this.#context.pulse.start()
     const subscription = createSubscription(this.#context, stream, { name: '', credit: null }, pushRequest, opened)
