@@ -319,7 +319,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     )
     for (const [field, port] of kafka?.ports ?? [])
       events.info('kafka-listening', { port, advertised: kafkaAddresses[field] ?? null })
-    await reportChangedDefaults(broker, config)
+    void reportChangedDefaults(broker, config)
     events.info('listening', { url: server.url, port: server.port })
     void restrictPartitionFiles(systemClock)
     events.info('stopping', { signal: await signal })

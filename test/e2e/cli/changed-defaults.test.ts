@@ -1,7 +1,7 @@
 // Restarts a broker with other topic defaults.
 
 import { afterAll, expect, test } from 'bun:test'
-import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('defaults')
 afterAll(remove)
@@ -14,9 +14,18 @@ test('a restart with a shorter default retention is reported once, for the topic
       flags: ['--topic-defaults', `retentionMs=${retentionMs}`],
     })
     try {
+      const stored = () =>
+        Bun.file(`${folder}/topic-defaults.json`)
+          .json()
+          .catch(() => ({}))
+      await waitUntil(async () => (await stored()).retentionMs === retentionMs)
       await broker.call('PUT', '/v1/topics/inherits')
       await broker.call('PUT', '/v1/topics/own', { config: { retentionMs: 86_400_000 } })
-      const health = JSON.stringify(await broker.call('GET', '/v1/health'))
+      let health = ''
+      await waitUntil(async () => {
+        health = JSON.stringify(await broker.call('GET', '/v1/health'))
+        return health.includes('harmful-change') === broker.output.includes('harmful-change')
+      })
       reports.push([
         broker.output.includes('harmful-change'),
         health.match(/(?<=--topic-defaults has changed topic )\w+/g),

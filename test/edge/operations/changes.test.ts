@@ -342,3 +342,19 @@ test('the plan of a purge counts the jobs for a caller who may see them', () => 
   rig.serve([{ actions: ['alter'], topics: ['t'] }])
   expect(plan()).not.toContain('4')
 })
+
+test('each step of a manifest sees the queues that the earlier steps leave', () => {
+  const prune = (added: string) => (all: Parameters<ReturnType<typeof declare>>[0]) =>
+    declare('queue', added, {})(all).filter(({ name }) => name !== 'q' && name !== 'second')
+  rig.http('PUT', 'topics/t/queues/deleting', { deleteDone: true })
+  expect(harmsOf(rig.planManifest('t', prune('new'), { prune: true }))).not.toContain('deletes finished-records')
+  rig.http('PUT', 'topics/t/queues/second')
+  expect(harmsOf(rig.planManifest('t', prune('deleting'), { prune: true }))).toContain('deletes finished-records')
+})
+
+test('removing an ordinary push header or replacing a credential is harmless', () => {
+  const put = (headers: object) =>
+    harmsOf(rig.http('PUT', 'topics/t/queues/p', { push: { url: 'http://127.0.0.1/', headers } }))
+  put({ Authorization: 'a', 'X-Routing-Key': 'b' })
+  expect([put({ 'X-Api-Key': 'a' }), put({})]).toEqual([[], ['stops push-credential-removed']])
+})

@@ -18,7 +18,7 @@ import { type TopicState, countInSyncReplicas } from './topic-harms.ts'
 import { TopicTroubles } from './troubles.ts'
 import { UseSurvey, type UseSurveyContext } from './use-survey.ts'
 import { detectPartitioner } from './partitioner-detection.ts'
-import { forEachTimeSliced, isInternalName } from '../../foundation/base/index.ts'
+import { isInternalName, yieldToEventLoop } from '../../foundation/base/index.ts'
 
 /** How long a plan waits for the latest metadata. */
 const CATCH_UP_TIMEOUT_MS = 300
@@ -109,22 +109,22 @@ export class ChangeService {
   /** Reports the topics that lose records because the broker has started with other defaults than `previous`. */
   async reportDefaults(previous: TopicDefaults['config']): Promise<void> {
     const { image, clock, topicDefaults } = this.#context
-    // Cleanup may have run already, so a survey could miss the records.
-    const usage = {
-      uses: [{ kind: 'records' }, { kind: 'archive' }],
-      isComplete: true,
-      hasKafkaListener: false,
-    } as const
-    await forEachTimeSliced(clock, image().topics(), (one) => {
-      if (isInternalName(one.name)) return
+    for (const one of image().topics()) {
+      await yieldToEventLoop(clock)
       const [topic, after] = [previous, topicDefaults.config].map((config) =>
         this.stateOf(one.name, one, { ...topicDefaults, config }),
       )
-      const losses = planChange({ kind: 'settings', topic, after }, usage, { isDryRun: true }).filter(
+      const [change, options] = [{ kind: 'settings', topic, after } as const, { isDryRun: true, maySee: () => false }]
+      if (isInternalName(one.name) || !needsSurvey(change, options)) continue
+      const usage = await this.survey.collect(one.name)
+      // Cleanup may have emptied the topic already.
+      const emptied = { kind: 'records', partitionBytes: usage.isComplete ? 0 : Infinity } as const
+      const uses = usage.uses.some(({ kind }) => kind === 'records') ? usage.uses : [emptied, ...usage.uses]
+      const losses = planChange(change, { ...usage, uses, isComplete: true }, options).filter(
         ({ kind }) => kind === 'deletes',
       )
       this.report(one.name, losses, 'A restart with other --topic-defaults')
-    })
+    }
   }
 
   /** A topic that does not exist has the default settings. */

@@ -32,7 +32,7 @@ export type QueueChange =
 
 type Rule = (before: QueueSettings, after: QueueSettings, topic: TopicState, queue: string) => Iterable<Harm>
 
-const CREDENTIAL_HEADER = /auth|key|token|secret|password|signature|cookie/
+const CREDENTIAL_HEADER = /authorization|\bauth\b|(api|access|functions|subscription)-?key|token|secret|password|cookie/
 
 const RULES: RuleTable<QueueSettings, Rule> = {
   tags: [filtering],
@@ -298,9 +298,12 @@ function* pushing({ push: before }: QueueSettings, { push: after }: QueueSetting
   if (after === null) return yield implied('stops', 'push-off', 'Pushing stops, and the signing secret is deleted.')
   if (before === null || pushOrigin(before.url) !== pushOrigin(after.url))
     yield implied('exposes', 'push-moved', `The jobs of the queue are sent to ${pushOrigin(after.url)}.`)
-  const removed =
-    before?.headerNames.filter((name) => CREDENTIAL_HEADER.test(name) && !after.headerNames.includes(name)) ?? []
-  if (removed.length > 0)
+  const [had, has] = [before, after].map(
+    (push) => push?.headerNames.filter((name) => CREDENTIAL_HEADER.test(name)) ?? [],
+  )
+  const removed = had.filter((name) => !has.includes(name))
+  // Replacing one credential with another is deliberate.
+  if (has.length < had.length)
     yield {
       kind: 'stops',
       code: 'push-credential-removed',

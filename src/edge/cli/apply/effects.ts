@@ -27,7 +27,7 @@ export async function addEffects(
 ): Promise<Step[]> {
   const existing = new Map(cluster.map((resource) => [labelOf(resource), resource]))
   const declared = new Map(steps.map(({ resource }) => [labelOf(resource), resource.settings]))
-  const usages = new Map<Resource, Promise<TopicUsage>>()
+  const usages = new Map<Resource, TopicUsage>()
   const planned: Step[] = []
   for (const step of steps) {
     const label = `topic ${step.resource.topic}`
@@ -36,12 +36,25 @@ export async function addEffects(
       planned.push({ ...step, effects: await planOnNewTopic(api, step, declared.get(label)!) })
       continue
     }
-    const usage: TopicUsage =
-      step.action === 'keep' ? UNKNOWN_USAGE : await usages.getOrInsertComputed(topic, (one) => readUsage(api, one))
-    const changes = step.action === 'keep' ? [] : changesOf(step, topic, declared.get(label)!, usage.queueKeep)
+    if (step.action === 'keep') {
+      planned.push(step)
+      continue
+    }
+    const usage = usages.get(topic) ?? (await readUsage(api, topic))
+    const changes = changesOf(step, topic, declared.get(label)!, usage.queueKeep)
     planned.push({ ...step, effects: changes.flatMap((change) => planChange(change, usage, { isDryRun: true })) })
+    usages.set(topic, { ...usage, uses: usesAfter(step, usage.uses) })
   }
   return planned
+}
+
+function usesAfter({ action, resource: { kind, name, settings } }: Step, uses: Usage['uses']): Usage['uses'] {
+  if (kind !== 'queue') return uses
+  const old = uses.find((use) => use.kind === kind && use.name === name)
+  const others = uses.filter((use) => use !== old)
+  return action === 'delete'
+    ? others
+    : [...others, { ...old, kind, name, deletesDone: settings['deleteDone'] === true }]
 }
 
 /** The broker's defaults are unknown here, so the notes that depend on them are left to the responses. */
