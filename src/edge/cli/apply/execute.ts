@@ -17,6 +17,7 @@ import {
   type Settings,
   growsInPlace,
 } from './resources.ts'
+import type { PlanView } from '../../wire/index.ts'
 
 export interface ExecuteOptions {
   /** The folder for new webhook URLs and push signing secrets. Without it, they are discarded. */
@@ -26,7 +27,7 @@ export interface ExecuteOptions {
 
 type Request = readonly [method: string, path: string, body?: Settings]
 
-interface Reply {
+interface Reply extends Pick<PlanView, 'effects'> {
   readonly url?: string
   readonly push?: { readonly secret?: string }
   readonly warnings?: readonly (string | { readonly detail: string })[]
@@ -47,8 +48,10 @@ export async function executePlan(api: ApiClient, steps: readonly Step[], option
       for (const request of requestsOf(step)) {
         const reply = await callWithRetries<Reply>(api, ...request)
         if (request[0] === 'PUT' && generatesSecret(step)) saveSecret(step, reply.url ?? reply.push?.secret, options)
+        // The plan has checked the earlier queues. A queue that is declared beside tagged ones is no mistyped name.
+        const expected = reply.effects?.find(({ code }) => code === 'push-unfiltered')?.message
         for (const warning of reply.warnings ?? [])
-          onWarning(`${label}: ${typeof warning === 'string' ? warning : warning.detail}`)
+          if (warning !== expected) onWarning(`${label}: ${typeof warning === 'string' ? warning : warning.detail}`)
       }
     } catch (error) {
       if (
