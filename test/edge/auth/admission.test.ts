@@ -34,6 +34,12 @@ import { findSqsRoute } from '../../../src/edge/server/sqs-routes.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
 import { createScratchFolder } from '../../support/broker-process.ts'
 import { AccessRig, createIssuer, READ_WRITE, SCOPE } from './access-rig.ts'
+import {
+  addCorsHeaders,
+  allowCorsCredentialsForProduce,
+  corsPreflightResponse,
+  isCorsPreflight,
+} from '../../../src/edge/server/admission/cors.ts'
 
 const issuer = await createIssuer()
 const router = new Router(routes)
@@ -466,4 +472,35 @@ test('only an EventSource gets a temporary error as a stream, which tells it whe
   expect(responses.map(({ status }) => status)).toEqual([200, 200, 403, 429, 429])
   expect(responses[0].headers.toJSON()).toMatchObject({ 'content-type': 'text/event-stream', 'retry-after': '70' })
   expect(await responses[0].text()).toMatch(/retry: 7\d{4}\n/)
+})
+
+test('a page may send and read the headers of its exchange, but include credentials only to produce', () => {
+  const asked = { 'access-control-request-method': 'POST' }
+  expect([isCorsPreflight('OPTIONS', asked), isCorsPreflight('OPTIONS', {}), isCorsPreflight('GET', asked)]).toEqual([
+    true,
+    false,
+    false,
+  ])
+  const preflight = corsPreflightResponse('http://app.example', 'X-One, *, a b, x-two')
+  expect([preflight.status, preflight.headers.toJSON()]).toMatchObject([
+    204,
+    {
+      'access-control-allow-origin': 'http://app.example',
+      'access-control-allow-headers': expect.stringMatching(/^Accept.*Producer-Seq, x-one, x-two$/),
+      'access-control-expose-headers': expect.stringMatching(/Retry-After$/),
+      vary: 'Access-Control-Request-Headers, Origin',
+    },
+  ])
+  const { headers } = addCorsHeaders(new Response(null, { headers: { etag: '1', 'x-own': '1' } }), 'http://app.example')
+  expect(headers.get('access-control-expose-headers')).toEndWith('Retry-After, x-own')
+  const allows = (line: string): boolean => {
+    const [method, path] = line.split(' ')
+    return allowCorsCredentialsForProduce(new Response(), {
+      request: { method },
+      headers: asked,
+      path,
+    } as never).headers.has('access-control-allow-credentials')
+  }
+  const writes = [WRITE, 'OPTIONS /v1/records', 'POST /v1/topics/orders/partitions/10/records']
+  expect([...writes, READ, `${WRITE}/x`, 'POST /x/v1/records', 'POST /v1/keys'].filter(allows)).toEqual(writes)
 })

@@ -339,5 +339,7 @@ describe.each([0, 600])('with %d other jobs in between', (count) => {
 test('a waiting job is cancelled while the coordinator of delayed jobs does not respond', () => {
   const rig = JobRig.with().send()
   rig.broker.schedules.serveJobs = () => new Promise(() => {})
-  expect([rig.cancel().isCancelled, rig.cancel().isCancelled, rig.drain()]).toEqual([true, true, 0])
+  expect([rig.cancel().isCancelled, rig.drain()]).toEqual([true, 0])
+  // A delayed job with the id may have been sent since.
+  expect(() => rig.cancel()).toThrow('unreadable')
 })

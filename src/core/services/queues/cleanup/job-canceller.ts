@@ -22,7 +22,7 @@ import type {
   RecordLocation,
 } from '../requests.ts'
 import type { JobResultWriter } from '../results/job-result-writer.ts'
-import { candidateOf, chooseJob } from '../inspection/job-choice.ts'
+import { candidateOf, chooseJob, outranksAllDelayed } from '../inspection/job-choice.ts'
 
 type FoundJob = RecordLocation & Pick<JobRecord, 'keyHash'> & Partial<Pick<JobRecord, 'batch' | 'isCancelled'>>
 /** `moved` means that the job has changed its place since it was found, so the request must start again. */
@@ -122,14 +122,12 @@ export class JobCanceller {
     const record = await finder.findRecord(null, [], before, newest && { time: newest.scheduledAt, offsetOf })
     const mayMissJob = finder.unsearched.entries().some(([partition, end]) => end > (starts.get(partition) ?? 0))
     if (record === null && mayMissJob) return withContinuation(NOT_FOUND, finder)
-    const inTopic = record && candidateOf(state, record).state
-    if (inTopic === 'unfinished' || newest !== undefined) return { record, delayed }
+    if (newest !== undefined || (record !== null && outranksAllDelayed(candidateOf(state, record))))
+      return { record, delayed }
     if (delayed === undefined) {
       // A job may become due before a late reply, so the topic is searched again.
       const late = await timers.within(DELAYED_WAIT_MS_MAX, lookup)
-      if (late) return this.#findCandidates(search, late)
-      // A cancellation that did not need that coordinator can be repeated without it.
-      return inTopic === 'cancelled' && !record!.isCancelled ? { record, delayed } : UNREADABLE
+      return late ? this.#findCandidates(search, late) : UNREADABLE
     }
     if ((record === null || hasRun(state, record)) && (await finder.isHidden())) return HIDDEN
     return record === null ? withContinuation(NOT_FOUND, finder) : { record, delayed }

@@ -39,6 +39,11 @@ export function chooseJob(
   }
 }
 
+/** Whether the choice is known without the delayed jobs. */
+export function outranksAllDelayed(inTopic: Candidate): boolean {
+  return chooseJob(inTopic, { scheduledAt: Infinity, isCancelled: false }) === 'in-topic'
+}
+
 /** A cancellation whose order is not stored counts as having seen every job. */
 export function candidateOf(queue: QueueState, job: SentJob): Candidate {
   const { partition, offset, sentAt } = job
