@@ -209,7 +209,6 @@ test('the resize dialog replaces the partitions of a topic, and only adds partit
     await dialog.getByLabel('New partition count').fill('3')
     if (cleanup === 'delete') await expectAccessibleLayout(page, 'resize')
     await dialog.getByRole('button', { name: button, exact: true }).click()
-    if (cleanup === 'compact') await dialog.getByRole('button', { name: `${button} anyway` }).click()
     await dialog.waitFor({ state: 'detached' })
     await rows()
       .nth(states.length - 1)

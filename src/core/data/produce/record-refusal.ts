@@ -44,7 +44,7 @@ export function validateTtlSupport(
 ): RecordRefusal | null {
   // Compacted topics do not support TTLs. Once a record had expired, readers would mistake the previous record for the
   // key's latest value.
-  if (cleanup !== 'delete') return { kind: 'ttl-unsupported', topic, record, reason: 'compacted' }
+  if (isCompacted({ cleanup })) return { kind: 'ttl-unsupported', topic, record, reason: 'compacted' }
   return !hasFeature(featureLevel, 'ttl') ? { kind: 'ttl-unsupported', topic, record, reason: 'feature-level' } : null
 }
 

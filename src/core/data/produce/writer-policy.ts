@@ -2,7 +2,7 @@
 // `writerHeader: on` add a `naru-writer` header. If neither rule applies to a request, it has no policy and skips these
 // steps.
 
-import type { TopicConfig } from '../../cluster/metadata/index.ts'
+import { type TopicConfig, isKeyed } from '../../cluster/metadata/index.ts'
 import type { ProduceRefusal } from '../contracts/index.ts'
 import { RecordFieldSpans, RecordKeySet, setRecordHeaders } from '../../storage/record/index.ts'
 import type { ProduceRequest, RecordAuthor } from './request.ts'
@@ -36,7 +36,7 @@ export class WriterHeaderPolicy {
   static of(request: ProduceRequest, { writerHeader, keyIndex, cleanup }: TopicConfig): WriterHeaderPolicy | null {
     const ticket = request.author?.ticket ?? null
     if (writerHeader === 'off' && ticket === null) return null
-    const keysReplace = keyIndex === 'on' || cleanup !== 'delete'
+    const keysReplace = isKeyed({ cleanup, keyIndex })
     return new WriterHeaderPolicy(writerHeader === 'on' ? writerNameOf(request) : null, ticket, keysReplace)
   }
 

@@ -109,6 +109,8 @@ export class ChangeService {
   /** Reports the topics that lose records because the broker has started with other defaults than `previous`. */
   async reportDefaults(previous: TopicDefaults['config']): Promise<void> {
     const { image, clock, topicDefaults } = this.#context
+    const pairs = Object.entries(previous).map((pair) => pair.join('='))
+    const remedy = `To undo the change, restart with the previous --topic-defaults (${pairs.join() || 'none'}).`
     for (const one of image().topics()) {
       await yieldToEventLoop(clock)
       const [topic, after] = [previous, topicDefaults.config].map((config) =>
@@ -123,7 +125,8 @@ export class ChangeService {
       const losses = planChange(change, { ...usage, uses, isComplete: true }, options).filter(
         ({ kind }) => kind === 'deletes',
       )
-      this.report(one.name, losses, 'A restart with other --topic-defaults')
+      const advised = losses.map((loss) => ({ ...loss, message: `${loss.message} ${remedy}` }))
+      this.report(one.name, advised, 'A restart with other --topic-defaults')
     }
   }
 

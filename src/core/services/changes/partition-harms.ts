@@ -65,11 +65,13 @@ export function findPartitionHarms(topic: TopicState, change: PartitionChange): 
 }
 
 function movedKeysHarm(topic: TopicState, change: 'grow' | 'retire'): Harm {
-  // A resize would stop Kafka clients, and its own plan advises against it.
-  const message: Harm['message'] = (_who, _use, { hasKafkaListener }) =>
-    (hasKafkaListener || topic.kafkaProducers === 'on') && !isCompacted(topic)
-      ? MOVED_KEYS
-      : partitionChangeWarning(change, isCompacted(topic))
+  const message: Harm['message'] = (_who, _use, usage) => {
+    if (isCompacted(topic)) return partitionChangeWarning(change, true)
+    if (change === 'grow' && !mayHaveRecords(usage))
+      return 'Some keys move to another partition. The topic is empty, so their order is not affected.'
+    // A resize would stop Kafka clients, and its own plan advises against it.
+    return usage.hasKafkaListener || topic.kafkaProducers === 'on' ? MOVED_KEYS : partitionChangeWarning(change, false)
+  }
   return { kind: 'reorders', code: 'keys-move', on: ['topic'], message }
 }
 

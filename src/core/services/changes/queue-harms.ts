@@ -170,6 +170,7 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
         topic,
         'The remaining queues all have deleteDone. To keep the records, turn that off first.',
       ),
+      on: ['records', 'queue'],
       when: (_, { uses }) => !deletesFinished(uses) && deletesFinished(uses.filter(({ name }) => name !== queue)),
       isImplied: false,
       needsEvidence: true,

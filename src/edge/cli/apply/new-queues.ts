@@ -2,7 +2,7 @@
 
 import { formatRecordCount } from '../output.ts'
 import type { Step } from './plan.ts'
-import { labelOf, type Resource, groupOf } from './resources.ts'
+import { labelOf, type Resource } from './resources.ts'
 
 /**
  * Warns of those records, unless the queue has `from`. If the manifest omits a queue with the same tags, the new one is
@@ -31,9 +31,6 @@ export function checkNewQueues(
     const isLoss = replaced !== undefined && actions.has(labelOf(replaced))
     if (!isLoss) onWarning(`${labelOf(resource)}: ${message}`)
     if (replaced === undefined) return step
-    const dropsFinished =
-      replaced.settings['deleteDone'] === true ||
-      existing.some(({ settings }) => groupOf(settings, 'config')?.['keep'] === 'unfinished')
     const subject = { kind: 'queue', name: replaced.name } as const
     const effect = {
       kind: 'repeats',
@@ -45,7 +42,7 @@ export function checkNewQueues(
     } as const
     return {
       ...step,
-      effects: dropsFinished ? effects : [...effects, effect],
+      effects: [...effects, effect],
       losses: isLoss ? [...step.losses, message] : step.losses,
     }
   })

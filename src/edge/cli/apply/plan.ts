@@ -24,7 +24,7 @@ export interface Step {
   /** The settings in the cluster, or null if the resource does not exist. */
   readonly current: Settings | null
   readonly differences: readonly Difference[]
-  /** They always need a confirmation. */
+  /** The risks that need a confirmation even without `--strict` (see losses.ts). */
   readonly losses: readonly string[]
   /** The harmful ones need a confirmation with `--strict`. */
   readonly effects?: readonly Effect[]

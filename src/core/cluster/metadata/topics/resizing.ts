@@ -34,6 +34,7 @@ import {
   type TopicDefaults,
   withAddedPartitions,
 } from './topics.ts'
+import { isKeyed } from './key-rules.ts'
 
 export const SEALING_TIMEOUT_MS = GROWING_TIMEOUTS.sealing.minMs
 /** Maximum number of partitions that an error message lists. */
@@ -70,7 +71,7 @@ export const RESIZE_LEVEL_MESSAGE = 'requires feature level 8. Upgrade all broke
 function whyInvalid(image: ClusterImage, topic: TopicImage, count: number, defaults: TopicDefaults): string | null {
   if (!hasFeature(image, 'resizing')) return RESIZE_LEVEL_MESSAGE
   const { cleanup, keyIndex } = resolveTopicConfig(topic.config, defaults.config).config
-  if (cleanup !== 'delete' || keyIndex === 'on')
+  if (isKeyed({ cleanup, keyIndex }))
     return 'cannot change for a compacted or indexed topic, because each key must stay in one partition'
   if (topic.config.kafkaProducers === 'on') return KAFKA_PARTITIONS_MESSAGE
   if (topic.sqs !== undefined && topic.name.endsWith('.fifo'))
