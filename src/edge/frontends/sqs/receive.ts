@@ -92,7 +92,10 @@ export async function lease(
   leaseMs: number,
   waitMs: number,
 ): Promise<QueueDelivery> {
-  const delivery = await receiveJobs(call.deps.queues, call, addressOf(queue), {
+  const { permit, signal, caller } = call
+  // The request counts before it waits, so that a burst cannot pass the quota of waiting requests.
+  caller.allowance?.countLongLived(1)
+  const delivery = await receiveJobs(call.deps.queues, { permit, signal, isCounted: false }, addressOf(queue), {
     receiver: { name: call.receiverName, transport: 'sqs' },
     recordsMax,
     perKeyMax: recordsMax,
@@ -100,7 +103,7 @@ export async function lease(
     leaseMs,
     isDone: false,
     deadlineMs: call.broker.monotonicMs() + waitMs,
-  })
+  }).finally(() => caller.allowance?.countLongLived(-1))
   if (delivery.kind === 'denied') throw SqsError.of(delivery.problem)
   expectReply(delivery, 'delivery', queue)
   return delivery

@@ -2,7 +2,7 @@
 
 import { type QueueReceiveRequest, receiptsOf } from '../../../core/services/queues/index.ts'
 import type { Problem } from '../../wire/index.ts'
-import type { Permit } from '../rules/permit.ts'
+import type { HoldOptions, Permit } from '../rules/permit.ts'
 import type { QueueAddress, QueueSettleRequest } from './call-codec.ts'
 import type { RoutedQueueCalls } from './routed-calls.ts'
 
@@ -12,7 +12,7 @@ type Denied = { readonly kind: 'denied'; readonly problem: Problem } & Pick<Repl
 /** Stops waiting when the permit ends or the client leaves. Jobs that are leased under an ended permit are released. */
 export async function receiveJobs(
   queues: Pick<RoutedQueueCalls, 'receive' | 'settle'>,
-  { permit, signal }: { readonly permit: Permit; readonly signal: AbortSignal },
+  { permit, ...options }: { readonly permit: Permit } & HoldOptions,
   address: QueueAddress,
   request: Omit<QueueReceiveRequest, 'onPark'>,
   settle?: QueueSettleRequest,
@@ -22,7 +22,7 @@ export async function receiveJobs(
   let release = (): void => {}
   const onPark = (end: () => void): void => {
     release()
-    release = permit.hold(end, { signal })
+    release = permit.hold(end, options)
   }
   try {
     const reply = await queues.receive(address, { ...request, onPark }, settle)

@@ -16,7 +16,7 @@ interface Claim {
   readonly target: Target
 }
 
-interface HoldOptions {
+export interface HoldOptions {
   /** Ends the wait when the client disconnects. */
   readonly signal?: AbortSignal
   /** False if the wait does not count against the caller's `waiting` quota. */
