@@ -15,7 +15,7 @@ test('a restart with a shorter default retention is reported once, for the topic
     })
     try {
       const stored = () =>
-        Bun.file(`${folder}/topic-defaults.json`)
+        Bun.file(`${folder}/topic-defaults`)
           .json()
           .catch(() => ({}))
       await waitUntil(async () => (await stored()).retentionMs === retentionMs)

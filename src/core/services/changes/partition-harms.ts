@@ -126,7 +126,9 @@ function* retirement(
     code: 'archived-records',
     on: [isArchived(topic) ? 'records' : 'archive'],
     needsEvidence: true,
-    message: `The archive of partition ${partition} is deleted with it, whatever archiveRetentionMs says. To keep it, do not retire the partition.`,
+    message:
+      `The archive of partition ${partition} is deleted with it, whatever archiveRetentionMs says. ` +
+      'To keep it, do not retire the partition.',
   }
   yield unfinishedHarm(`has not finished partition ${partition}, and loses the records that remain when it is deleted.`)
   if (isActive) yield kafkaHarm('stops', 'can never write to a topic that has retired a partition.')

@@ -309,6 +309,8 @@ function* pushing({ push: before }: QueueSettings, { push: after }: QueueSetting
       kind: 'stops',
       code: 'push-credential-removed',
       on: ['topic'],
-      message: `Requests no longer have the header ${removed.join(' or ')}. If the endpoint requires it, every job fails. To keep it, list it in push.headers.`,
+      message:
+        `Requests no longer have the header ${removed.join(' or ')}. If the endpoint requires it, every job fails. ` +
+        'To keep it, list it in push.headers.',
     }
 }

@@ -27,7 +27,8 @@ export const CancelJobRequestSchema = z
           .min(1)
           .max(limits.JOB_ID_CHARS_MAX)
           .describe(
-            'Id of the job. It selects the newest job in the topic with that id. If there is none, or it has finished, it selects the newest delayed job.',
+            'Id of the job. It selects the newest job in the topic with that id. ' +
+              'If there is none, or it has finished, it selects the newest delayed job.',
           ),
         all: z.boolean().optional().describe('If true, cancels every job with the id instead of the newest.'),
         before: SearchPositions.describe('Continues a search: the `before` value of the previous response.'),
