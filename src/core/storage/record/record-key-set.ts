@@ -13,7 +13,10 @@ export class RecordKeySet {
 
   /** Whether the record has a key that is in the set. */
   hasKeyOf({ key, keyStart, keyEnd }: RecordFieldSpans): boolean {
-    if (keyStart < 0) return false
+    return keyStart >= 0 && this.has(key, keyStart, keyEnd)
+  }
+
+  has(key: Uint8Array, keyStart: number, keyEnd: number): boolean {
     for (const wanted of this.keys) {
       if (wanted.length !== keyEnd - keyStart) continue
       // Keys usually share a prefix, so compare from the end.

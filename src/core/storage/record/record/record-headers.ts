@@ -11,19 +11,26 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
 /** Returns the value of the first header with this ASCII name, or null if the record has no such header. */
-export function readRecordHeader(
+export function readRecordHeader(record: RecordFieldSpans, name: string): string | null {
+  const valueAt = findRecordHeader(record, name)
+  if (valueAt < 0) return null
+  const valueBytes = readVarint(record.headers, valueAt, record.headersEnd)
+  return decoder.decode(record.headers.subarray(varintEnd, varintEnd + valueBytes))
+}
+
+/** Returns the position of the length that precedes the value of the first header with an ASCII name, or -1. */
+export function findRecordHeader(
   { headers, headersStart, headersEnd, headerCount }: RecordFieldSpans,
   name: string,
-): string | null {
+): number {
   for (let i = 0, at = headersStart; i < headerCount; i++) {
     const nameBytes = readVarint(headers, at, headersEnd)
     const nameStart = varintEnd
+    if (isName(headers, nameStart, nameBytes, name)) return nameStart + nameBytes
     const valueBytes = readVarint(headers, nameStart + nameBytes, headersEnd)
-    const valueStart = varintEnd
-    at = valueStart + valueBytes
-    if (isName(headers, nameStart, nameBytes, name)) return decoder.decode(headers.subarray(valueStart, at))
+    at = varintEnd + valueBytes
   }
-  return null
+  return -1
 }
 
 /**
