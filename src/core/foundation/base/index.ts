@@ -27,7 +27,15 @@ export {
   type TopicId,
   topicIdFromRandomBytes,
 } from './ids.ts'
-export { formatJobId, isValidJobId, JOB_ID_HEADER, type JobPosition, jobResultKey } from './job-result-key.ts'
+export {
+  formatJobId,
+  isValidJobId,
+  JOB_ID_HEADER,
+  SQS_DEDUPLICATION_HEADER,
+  SQS_ID_HEADER,
+  type JobPosition,
+  jobResultKey,
+} from './job-result-key.ts'
 export type { Borrowed, BorrowedBytesCallback } from './borrowed.ts'
 export {
   firstReusedOffset,

@@ -4,6 +4,9 @@ import * as limits from './limits.ts'
 
 /** The record header with which a producer names a job. */
 export const JOB_ID_HEADER = 'job-id'
+/** A record that has one of these headers is an SQS message, whose job id defaults to its message id. */
+export const SQS_ID_HEADER = 'sqs-id'
+export const SQS_DEDUPLICATION_HEADER = 'sqs-deduplication-id'
 
 /** The position of a job. The append time tells it from a later job that reuses the offset. */
 export interface JobPosition {

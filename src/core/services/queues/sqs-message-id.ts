@@ -1,11 +1,9 @@
 // Determines the id that a record has in the SQS API. Some SQS clients require a UUID.
 
-import type { TopicId } from '../../foundation/base/index.ts'
+import { SQS_DEDUPLICATION_HEADER, SQS_ID_HEADER, type TopicId } from '../../foundation/base/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import { readRecordHeader, type RecordFieldSpans } from '../../storage/record/index.ts'
 
-export const SQS_ID_HEADER = 'sqs-id'
-export const SQS_DEDUPLICATION_HEADER = 'sqs-deduplication-id'
 const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/
 const encoder = new TextEncoder()
 

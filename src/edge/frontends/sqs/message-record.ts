@@ -2,14 +2,9 @@
 // not have the expected form is ignored.
 
 import { isUtf8 } from 'node:buffer'
-import { limits, schema } from '../../../core/foundation/base/index.ts'
+import { limits, schema, SQS_DEDUPLICATION_HEADER, SQS_ID_HEADER } from '../../../core/foundation/base/index.ts'
 import type { TopicImage } from '../../../core/cluster/metadata/index.ts'
-import {
-  type QueueDelivery,
-  SQS_DEDUPLICATION_HEADER,
-  SQS_ID_HEADER,
-  sqsMessageIdOf,
-} from '../../../core/services/queues/index.ts'
+import { type QueueDelivery, sqsMessageIdOf } from '../../../core/services/queues/index.ts'
 import {
   appendedAtOf,
   batchBytesOf,

@@ -2,13 +2,13 @@
 // partition and the stored name of a group of dead records. The records of a group are copied together, and the
 // queue then stores that they were copied. If the queue has a results topic, their failures are stored there first.
 
-import { Backoff, isBugInjected } from '../../../foundation/base/index.ts'
+import { Backoff, isBugInjected, SQS_ID_HEADER } from '../../../foundation/base/index.ts'
 import type { Clock, EventLogger } from '../../../foundation/ports/index.ts'
 import type { DeadLetterRecordSet, QueueState } from '../machine/queue.ts'
 import type { QueueId } from '../machine/commands.ts'
 import { DeadRecordGrouper, type DeadRecordGrouperContext } from './dead-record-grouper.ts'
 import type { JobResultWriter } from '../results/job-result-writer.ts'
-import { SQS_ID_HEADER, sqsMessageIdOf } from '../sqs-message-id.ts'
+import { sqsMessageIdOf } from '../sqs-message-id.ts'
 import { type RecordCopyHeaders, RecordCopier, type RecordCopierContext } from '../../redelivery/index.ts'
 import type { QueueOperations } from '../queue-operations.ts'
 import { fetchAbsence } from '../delivery/absence.ts'
