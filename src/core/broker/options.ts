@@ -1,6 +1,7 @@
 // The ports and settings with which a broker is started.
 
 import type { BufferFreeing, StateBudgets } from '../foundation/base/index.ts'
+import type { SkipIndexShape } from '../storage/log/index.ts'
 import type { TopicDefaults } from '../cluster/metadata/index.ts'
 import type { BrokerClusterOptions, FeatureUpgradePolicy } from '../cluster/membership/index.ts'
 import type {
@@ -68,6 +69,8 @@ export interface BrokerSettings {
   memoryBytes?: number
   /** Overrides single budgets, for tests. */
   budgets?: Partial<StateBudgets>
+  /** Overrides the block size and the hash size of the skip index, for tests. */
+  skipIndexShape?: SkipIndexShape
   /** Overrides the maximum number of indexed keys in one partition, for tests. */
   indexedKeysPerPartitionMax?: number
   indexedKeysMax?: number

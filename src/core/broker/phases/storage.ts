@@ -4,7 +4,7 @@ import { BufferOwners, limits, type StateBudgets, stateBudgetsFor } from '../../
 import type { ClusterImage } from '../../cluster/metadata/index.ts'
 import { VitalsMeter, ClusterClock } from '../../cluster/membership/index.ts'
 import { Timers, JumpResistantClock } from '../../foundation/timers/index.ts'
-import { type LogContext, RecentWritesCache } from '../../storage/log/index.ts'
+import { type LogContext, RecentWritesCache, SkipIndexPool } from '../../storage/log/index.ts'
 import type { Meter } from '../../foundation/ports/index.ts'
 import { DataFolder, type DataFolderIdentity, DiskSpaceMonitor, GroupCommit } from '../../storage/volume/index.ts'
 import { BrokerLifecycle } from '../broker-lifecycle.ts'
@@ -49,6 +49,8 @@ export async function openStorage(options: BrokerOptions, image: () => ClusterIm
   const { identity } = folder
   const recent = new RecentWritesCache(options.recentBytesMax ?? limits.RECENT_BYTES_MAX, commits.buffers)
   registerBudgetMetrics(options.meter, 'recent-writes', recent.limitBytes, () => recent.usedBytes)
+  const skipIndexes = new SkipIndexPool(budgets.skipIndexBytesMax, codec, settings.skipIndexShape)
+  registerBudgetMetrics(options.meter, 'skip-index', skipIndexes.limitBytes, () => skipIndexes.usedBytes)
   const logContext: LogContext = {
     disk,
     codec,
@@ -57,6 +59,7 @@ export async function openStorage(options: BrokerOptions, image: () => ClusterIm
     commits,
     space,
     recent,
+    skipIndexes,
     directBytesMin: options.directBytesMin,
   }
   return { identity, folder, budgets, lifecycle, clock, timers, space, vitals, commits, logContext }

@@ -3,6 +3,7 @@
 import type { Clock, Codec, Disk, EventLogger } from '../../foundation/ports/index.ts'
 import type { DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
 import type { RecentWritesCache } from './recent-writes.ts'
+import type { SkipIndexPool } from './skip/pool.ts'
 
 export interface LogContext {
   readonly disk: Disk
@@ -14,6 +15,8 @@ export interface LogContext {
   readonly space?: DiskSpaceMonitor
   /** Cache of the most recent writes. Without it, all reads go to the files. */
   readonly recent?: RecentWritesCache
+  /** The memory for skip indexes. Without it, filtered reads scan. */
+  readonly skipIndexes?: SkipIndexPool
   /** Overrides the size from which batches are written and cached without a copy, for tests. */
   readonly directBytesMin?: number | undefined
 }

@@ -8,6 +8,7 @@ import {
   type LogListener,
   type LogReadResult,
   type LogContext,
+  type SkipIndexPool,
 } from '../../../../src/core/storage/log/index.ts'
 import type { Disk, EventFields, EventLogger, Meter } from '../../../../src/core/foundation/ports/index.ts'
 import {
@@ -128,6 +129,7 @@ export class LogRig implements LogListener {
    * test makes there.
    */
   recentBytesMax = 0
+  skipIndexes: SkipIndexPool | null = null
 
   constructor(disk: SimDisk, config: LogConfig = TEST_LOG_CONFIG, port: TestDiskFactory = openUnjournaledDisk) {
     this.disk = disk
@@ -154,6 +156,7 @@ export class LogRig implements LogListener {
     this.world = { disk, codec: bunCodec, clock: this.clock, events: this.events, commits: this.commits }
     if (this.recentBytesMax > 0)
       this.world = { ...this.world, recent: new RecentWritesCache(this.recentBytesMax, this.commits.buffers) }
+    if (this.skipIndexes !== null) this.world = { ...this.world, skipIndexes: this.skipIndexes }
     this.log = this.clock.run(Log.open(TEST_LOG_FOLDER, this.config, this.world, this))
     this.durableEnd = this.log.durableEnd
     this.epoch = this.log.latestEpoch + 1
