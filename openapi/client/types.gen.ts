@@ -15354,7 +15354,7 @@ export type FetchData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, within the newest 64 MiB. On a topic with a key index, `state` returns the newest record of each key and then the changes.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -15686,7 +15686,7 @@ export type FetchPartitionData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, within the newest 64 MiB. On a topic with a key index, `state` returns the newest record of each key and then the changes.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -16359,7 +16359,7 @@ export type FetchTopicsData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, within the newest 64 MiB. On a topic with a key index, `state` returns the newest record of each key and then the changes.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -16600,7 +16600,7 @@ export type StreamData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, within the newest 64 MiB. On a topic with a key index, `state` returns the newest record of each key and then the changes.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -16704,7 +16704,7 @@ export type StreamTopicsData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, within the newest 64 MiB. On a topic with a key index, `state` returns the newest record of each key and then the changes.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**

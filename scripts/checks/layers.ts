@@ -211,6 +211,7 @@ const LAYERS: readonly Layer[] = [
         'core/foundation/ports',
         'core/foundation/timers',
         'core/storage/record',
+        'core/storage/log',
         'core/cluster/metadata',
         'core/cluster/membership',
         'core/storage/partition',

@@ -149,7 +149,9 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       requestTimeoutMs: REQUEST_TIMEOUT_MS,
       onConnected: (position) => this.#opened(position),
       onSearchTruncated: () => {
-        const message = 'The search for the last matches stopped at its limit, so older matches may be missing'
+        const message =
+          'The search for the last matches stopped at its limit, so older matches may be missing. ' +
+          "A later search may reach further, and from: 'earliest' reads all matches."
         this.#warnings.warn(new NaruError('search-truncated', message, { outcome: 'none', retryable: false }))
       },
       onCursorAdvanced: (position) => this.#setResumeCursor(position),

@@ -49,6 +49,24 @@ function range(count: number): number[] {
   return Array.from({ length: count }, (_, n) => n)
 }
 
+test('warns about a truncated history before it opens, on every transport', async () => {
+  const topic = await newTopic()
+  // The skip index cannot exclude records that have the key and lack the tag.
+  for (let i = 0; i < 72; i++) await producer.send(topic, { key: 'k', value: 'x'.repeat(1_000_000) })
+  for (const transport of ['websocket', 'events', 'poll'] as const) {
+    const codes: string[] = []
+    const filter = { recordKeys: ['k'], tags: ['absent'], from: 'last:50' } as const
+    const consumer = createConsumer(topic, {
+      ...filter,
+      transports: [transport],
+      onWarning: ({ code }) => codes.push(code),
+    })
+    await consumer.open()
+    expect(codes).toEqual(['search-truncated'])
+    await consumer.close()
+  }
+})
+
 test('fetches a record that exceeds the WebSocket frame limit over HTTP, then resumes on the socket', async () => {
   const topic = await newTopic()
   await produceNumbers(topic, 0, 3)

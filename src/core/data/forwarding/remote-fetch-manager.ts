@@ -8,6 +8,7 @@ import {
   type ResolvedFetchRange,
   type RemoteFetchOptions,
   RemoteFetch,
+  type RemoteReadMode,
   type RemoteFetchContext,
 } from './remote-fetch.ts'
 
@@ -93,7 +94,7 @@ export class RemoteFetchManager {
     topic: TopicImage,
     partition: number,
     { offset, epoch }: { offset: number; epoch: number | null },
-    mode: ReadMode,
+    mode: RemoteReadMode,
   ): RemoteFetch {
     const read = this.#createFetch(topic, partition, mode)
     read.openAt(offset, epoch)
@@ -104,7 +105,7 @@ export class RemoteFetchManager {
    * Creates a remote fetch for an existing session. Its buffer counts against the shared memory budget, but it is
    * created even if the budget is exhausted.
    */
-  #createFetch(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch {
+  #createFetch(topic: TopicImage, partition: number, mode: RemoteReadMode): RemoteFetch {
     this.#budget.take(limits.PLACE_CREDIT_BYTES_MAX)
     return new RemoteFetch(this.#context, topic, partition, { ...FROM_START, ...mode })
   }

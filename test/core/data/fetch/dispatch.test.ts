@@ -1,6 +1,7 @@
 // Tests reads through the partitions' dispatchers, at the leader and through another broker.
 
 import { describe, expect, spyOn, test } from 'bun:test'
+import type { BrokerSettings } from '../../../../src/core/broker/index.ts'
 import { limits } from '../../../../src/core/foundation/base/index.ts'
 import {
   type DispatchFilter,
@@ -10,7 +11,7 @@ import {
   type RecordFilter,
 } from '../../../../src/core/data/contracts/index.ts'
 import { DISPATCH_CACHE_BYTES_MAX } from '../../../../src/core/foundation/base/limits.ts'
-import { type FetchService, FetchSession } from '../../../../src/core/data/fetch/index.ts'
+import { type FetchService, FetchSession, skipHintOf } from '../../../../src/core/data/fetch/index.ts'
 import type { DispatchedReader } from '../../../../src/core/data/fetch/dispatch/dispatched-reader.ts'
 import { LastMatchFinder } from '../../../../src/core/data/fetch/last-matches.ts'
 import { Log } from '../../../../src/core/storage/log/index.ts'
@@ -25,7 +26,8 @@ import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { ByteWriter, RecordMatcher, RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
 import { fc } from '../../../fast-check.ts'
 import { SimRandom } from '../../../sim/random.ts'
-import { buildFetchRequest } from '../../../support/broker-rig.ts'
+import { withLimits } from '../../../sim/small-limits.ts'
+import { buildFetchRequest, drainFetchSession } from '../../../support/broker-rig.ts'
 import { RemotePartitionRig } from '../forwarding/remote-partition-rig.ts'
 
 const encoder = new TextEncoder()
@@ -33,6 +35,7 @@ const writer = new RecordsJsonWriter(bunCodec)
 const builder = new BatchBuilder(bunCodec)
 const out = new ByteWriter(1024)
 const ALL: RecordFilter = { keys: null, tags: null }
+const TINY_BLOCKS = { skipIndexShape: { blockBytes: 8, hashBits: 6 } }
 const byKey = (...users: number[]): RecordFilter => ({ keys: new Set(users.map((user) => `u${user}`)), tags: null })
 const byTag = (...tags: number[]): RecordFilter => ({ keys: null, tags: new Set(tags.map((tag) => `t${tag}`)) })
 const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i)
@@ -47,8 +50,8 @@ interface ReadRecord {
 class DispatchRig extends RemotePartitionRig {
   readonly path: FetchService
 
-  constructor(isRemote: boolean, partitions = 1) {
-    super()
+  constructor(isRemote: boolean, partitions = 1, settings: Partial<BrokerSettings> = TINY_BLOCKS) {
+    super(1, settings)
     this.create('t', partitions)
     this.path = isRemote ? this.fetchPath : this.leader.fetchPath
   }
@@ -122,7 +125,7 @@ class Reader {
   }
 
   async #follow(start: FetchStart): Promise<void> {
-    const fields = { isStanding: true, dispatch: this.filter, ...this.fields, start }
+    const fields = { isStanding: true, dispatch: this.filter, skipHint: skipHintOf(this.filter), ...this.fields, start }
     const session = await this.path.open(buildFetchRequest('t', fields))
     if (!(session instanceof FetchSession)) return void this.problems.push(session.kind)
     for (this.session = session; this.session === session; await this.#resumed?.promise) {
@@ -312,6 +315,129 @@ describe.each([
         )
       }
     }
+  })
+})
+
+describe.each([
+  ['at the leader', false],
+  ['through another broker', true],
+])('the skip index %s', (_, isRemote) => {
+  /** Indexes the keys of the topic at its leader. */
+  function index(rig: DispatchRig): void {
+    const session = rig.run(rig.leader.fetchPath.open(buildFetchRequest('t', { skipHint: skipHintOf(byKey(99)) })))
+    rig.run(drainFetchSession(session as FetchSession))
+  }
+
+  test.each(['a lost connection', 'a backlog'])('hides nothing from a reader that shares a fetch after %s', (cause) => {
+    const rig = new DispatchRig(isRemote)
+    const first = new Reader(rig.path, byKey(1))
+    rig.pass(100)
+    const second = new Reader(rig.path, byKey(2))
+    rig.pass(100)
+    if (cause === 'a backlog') rig.wire.delayMs = () => 200
+    else rig.wire.cut()
+    for (let i = 0; i < 20; i++) rig.write([2], 0, {}, 100_000)
+    rig.pass(50)
+    index(rig)
+    rig.wire.heal()
+    rig.pass(10_000)
+    expect([first.records.length, second.records.length]).toEqual([0, 20])
+  })
+
+  test('hides nothing from readers that catch up after others', () => {
+    const rig = new DispatchRig(isRemote)
+    for (const user of range(10)) rig.write([user])
+    rig.pass(100)
+    index(rig)
+    for (const user of range(10)) {
+      const reader = new Reader(rig.path, byKey(user))
+      rig.pass(20)
+      expect(reader.records).toMatchObject([{ offset: user }])
+    }
+  })
+
+  test('still helps a private fetch after it has reconnected', () => {
+    const rig = new DispatchRig(isRemote)
+    const session = rig.run(rig.path.open(buildFetchRequest('t', { skipHint: skipHintOf(byKey(1)) })))
+    rig.wire.cut()
+    for (const user of [2, 2, 1]) rig.write([user])
+    rig.pass(100)
+    index(rig)
+    rig.wire.heal()
+    expect(rig.run(drainFetchSession(session as FetchSession)).get(0)).toMatchObject([{ key: 'u1' }])
+  })
+
+  test('does not move the end of a read until a future time', () => {
+    const rig = new DispatchRig(isRemote)
+    const until = { kind: 'future', ms: Math.floor(rig.clock.now()) + 1_000 } as const
+    const session = rig.run(
+      rig.path.open(buildFetchRequest('t', { until, skipHint: skipHintOf(byKey(1)) })),
+    ) as FetchSession
+    for (let i = 0; i < 3; i++) {
+      rig.write([2])
+      rig.pass(700)
+    }
+    index(rig)
+    while (!session.isComplete) session.positions[0].offset = rig.run(Promise.resolve(session.next(5_000)))!.nextOffset
+    expect(session.positions[0].untilOffset).toBe(2)
+  })
+
+  /** Writes one record of user 1, and then 12 MB of other records. */
+  function buryRecord(settings: Partial<BrokerSettings> = {}): DispatchRig {
+    const rig = new DispatchRig(isRemote, 1, settings)
+    rig.write([1])
+    for (let i = 0; i < 120; i++) rig.write([2, 3, 4, 5, 6, 7, 8, 9, 10, 11], 0, {}, 10_000)
+    rig.pass(500)
+    return rig
+  }
+
+  /** Returns the start of the last match. Each window takes `windowMs`. */
+  async function findLast(rig: DispatchRig, user: number, windowMs = 0): Promise<number | 'truncated'> {
+    const openFetch: FetchService['open'] = async (request) => {
+      await rig.leader.timers.sleep(windowMs)
+      return rig.path.open(request)
+    }
+    const finder = new LastMatchFinder({ openFetch }, buildFetchRequest('t'), byKey(user))
+    const entries = await finder.find(1)
+    if ('kind' in entries) throw new Error(entries.kind)
+    return finder.isTruncated ? 'truncated' : entries[0].offset
+  }
+
+  const withScanLimit = (bytes: number, run: () => void): void =>
+    withLimits({ LAST_MATCHES_SCAN_BYTES_MAX: bytes }, run)
+
+  test('lets a search for the last matches pass its limit until the index is full', () => {
+    withScanLimit(1 << 20, () => {
+      const [roomy, full] = [buryRecord(), buryRecord({ budgets: { skipIndexBytesMax: 8_000 } })]
+      expect(roomy.run(findLast(roomy, 1))).toBe(0)
+      expect(full.run(findLast(full, 1))).toBe('truncated')
+      expect(full.path.backgroundSearches.size).toBe(0)
+    })
+  })
+
+  test('is completed in the background after a slow search was truncated', () => {
+    withScanLimit(1 << 20, () => {
+      const rig = buryRecord()
+      expect(rig.run(findLast(rig, 1, 1_000))).toBe('truncated')
+      expect(rig.path.backgroundSearches.size).toBe(1)
+      rig.pass(59_000)
+      expect([rig.path.backgroundSearches.size, rig.reads.usedBytes]).toEqual([0, 0])
+      expect(rig.run(findLast(rig, 1, 1_000))).toBe(0)
+    })
+  })
+
+  test('does not make a search spend its limit on old records before it has seen newer ones', () => {
+    const rig = buryRecord({ budgets: { skipIndexBytesMax: 1_000 } })
+    rig.write([50])
+    const offset = 1_201
+    for (let i = 0; i < 6; i++) rig.write(range(1_000).fill(2))
+    rig.pass(500)
+    const start = { kind: 'offset', offset: offset + 1 } as const
+    const tail = rig.run(
+      rig.leader.fetchPath.open(buildFetchRequest('t', { partition: 0, start, skipHint: skipHintOf(byKey(99)) })),
+    )
+    rig.run(drainFetchSession(tail as FetchSession))
+    withScanLimit(10 << 20, () => expect(rig.run(findLast(rig, 50))).toBe(offset))
   })
 })
 

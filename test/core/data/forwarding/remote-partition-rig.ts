@@ -34,6 +34,7 @@ import {
   RecordAttribute,
   RecordFieldSpans,
 } from '../../../../src/core/storage/record/index.ts'
+import type { BrokerSettings } from '../../../../src/core/broker/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { SimDisk } from '../../../sim/disk.ts'
@@ -145,7 +146,7 @@ export class RemotePartitionRig {
   readonly #pipes: ConstructorParameters<typeof RemoteAppendStream>[0]
   readonly #locator: LeaderLocator
 
-  constructor(seed = 1) {
+  constructor(seed = 1, settings: Partial<BrokerSettings> = {}) {
     const { clock } = this
     this.wire = new SimulatedPeerLink(clock)
     const quiet = { info: () => {}, warn: () => {}, error: () => {} }
@@ -161,6 +162,7 @@ export class RemotePartitionRig {
           autoCreateTopics: true,
           topicDefaults: { partitions: 1, replicationFactor: 1, config: {} },
           foreignFiles: [],
+          ...settings,
         },
         halt: (why) => this.failures.push(why),
       }),

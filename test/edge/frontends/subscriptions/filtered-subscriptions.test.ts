@@ -35,8 +35,10 @@ test('from=last:N reports a search that has stopped at its limit', () => {
   expect(search('old')).not.toHaveProperty('searchTruncated')
   const records = [{ key: 'new', value: 'x'.repeat(1_000_000) }]
   for (let i = 0; i < 70; i++) rig.connect().ask({ op: 'produce', id: 'p', topic: 't', records })
-  const socket = subscribe(rig, { keys: ['old'], from: 'last:2' })
+  // The skip index cannot exclude records that have the key and lack the tag.
+  const socket = subscribe(rig, { keys: ['new'], tags: ['t0'], from: 'last:2' })
   rig.pass(5_000)
+  expect(subscribe(rig, { keys: ['old'], from: 'last:2' }).values('s')).toEqual([0])
   expect(socket.last('subscribed')).toMatchObject({ searchTruncated: true })
   expect(search('new')).not.toHaveProperty('searchTruncated')
 })

@@ -3,6 +3,7 @@
 
 import { InvariantViolationError, type TopicId } from '../../../foundation/base/index.ts'
 import type { TopicImage } from '../../../cluster/metadata/index.ts'
+import type { SkipHint } from '../../../storage/log/index.ts'
 import type { FetchPosition, PartitionReader, ReadMode } from '../../contracts/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
 import { type DispatcherHost, type DispatcherPool, PartitionDispatcher } from './partition-dispatcher.ts'
@@ -12,7 +13,7 @@ const SWEEP_INTERVAL_MS = 1_000
 
 interface RegistryHost extends DispatcherHost {
   /** Opens a reader at the position, wherever the partition is led now. Returns null on a standalone broker. */
-  reopenReader(position: FetchPosition): PartitionReader | null
+  reopenReader(position: FetchPosition, skipHint: SkipHint | null): PartitionReader | null
   /** The share of the budget for fetches from other brokers that is in use. */
   remoteBudgetShare(): number
 }

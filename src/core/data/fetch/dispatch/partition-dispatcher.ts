@@ -26,6 +26,7 @@ import {
   leaderEpochOf,
   needsAsyncInflate,
 } from '../../../storage/record/index.ts'
+import { RemoteFetch } from '../../forwarding/index.ts'
 import type { TopicRoutingTable } from '../../replicas/index.ts'
 import type { IndexTerm } from './indexed-span.ts'
 import { PartitionSpans, type SpanCache } from './span-cache.ts'
@@ -101,6 +102,7 @@ export class PartitionDispatcher {
 
   /** Takes ownership of the position's reader. */
   constructor(pool: DispatcherPool, position: FetchPosition, isIndexed: boolean) {
+    if (position.reader instanceof RemoteFetch) position.reader.dropSkipHint()
     this.#pool = pool
     this.position = { ...position, untilOffset: Infinity, jump: null }
     this.#source = pool.host.openSource(this.position)

@@ -2,6 +2,7 @@
 // dispatcher whenever that has its offset. An unfiltered read of a local replica has nothing to gain, and never does.
 
 import type { TopicImage } from '../../../cluster/metadata/index.ts'
+import type { SkipHint } from '../../../storage/log/index.ts'
 import {
   type CursorEntry,
   type DispatchFilter,
@@ -28,8 +29,10 @@ export class SessionDispatch implements ReaderInterest {
   readonly waitList = new FetchWaitList()
   readonly waiting: FetchWaitManager
   readonly #registry: DispatcherRegistry
+  readonly #skipHint: SkipHint | null
 
-  constructor(registry: DispatcherRegistry, filter: DispatchFilter) {
+  constructor(registry: DispatcherRegistry, filter: DispatchFilter, skipHint: SkipHint | null = null) {
+    this.#skipHint = skipHint
     this.#registry = registry
     this.waiting = registry.host.waiting
     this.terms = indexTermsOf(filter)
@@ -101,7 +104,7 @@ export class SessionDispatch implements ReaderInterest {
     const { reader } = position
     if (!(reader instanceof DispatchedReader)) return
     const source = reader.dispatcher.position.reader
-    const reopened = source instanceof RemoteFetch ? this.#registry.host.reopenReader(position) : null
+    const reopened = source instanceof RemoteFetch ? this.#registry.host.reopenReader(position, this.#skipHint) : null
     replaceReader(position, reopened ?? source.fork(position.topic, position.offset)).leave()
   }
 

@@ -15,6 +15,7 @@ import type {
 import {
   type FetchSession,
   type FetchReadOutcome,
+  readCostOf,
   type StateLagGuard,
   StateSession,
 } from '../../../../core/data/fetch/index.ts'
@@ -386,7 +387,7 @@ export class ChunkReader {
     const copiedBytes = copiesBatches ? this.#appendStored(draft, position, bytes) : 0
     if (copiedBytes < bytes.length)
       this.#appendJson(draft, position, copiedBytes === 0 ? bytes : bytes.subarray(copiedBytes))
-    draft.scannedBytes += bytes.length
+    draft.scannedBytes += readCostOf(bytes)
     draft.hasTtl ||= hasTtl(bytes)
     draft.isFull ||=
       payloadBytes(draft) + draft.storedRecordCount * RECORD_FIELDS_BYTES >= CHUNK_TARGET_BYTES ||

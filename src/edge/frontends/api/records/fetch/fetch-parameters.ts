@@ -94,8 +94,9 @@ export const FETCH_QUERY = {
   ...BATCH_FETCH_QUERY,
   cursor: { ...BATCH_FETCH_QUERY.cursor, shape: ReadCursorSchema },
   from: textParameter(
-    `${START_DESCRIPTION} \`last:50\` starts at the last 50 records that match the filter, within the newest ` +
-      `64 MiB. On a topic with a key index, \`state\` returns the newest record of each key and then the changes.`,
+    `${START_DESCRIPTION} \`last:50\` starts at the last 50 records that match the filter, and reports ` +
+      `\`searchTruncated\` if the search stops early. On a topic with a key index, \`state\` returns the newest ` +
+      `record of each key and then the changes.`,
     ReadStartSchema.default('earliest'),
   ),
   limit: integerParameter(

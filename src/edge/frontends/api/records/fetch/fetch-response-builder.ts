@@ -3,7 +3,7 @@
 
 import { type Borrowed, limits } from '../../../../../core/foundation/base/index.ts'
 import type { FetchPosition } from '../../../../../core/data/contracts/index.ts'
-import type { FetchSession, FetchReadOutcome } from '../../../../../core/data/fetch/index.ts'
+import { type FetchSession, type FetchReadOutcome, readCostOf } from '../../../../../core/data/fetch/index.ts'
 import type { DeliveryMode } from '../../../../../core/data/replicas/index.ts'
 import { batchBytesOf, lastOffsetOf } from '../../../../../core/storage/record/index.ts'
 import type { ByteWriter, InflatedBatch, RecordsJsonWriter, RecordsWriteOptions } from '../../../../wire/index.ts'
@@ -235,7 +235,7 @@ export class FetchResponseBuilder {
     // If writing paused in the middle of the data, the next step reads the remainder again. Count only the batches that
     // were consumed.
     const stepBytes = isPaused ? consumedBatchBytes(bytes, written.nextOffset) : bytes.length
-    this.#stepBytes = stepBytes
+    this.#stepBytes = isPaused ? stepBytes : readCostOf(bytes)
     this.#inflatedBytes += written.inflatedBytes
     this.scannedBytes += stepBytes
     this.recordCount += written.recordCount
