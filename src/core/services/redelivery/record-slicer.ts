@@ -4,6 +4,7 @@
 
 import type { Codec } from '../../foundation/ports/index.ts'
 import {
+  appendedAtOf,
   BATCH_HEADER_BYTES,
   baseOffsetOf,
   batchBytesOf,
@@ -95,6 +96,10 @@ export class RecordSlicer {
 
   get sizeBytes(): number {
     return this.#batches.length
+  }
+
+  get firstAppendedAt(): number {
+    return appendedAtOf(this.#batches, 0)
   }
 
   /** Returns the leader epoch of an offset that the batches cover. */

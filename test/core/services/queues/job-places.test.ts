@@ -343,3 +343,11 @@ test('a waiting job is cancelled while the coordinator of delayed jobs does not 
   // A delayed job with the id may have been sent since.
   expect(() => rig.cancel()).toThrow('unreadable')
 })
+
+test('a repeated search finds the newest job with an id among indexed records', () => {
+  const rig = JobRig.with({}, { settings: { skipIndexShape: { blockBytes: 16, hashBits: 23 } } })
+  for (const offset of [600, 1_801]) {
+    rig.add(600).send().add(300).add(300)
+    for (let i = 0; i < 2; i++) expect(rig.find()).toMatchObject({ job: { offset } })
+  }
+})
