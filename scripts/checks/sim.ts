@@ -16,6 +16,7 @@
 //   … --kafka-only                 like --kafka, but without the other optional workloads
 //   … --keep                       cleans a topic with `keep` around its unfinished jobs, also in `backup`
 //   … --relays                     repeats records with idempotency keys while partitions change
+//   … --filters                    compares filtered reads of every topic with scans, also in `backup`
 //   … --resizes                    resizes a topic under its producers and readers, also in `backup`
 //   … --impairments                begins with a slow, hung or full disk, a stalling process or a clock step
 //   … --cuts                       begins with a partial, one-way or large-packet cut, and checks that writes resume
@@ -121,6 +122,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       relays: values.relays,
       alone: values['kafka-only'],
       kafka: values.kafka || values['kafka-only'] || options.bug === 'timeout-without-fencing',
+      filters: values.filters,
       resizes: values.resizes || options.bug === 'create-before-sealing' || options.bug === 'ignore-deferred-keys',
       impairments: values.impairments,
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',
@@ -143,6 +145,7 @@ const BACKUP: World<BackupSimResult, BugDetectedBy<'backup'>> = {
       push,
       keys,
       resizes,
+      filters: values.filters,
       keptJobs: values.keep ? 'leave' : undefined,
       ...keyIndexOption(),
     })
@@ -208,6 +211,7 @@ const { values } = parseArgs({
     'kafka-only': { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
     relays: { type: 'boolean', default: false },
+    filters: { type: 'boolean', default: false },
     resizes: { type: 'boolean', default: false },
     cuts: { type: 'boolean', default: false },
     brokers: { type: 'string' },

@@ -13,6 +13,7 @@ import { drawWorkloadShape } from '../workload-shapes.ts'
 import { SimWorld } from '../world.ts'
 import { ClusterLedger } from './cluster-ledger.ts'
 import { ApiKeyClients } from './api-key-clients.ts'
+import { FilterClients } from './filter-clients.ts'
 import { ImpairmentScenario } from './impairments.ts'
 import { JobResultClients } from './job-result-clients.ts'
 import { KafkaClients } from './kafka-clients.ts'
@@ -99,6 +100,7 @@ export class ClusterSimulation {
   readonly watch: ReplicationInvariantChecker
   readonly random: SimRandom
   readonly keptJobs: KeptJobClients | null
+  readonly filters: FilterClients | null
   readonly #options: ClusterSimOptions
   readonly #clients: SimBrokerClient[]
   readonly #queue: QueueClients | null
@@ -201,6 +203,8 @@ export class ClusterSimulation {
     this.#clients.push(...(this.#kafka?.clients ?? []))
     this.#resizes = options.resizes === true ? new ResizeClients(this, new SimRandom(swarm.seed, 'resizes')) : null
     this.#clients.push(...(this.#resizes?.clients ?? []))
+    this.filters = options.filters === true ? new FilterClients(new SimRandom(swarm.seed, 'filters')) : null
+    this.#clients.push(...(this.filters?.clients ?? []))
     for (let i = 0; i < swarm.brokers; i++) this.add(i > 0)
   }
 

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { type CursorEntry, lastReadEpoch } from '../../../src/core/data/contracts/index.ts'
-import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { FetchSession, skipHintOf } from '../../../src/core/data/fetch/index.ts'
 import { ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
   addRecordsToSession,
@@ -46,6 +46,7 @@ class KeyReader {
       isStanding: true,
       isNearest,
       dispatch,
+      skipHint: skipHintOf(dispatch),
     })
     const session = cluster.finish(cluster.brokerOf(this.nodeId)!.life!.broker!.openFetch(request))
     if (!(session instanceof FetchSession)) throw new Error(session.kind)
@@ -118,3 +119,10 @@ test.each([1, 2])(
   },
   TEST_TIMEOUT_MS,
 )
+
+test('filtered reads skip records, and agree with scans of every topic during faults', () => {
+  const options = { filters: true, alone: true, transactions: true }
+  const cluster = new ClusterSimulation({ ...generateClusterSwarmConfig(2, options), troubleMs: 2_000 }, options)
+  cluster.run()
+  expect(cluster.filters!.skippedCount).toBeGreaterThan(0)
+})

@@ -198,6 +198,7 @@ export class SimBroker {
     life.seedStatus = { kind: 'member', clusterId: identity.clusterId }
     life.peer = identity
     links.attach(life)
+    const sizes = new SimRandom(shape.seed, `skip index ${this.nodeId}`)
     const options: BrokerOptions = {
       disk,
       clock: life.clock,
@@ -210,6 +211,8 @@ export class SimBroker {
       ...(pushSender && { pushSender: pushSender(life.clock) }),
       settings: {
         ...(shape.hasScrub === true && { scrub: { intervalMs: 1_000, bytesPerS: 8 << 20 } }),
+        skipIndexShape: { blockBytes: sizes.pick([16, 64, 256]), hashBits: sizes.pick([4, 23]) },
+        budgets: { skipIndexBytesMax: sizes.pick([10_000, 1_000_000]) },
         autoCreateTopics: true,
         topicDefaults: {
           partitions: 1,

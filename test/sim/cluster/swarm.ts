@@ -77,6 +77,7 @@ export interface RequiredWorkloads {
   readonly deleteDone?: boolean
   /** With `leave`, the unfinished jobs stay for a backup. */
   readonly keptJobs?: 'run' | 'leave' | undefined
+  readonly filters?: boolean
   readonly resizes?: boolean
   readonly relays?: boolean
   readonly kafka?: boolean
