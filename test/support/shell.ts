@@ -18,8 +18,13 @@ export class ShellRun {
    * Runs the script under `timeout`, which puts it and its children in their own process group and forwards signals to
    * the entire group.
    */
-  constructor(script: string, folder: string, environment: Readonly<Record<string, string>> = {}) {
-    this.#child = Bun.spawn(['timeout', '-k', '1', String(SCRIPT_TIMEOUT_MS / 1000), 'bash', '-c', script], {
+  constructor(
+    script: string,
+    folder: string,
+    environment: Readonly<Record<string, string>> = {},
+    timeoutMs = SCRIPT_TIMEOUT_MS,
+  ) {
+    this.#child = Bun.spawn(['timeout', '-k', '1', String(timeoutMs / 1000), 'bash', '-c', script], {
       cwd: folder,
       env: { ...process.env, ...environment },
       stdin: 'ignore',

@@ -12,22 +12,31 @@ import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { testRequiring } from '../../support/requirements.ts'
 import { ShellRun } from '../../support/shell.ts'
+import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const test = testRequiring('chromium', 'node')
 
-test('the chat example shows each user only the messages of their room, each with its authenticated author, and retries a failed ticket request', async () => {
+test('the chat example shows each user only the messages of their room, each with its authenticated author, retries a failed ticket request, and finds or reports a missing history', async () => {
   await using cleanup = new AsyncDisposableStack()
   const { folder, remove } = createScratchFolder('private-chat')
   cleanup.defer(remove)
-  writeFileSync(join(folder, 'admin.key'), generateApiKey(randomFillSync), { mode: 0o600 })
+  const adminKey = generateApiKey(randomFillSync)
+  writeFileSync(join(folder, 'admin.key'), adminKey, { mode: 0o600 })
   writeFileSync(join(folder, 'chat.mjs'), readDocExample('private-chat'))
   const port = await findFreePort()
   const site = `http://127.0.0.1:${port}`
-  const flags = ['--admin-key-file', join(folder, 'admin.key'), '--allow-origins', site]
-  const broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })
+  const flags = [
+    '--admin-key-file',
+    join(folder, 'admin.key'),
+    '--allow-origins',
+    site,
+    '--port',
+    String(findFreePort()),
+  ]
+  let broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })
   cleanup.defer(() => broker.kill())
   const environment = `export PATH="${dirname(binaryPath())}:$PATH" NARU_SERVER=${broker.url} PORT=${port}`
-  const backend = new ShellRun(`${environment}\n${readDocExample('private-chat-start')}`, folder)
+  const backend = new ShellRun(`${environment}\n${readDocExample('private-chat-start')}`, folder, {}, TEST_TIMEOUT_MS)
   cleanup.defer(async () => void (await backend.end()))
   const browser = await startChromium()
   cleanup.defer(() => browser.close())
@@ -61,5 +70,37 @@ test('the chat example shows each user only the messages of their room, each wit
   await ann.nth(1).waitFor()
   for (const messages of [ann, bob]) expect(await messages.allTextContents()).toEqual(['ann: <b>hello</b>', 'bob: hi'])
   expect(await eve.allTextContents()).toEqual(['eve: anyone?'])
+
+  const produce = async (key: string, values: string[]): Promise<void> => {
+    const headers = { authorization: `Bearer ${adminKey}`, 'content-type': 'application/json' }
+    const body = JSON.stringify({ records: values.map((value) => ({ key, value })) })
+    expect((await fetch(`${broker.url}/v1/topics/rooms/records`, { method: 'POST', headers, body })).ok).toBe(true)
+  }
+  for (const messages of [ann, eve, bob]) await messages.page().close()
+  await produce(
+    'quiet',
+    Array.from({ length: 60 }, (_, i) => `message ${i}`),
+  )
+  const noise = Array.from({ length: 100 }, () => randomFillSync(Buffer.alloc(7_500)).toBase64())
+  for (let i = 0; i < 80; i++) await produce('busy', noise)
+  await broker.stop()
+  broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })
+  const page = await browser.newPage()
+  const expectHistory = async (): Promise<void> => {
+    await page.goto(`${site}/?user=ann&room=quiet`)
+    await page.getByText('message 59').waitFor()
+    expect([await page.locator('li').count(), await page.locator('p').textContent()]).toEqual([50, ''])
+  }
+  await expectHistory()
+  const truncate = (route: Route): Promise<void> =>
+    route.fulfill({
+      headers: { 'content-type': 'text/event-stream', 'access-control-allow-origin': site },
+      body: 'event: position\ndata: {"cursor":"","searchTruncated":true}\n\n',
+    })
+  await page.route(/records\/stream/, truncate, { times: 1 })
+  await expectHistory()
+  await page.route(/records\/stream/, truncate)
+  await page.reload()
+  await page.getByText('Older messages may be missing.').waitFor()
   expect(errors).toEqual([])
 })
