@@ -437,7 +437,7 @@ describe.each([
       rig.leader.fetchPath.open(buildFetchRequest('t', { partition: 0, start, skipHint: skipHintOf(byKey(99)) })),
     )
     rig.run(drainFetchSession(tail as FetchSession))
-    withScanLimit(10 << 20, () => expect(rig.run(findLast(rig, 50))).toBe(offset))
+    withScanLimit(3 << 20, () => expect(rig.run(findLast(rig, 50))).toBe(offset))
   })
 })
 
