@@ -20,7 +20,8 @@ import { inflateRecords } from './batch/decompression.ts'
 import { findMetaEntry, readMetaEntry, MetaEntryType } from './meta/meta.ts'
 import { SharedHeaderMerger } from './meta/shared-headers.ts'
 import { TagReader } from './meta/tag-reader.ts'
-import { KEY_GROUP_RECORDS_MAX, type RecordKeyGroup } from './record/record-key-group.ts'
+import { KEY_GROUP_RECORDS_MAX, RecordKeyGroup } from './record/record-key-group.ts'
+import type { RecordKeySet } from './record-key-set.ts'
 import { readRecord, RecordFieldSpans } from './record/record.ts'
 
 const NO_BYTES = new Uint8Array(0)
@@ -44,6 +45,9 @@ export class RecordReader {
   /** The headers shared by all records of the batch, or null if there are none. */
   #shared: Uint8Array | null = null
   readonly #sharing = new SharedHeaderMerger()
+  #keyGroup: RecordKeyGroup | null = null
+  /** The ordinal of the last record whose key `nextCandidate` has examined. */
+  #examinedOrdinal = -1
 
   /**
    * Starts reading the batch at `at`. Returns false if it is unreadable, and `next` then returns no records. Pass
@@ -51,6 +55,7 @@ export class RecordReader {
    */
   open(bytes: Uint8Array, at: number, codec: Pick<Codec, 'inflate'>, records: Uint8Array | null = null): boolean {
     this.ordinal = -1
+    this.#examinedOrdinal = -1
     this.isDamaged = true
     this.#recordCount = 0
     this.#tags = null
@@ -82,6 +87,26 @@ export class RecordReader {
     this.ordinal++
     if (this.#shared !== null) this.#sharing.add(record, this.#shared)
     return record
+  }
+
+  /** Like `next`, but passes over groups of records that have none of the keys. The caller must still compare keys. */
+  nextCandidate(keys: RecordKeySet | null): RecordFieldSpans | null {
+    if (keys !== null && this.ordinal >= this.#examinedOrdinal) this.#skipGroupsWithout(keys)
+    return this.next()
+  }
+
+  #skipGroupsWithout(keys: RecordKeySet): void {
+    for (;;) {
+      const recordCount = Math.min(this.#recordCount - this.ordinal - 1, KEY_GROUP_RECORDS_MAX)
+      if (recordCount <= 1) return
+      const group = (this.#keyGroup ??= new RecordKeyGroup())
+      const end = group.read(this.#records, this.#at, this.#end, recordCount)
+      this.#examinedOrdinal = this.ordinal + recordCount
+      if (end < 0) return
+      for (let i = 0; i < group.count; i++) if (keys.has(group.bytes, group.starts[i], group.ends[i])) return
+      this.#at = end
+      this.ordinal += recordCount
+    }
   }
 
   /** Reads the keys of the next records into `keys`. Returns false after the last record. */

@@ -15,7 +15,7 @@ export interface RecordSearchCriteria {
 }
 
 export class RecordMatcher {
-  readonly #keys: RecordKeySet | null
+  readonly keys: RecordKeySet | null
   readonly #contains: Buffer | null
   readonly #pointer: JsonPointerResolver | null
   readonly #equals: string
@@ -29,7 +29,7 @@ export class RecordMatcher {
     { contains, equals }: RecordSearchCriteria,
     steps: readonly string[] | null,
   ) {
-    this.#keys = keys === null ? null : new RecordKeySet(keys)
+    this.keys = keys === null ? null : new RecordKeySet(keys)
     this.#contains = contains === undefined ? null : Buffer.from(contains)
     this.#pointer = steps === null ? null : new JsonPointerResolver([steps])
     this.#equals = equals ?? ''
@@ -68,7 +68,7 @@ export class RecordMatcher {
 
   /** Whether the record matches. `words` is a 32-bit view of `record.value` (see `createInt32ViewForJsonScan`). */
   matches(record: RecordFieldSpans, words: Int32Array): boolean {
-    return this.#keys?.hasKeyOf(record) !== false && this.#hasBytes(record) && this.#hasValue(record, words)
+    return this.keys?.hasKeyOf(record) !== false && this.#hasBytes(record) && this.#hasValue(record, words)
   }
 
   /**

@@ -225,7 +225,8 @@ export class RecordsJsonWriter {
     const ttlMs = ttlMsOf(batches, at)
     this.#ttl = ttlMs === 0 ? null : encoder.encode(`,"ttlMs":${ttlMs}`)
     const appendedAt = appendedAtOf(batches, at)
-    for (let record = reader.next(); record !== null; record = reader.next()) {
+    const keys = match?.keys ?? null
+    for (let record = reader.nextCandidate(keys); record !== null; record = reader.nextCandidate(keys)) {
       if (record.offset >= untilOffset) break
       this.#extraFields = extraFields?.(record.offset) ?? null
       if (match !== null && record.value !== this.#bytes) this.#useBytes(record.value)

@@ -441,6 +441,15 @@ describe.each([
   })
 })
 
+test('a read by key finds its records at the edges of the key groups of a large batch', () => {
+  const rig = new DispatchRig(false)
+  const offsets = [127, 256, 257, 640]
+  rig.write(range(641).map((offset) => (offsets.includes(offset) ? 1 : 2)))
+  const reader = new Reader(rig.path, { ...byKey(1), tags: byTag(1).tags }, { dispatch: null })
+  rig.pass(100)
+  expect(reader.records.map(({ offset }) => offset)).toEqual(offsets)
+})
+
 test('more readers than the remote read budget allows wait on one fetch per partition', () => {
   const rig = new DispatchRig(true, 16)
   const readers = range(200).map(() => new Reader(rig.path, ALL, { isStanding: false }))
