@@ -426,6 +426,12 @@ describe.each([
     })
   })
 
+  test('does not keep a slow search that scans nothing from responding', () => {
+    const rig = buryRecord()
+    index(rig)
+    expect(rig.run(findLast(rig, 1, 6_000))).toBe('truncated')
+  })
+
   test('does not make a search spend its limit on old records before it has seen newer ones', () => {
     const rig = buryRecord({ budgets: { skipIndexBytesMax: 1_000 } })
     rig.write([50])
