@@ -49,7 +49,6 @@ export async function buildExecutable(platform?: Platform): Promise<string> {
   const started = performance.now()
   const extension = platform === 'windows-x64' ? '.exe' : ''
   const outfile = platform === undefined ? 'dist/naru' : `dist/naru-${platform}${extension}`
-  const target = platform ?? `${process.platform}-${process.arch}`
   const commit = await describeCommit(ROOT)
   const { outputs } = await Bun.build({
     entrypoints: [join(ROOT, 'src/main.ts')],
@@ -67,9 +66,6 @@ export async function buildExecutable(platform?: Platform): Promise<string> {
       bytecodeOrder: BYTECODE_ORDER_FILE,
       // Most code of a start runs only once, so compiling it is wasted. src/main.ts restores the normal policy.
       jitPolicy: 8,
-      // Removes the unused parts of the runtime. The option is experimental, and a wrongly removed part would fail only
-      // when it is used, so it applies only to the platform on which all tests run.
-      ...(target === 'linux-x64' && { trim: true }),
       outfile: join(ROOT, outfile),
       autoloadDotenv: false,
       autoloadBunfig: false,
@@ -78,7 +74,7 @@ export async function buildExecutable(platform?: Platform): Promise<string> {
   })
   // The source maps are embedded in the executable, so the separate files are not needed.
   for (const { kind, path } of outputs) if (kind === 'sourcemap') await rm(path, { force: true })
-  if (target === 'darwin-x64') await signAdHoc(join(ROOT, outfile))
+  if ((platform ?? `${process.platform}-${process.arch}`) === 'darwin-x64') await signAdHoc(join(ROOT, outfile))
   const bytes = Bun.file(join(ROOT, outfile)).size
   console.error(`${outfile}  ${(bytes / 1e6).toFixed(0)} MB  ${((performance.now() - started) / 1000).toFixed(1)} s`)
   return join(ROOT, outfile)
