@@ -95,9 +95,11 @@ class SkipRig extends LogRig {
       from = nextOffset
     }
     for (;;) {
+      const count = reads.length
       const { kind } = await this.log.readSkipping(from, upTo, bytesMax, use, hint)
       if (kind === 'nothing') return reads
       if (kind !== 'lent') throw new Error(kind)
+      expect(reads).toHaveLength(count + 1)
     }
   }
 
@@ -176,6 +178,26 @@ test.each([
 ])('a repeated read by %s loads only the blocks that have it', (_, hintOf) => {
   const rig = new SkipRig().fill(20).write(['a']).fill(20).write(['b', 'a']).fill(60)
   expect(rig.warmValues(hintOf('a'))).toEqual(['a', 'b', 'a'])
+})
+
+test('finds the key of a record that has no job id', () => {
+  expect(new SkipRig().fill(20).write(['a'], { header: 'unrelated' }).warmValues(byKey('a'))).toEqual(['a'])
+})
+
+test('one read indexes a limited amount of decompressed records', () => {
+  const rig = new SkipRig()
+  for (let i = 0; i < 4; i++)
+    rig.write(
+      Array.from({ length: 500 }, () => 'other'),
+      { compression: 'zstd' },
+    )
+  expect(rig.reads(ABSENT)).toHaveLength(4)
+})
+
+test('a read stops indexing where the index already begins', () => {
+  const rig = new SkipRig().fill(20)
+  rig.reads(ABSENT, 10)
+  expect(rig.reads(ABSENT).flatMap(decodeBatchValues)).toHaveLength(10)
 })
 
 test('finds every key of a batch with thousands of them', () => {
