@@ -3,10 +3,11 @@
 // temporary files left by a crash.
 
 import * as fs from 'node:fs/promises'
-import { dirname, join, relative, resolve } from 'node:path'
+import { basename, dirname, join, relative, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { WeightedSemaphore } from '../../../core/foundation/base/index.ts'
-import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../core/foundation/ports/index.ts'
+import { ArchiveError, type ListedObject } from '../../../core/foundation/ports/index.ts'
+import type { ConditionalStorage, WriteCondition } from './conditional-storage.ts'
 
 /** Only the broker's user may read archived records. */
 const FILE_MODE = 0o600
@@ -28,10 +29,15 @@ const TEMP_FOLDER = '.unfinished'
  * A temporary file unchanged for this long is deleted. If its writer is still active, that write fails and is retried.
  */
 const ABANDONED_MS = 10 * 60_000
+/** Starts the name of the temporary file of a conditional write. */
+const CONDITIONAL_PREFIX = 'conditional-'
+const CONDITIONAL_ATTEMPTS_MAX = 8
+const CONDITIONAL_BACKOFF_MS = 20
 
-export class FolderArchive implements ArchiveStorage {
+export class FolderArchive implements ConditionalStorage {
   readonly address: string
   readonly #root: string
+  readonly #pageSize: number
   /**
    * Allows one read at a time. Bun's thread pool may have only two threads, and log syncs must not wait for archive
    * reads.
@@ -39,35 +45,69 @@ export class FolderArchive implements ArchiveStorage {
   readonly #reads = new WeightedSemaphore('reads of the folder', 1)
   #nextCleanupAtMs = 0
 
-  constructor(root: string) {
+  /** Every page of a listing walks all files, so a caller that needs the whole listing passes an infinite `pageSize`. */
+  constructor(root: string, pageSize = LIST_PAGE_SIZE) {
+    this.#pageSize = pageSize
     this.#root = resolve(root)
     this.address = pathToFileURL(root).href
   }
 
   put(name: string, bytes: Uint8Array): Promise<void> {
-    return withArchiveErrors('write', name, async () => {
-      const path = join(this.#root, name)
-      const unfinished = join(this.#root, TEMP_FOLDER, crypto.randomUUID())
-      await createFolder(dirname(unfinished))
-      await this.#removeAbandonedFiles()
-      try {
-        const file = await fs.open(unfinished, 'w', FILE_MODE)
-        try {
-          for (let at = 0; at < bytes.length;) {
-            at += (await file.write(bytes, at, Math.min(WRITE_BYTES, bytes.length - at), at)).bytesWritten
-            await file.datasync()
-          }
-        } finally {
-          await file.close()
-        }
-        await createFolder(dirname(path))
-        await fs.rename(unfinished, path)
-      } catch (error) {
-        await fs.rm(unfinished, { force: true }).catch(() => {})
-        throw error
+    return withArchiveErrors('write', name, () =>
+      this.#withTemporaryFile('', bytes, (temporary) => this.#publish(temporary, name)),
+    )
+  }
+
+  /**
+   * Needs no lock, which a killed process would leave behind. Each writer deletes the temporary files of the others
+   * before it checks the condition. Another writer has then either renamed its file already, or can no longer do so.
+   */
+  putIf(name: string, bytes: Uint8Array, { headBytes, accepts }: WriteCondition): Promise<boolean> {
+    const checkAndPublish = async (temporary: string): Promise<boolean> => {
+      for (const other of await fs.readdir(dirname(temporary))) {
+        if (other.startsWith(CONDITIONAL_PREFIX) && other !== basename(temporary))
+          await fs.unlink(join(dirname(temporary), other)).catch(ignoreMissing)
       }
-      await syncFolder(dirname(path))
+      if (!accepts(await this.#read(name, 0, headBytes).catch(ignoreMissing))) return false
+      await this.#publish(temporary, name)
+      return true
+    }
+    return withArchiveErrors('write', name, async () => {
+      for (let attempt = 0; attempt < CONDITIONAL_ATTEMPTS_MAX; attempt++) {
+        const isWritten = await this.#withTemporaryFile(CONDITIONAL_PREFIX, bytes, checkAndPublish).catch(ignoreMissing)
+        if (isWritten !== null) return isWritten
+        await Bun.sleep(Math.random() * CONDITIONAL_BACKOFF_MS * 2 ** attempt)
+      }
+      throw new Error('other processes keep writing this file')
     })
+  }
+
+  /** Writes and syncs a temporary file, and removes it afterwards unless `use` has renamed it. */
+  async #withTemporaryFile<T>(prefix: string, bytes: Uint8Array, use: (path: string) => Promise<T>): Promise<T> {
+    const path = join(this.#root, TEMP_FOLDER, prefix + crypto.randomUUID())
+    await createFolder(dirname(path))
+    await this.#removeAbandonedFiles()
+    try {
+      const file = await fs.open(path, 'w', FILE_MODE)
+      try {
+        for (let at = 0; at < bytes.length;) {
+          at += (await file.write(bytes, at, Math.min(WRITE_BYTES, bytes.length - at), at)).bytesWritten
+          await file.datasync()
+        }
+      } finally {
+        await file.close()
+      }
+      return await use(path)
+    } finally {
+      await fs.rm(path, { force: true }).catch(() => {})
+    }
+  }
+
+  async #publish(temporary: string, name: string): Promise<void> {
+    const path = join(this.#root, name)
+    await createFolder(dirname(path))
+    await fs.rename(temporary, path)
+    await syncFolder(dirname(path))
   }
 
   async read(name: string, start: number, end: number): Promise<Uint8Array> {
@@ -104,8 +144,11 @@ export class FolderArchive implements ArchiveStorage {
         .map((entry) => relative(this.#root, join(entry.parentPath, entry.name)).replaceAll('\\', '/'))
         .filter((name) => name.startsWith(prefix) && name > after && !name.includes(TEMP_FOLDER))
         .sort()
-        .slice(0, LIST_PAGE_SIZE)
-      return Promise.all(names.map(async (name) => ({ name, bytes: (await fs.stat(join(this.#root, name))).size })))
+        .slice(0, this.#pageSize)
+      // Another process can delete files meanwhile, and an empty page would end the listing.
+      const stats = await Promise.all(names.map((name) => fs.stat(join(this.#root, name)).catch(ignoreMissing)))
+      const page = stats.flatMap((stat, i) => (stat === null ? [] : [{ name: names[i], bytes: stat.size }]))
+      return page.length === 0 && names.length > 0 ? this.list(prefix, names.at(-1)!) : page
     })
   }
 

@@ -1,4 +1,4 @@
-// An archive in S3-compatible storage. Each call is one request that transfers at most one object. Retries are left to
+// An archive in S3-compatible storage. Each call transfers at most one object. Retries are left to
 // the broker, which has the context of the call.
 //
 // Bun's S3 client is not used, because it adds the session token in the environment to credentials from any source.
@@ -6,11 +6,12 @@
 import { createHash } from 'node:crypto'
 import { setImmediate } from 'node:timers/promises'
 import { z } from 'zod'
-import { type ArchiveStorage, ArchiveError, type ListedObject } from '../../../core/foundation/ports/index.ts'
+import { ArchiveError, type ListedObject } from '../../../core/foundation/ports/index.ts'
 import { classifyTlsError } from '../tls-errors.ts'
 import { AwsCredentialProvider } from './aws-credentials.ts'
 import { type AwsEnvironment, awsDomainOf, createAwsSession, parseXml, readAwsError } from './aws-http.ts'
 import { encodeAwsComponent, formatCanonicalQuery, signS3Request } from './aws-signature.ts'
+import type { ConditionalStorage, WriteCondition } from './conditional-storage.ts'
 
 const LIST_PAGE_SIZE = 1_000
 /**
@@ -72,7 +73,22 @@ const REJECTION_CODE_PREFIXES = [
 /** The errors with status 400 that a slow connection, damage in transit or throttling causes. */
 const TRANSIENT_BAD_REQUEST_CODE = /^(?:RequestTimeout|IncompleteBody|BadDigest|SlowDown)|Throttl/
 
-export class S3Archive implements ArchiveStorage {
+/**
+ * The statuses of a write whose condition has failed (404, 412) or is unsupported (400, 501). Status 409 reports a
+ * concurrent write, and is transient.
+ */
+const CONDITION_STATUSES = [400, 404, 412, 501]
+
+class S3ResponseError extends ArchiveError {
+  constructor(
+    { code, message }: ArchiveError,
+    readonly status: number,
+  ) {
+    super(code, message)
+  }
+}
+
+export class S3Archive implements ConditionalStorage {
   readonly address: string
   /** The URL of the bucket, without a trailing slash. */
   readonly #bucketUrl: string
@@ -101,10 +117,49 @@ export class S3Archive implements ArchiveStorage {
     this.address = settings.archive
   }
 
-  async put(name: string, bytes: Uint8Array): Promise<void> {
+  put(name: string, bytes: Uint8Array): Promise<void> {
+    return this.#put(name, bytes, {})
+  }
+
+  /**
+   * Uses `If-Match` or `If-None-Match`. Some S3-compatible servers ignore these headers, and others reject them or fail a
+   * condition that holds. On those servers, the check and the write are two steps.
+   */
+  async putIf(name: string, bytes: Uint8Array, { headBytes, accepts }: WriteCondition): Promise<boolean> {
+    const { head, precondition } = await this.#readHead(name, headBytes)
+    if (!accepts(head)) return false
+    try {
+      await this.#put(name, bytes, precondition)
+    } catch (error) {
+      if (!(error instanceof S3ResponseError && CONDITION_STATUSES.includes(error.status))) throw error
+      if (error.status === 400 && error.code === 'unavailable') throw error
+      if (!accepts((await this.#readHead(name, headBytes)).head)) return false
+      await this.put(name, bytes)
+    }
+    return true
+  }
+
+  async #put(name: string, bytes: Uint8Array, precondition: Record<string, string>): Promise<void> {
     // A bucket with Object Lock rejects uploads that have no digest.
     const headers = { 'content-type': 'application/octet-stream', 'content-md5': await md5Base64(bytes) }
-    await this.#request('PUT', this.#objectPath(name), headers, bytes)
+    await this.#request('PUT', this.#objectPath(name), { ...headers, ...precondition }, bytes)
+  }
+
+  /** Reads the start of an object, and returns the header with which a write requires that same object. */
+  async #readHead(
+    name: string,
+    length: number,
+  ): Promise<{ head: Uint8Array | null; precondition: Record<string, string> }> {
+    try {
+      const { bytes, etag } = await this.#request('GET', this.#objectPath(name), { range: `bytes=0-${length - 1}` })
+      return { head: bytes.subarray(0, length), precondition: etag === null ? {} : { 'if-match': etag } }
+    } catch (error) {
+      if (!(error instanceof S3ResponseError)) throw error
+      if (error.code === 'not-found') return { head: null, precondition: { 'if-none-match': '*' } }
+      // An empty object has no range to return.
+      if (error.status === 416) return { head: new Uint8Array(0), precondition: {} }
+      throw error
+    }
   }
 
   async read(name: string, start: number, end: number): Promise<Uint8Array> {
@@ -171,7 +226,7 @@ export class S3Archive implements ArchiveStorage {
     path: string,
     headers: Record<string, string> = {},
     body: Uint8Array | null = null,
-  ): Promise<{ status: number; bytes: Uint8Array }> {
+  ): Promise<{ status: number; bytes: Uint8Array; etag: string | null }> {
     try {
       const url = this.#bucketUrl + path
       const credentials = await this.#credentials.get()
@@ -182,7 +237,12 @@ export class S3Archive implements ArchiveStorage {
         headers: { ...headers, ...signed, 'accept-encoding': 'identity' },
         body: body as Uint8Array<ArrayBuffer> | null,
       })
-      if (response.ok) return { status: response.status, bytes: new Uint8Array(await response.arrayBuffer()) }
+      if (response.ok)
+        return {
+          status: response.status,
+          bytes: new Uint8Array(await response.arrayBuffer()),
+          etag: response.headers.get('etag'),
+        }
       const { code, message } = await readAwsError(response)
       const failure = archiveError(
         code || (response.status === 403 ? 'Forbidden' : `status ${response.status}`),
@@ -190,7 +250,7 @@ export class S3Archive implements ArchiveStorage {
         response.status,
       )
       if (failure.code === 'refused') this.#credentials.invalidate()
-      throw failure
+      throw new S3ResponseError(failure, response.status)
     } catch (error) {
       if (error instanceof ArchiveError) throw error
       const tls = classifyTlsError(error)
