@@ -10,6 +10,7 @@ export {
   BackupError,
   type BackupFiles,
   type BackupToolContext,
+  FILE_HEAD_BYTES,
   type TransferObserver,
 } from './tool/context.ts'
 export { BACKUP_MANIFEST_FILE_NAME } from './tool/manifest.ts'

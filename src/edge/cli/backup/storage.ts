@@ -3,9 +3,9 @@
 
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { BACKUP_MANIFEST_FILE_NAME, type BackupFiles } from '../../../core/services/backup/index.ts'
-import { concatBytes } from '../../../core/foundation/base/index.ts'
-import { ArchiveError, type ArchiveStorage } from '../../../core/foundation/ports/index.ts'
+import { BACKUP_MANIFEST_FILE_NAME, type BackupFiles, FILE_HEAD_BYTES } from '../../../core/services/backup/index.ts'
+import { concatBytes, equalBytes } from '../../../core/foundation/base/index.ts'
+import { ArchiveError } from '../../../core/foundation/ports/index.ts'
 import { openArchive } from '../../host/index.ts'
 import { CommandError, EXIT_CODES, UsageError, warn } from '../output.ts'
 
@@ -35,7 +35,7 @@ const FILE_ERROR_TEXTS: Readonly<Record<string, string>> = {
 
 export class BackupStorage implements BackupFiles {
   readonly location: string
-  readonly #storage: ArchiveStorage
+  readonly #storage: ReturnType<typeof openArchive>
   readonly #isS3: boolean
 
   /**
@@ -75,17 +75,34 @@ export class BackupStorage implements BackupFiles {
       throw new UsageError('--s3-endpoint must be an http:// or https:// URL')
     }
     const archive = isUrl ? location : pathToFileURL(resolve(location)).href
-    this.#storage = openArchive({
-      archive,
-      archiveEndpoint: s3Endpoint,
-      archiveRegion: s3Region,
-      archiveKeyFile: s3KeyFile,
-      archiveVirtualHost: s3VirtualHost,
-    })
+    this.#storage = openArchive(
+      {
+        archive,
+        archiveEndpoint: s3Endpoint,
+        archiveRegion: s3Region,
+        archiveKeyFile: s3KeyFile,
+        archiveVirtualHost: s3VirtualHost,
+      },
+      Infinity,
+    )
   }
 
   put(name: string, bytes: Uint8Array): Promise<void> {
     return this.#call('write to', () => this.#storage.put(name, bytes))
+  }
+
+  async replace(name: string, bytes: Uint8Array, head: Uint8Array | null): Promise<boolean> {
+    const accepts = (found: Uint8Array | null): boolean =>
+      found === null || head === null ? found === head : equalBytes(found, head)
+    if (await this.#call('write to', () => this.#storage.putIf(name, bytes, { headBytes: FILE_HEAD_BYTES, accepts })))
+      return true
+    // An attempt whose response was lost may have stored the file.
+    return this.#hasHeadOf(name, bytes)
+  }
+
+  async #hasHeadOf(name: string, bytes: Uint8Array): Promise<boolean> {
+    const head = await this.read(name, 0, FILE_HEAD_BYTES)
+    return head !== null && equalBytes(head, bytes.subarray(0, FILE_HEAD_BYTES))
   }
 
   read(name: string, start: number, end: number): Promise<Uint8Array | null> {
@@ -103,8 +120,10 @@ export class BackupStorage implements BackupFiles {
       const piece = await this.read(name, at, at + READ_BYTES)
       if (piece === null) return null
       pieces.push(piece)
-      if (piece.length < READ_BYTES) return concatBytes(pieces)
+      if (piece.length < READ_BYTES) break
     }
+    // The pieces are from different files if another run has replaced the file meanwhile.
+    return pieces.length === 1 || (await this.#hasHeadOf(name, pieces[0])) ? concatBytes(pieces) : this.readAll(name)
   }
 
   remove(name: string): Promise<void> {

@@ -148,7 +148,7 @@ test.each(['corrupt', 'missing'])(
       else rig.files.files.set(name, bytes.with(20, bytes[20] ^ 1))
       expect(rig.verify().damaged).toEqual([expect.stringContaining(`${name} is ${damage}`)])
       expect(rig.backUp().points).toBe(3)
-      expect([...intact.keys()].filter((one) => one !== name && !rig.files.files.has(one))).toEqual([])
+      expect([...intact.keys()].filter((one) => one !== name && !one.startsWith('manifests/') && !rig.files.files.has(one))).toEqual([])
     }
   },
 )

@@ -3,11 +3,8 @@
 import { expect, test } from 'bun:test'
 import { BackupRun, openBackup, RestoreRun, verifyBackup } from '../../../../src/core/services/backup/index.ts'
 import { GroupLogRepair } from '../../../../src/core/services/backup/group-log-repair.ts'
-import {
-  BACKUP_MANIFEST_FILE_NAME,
-  dataFileName,
-  writeBackupMetadataFile,
-} from '../../../../src/core/services/backup/tool/manifest.ts'
+import { BACKUP_MANIFEST_FILE_NAME, dataFileName } from '../../../../src/core/services/backup/tool/manifest.ts'
+import { encodeManifest } from '../../../../src/core/services/backup/tool/documents.ts'
 import { groupRecordCodec } from '../../../../src/core/services/groups/index.ts'
 import type { Partition } from '../../../../src/core/storage/partition/index.ts'
 import { ProduceSession } from '../../../../src/core/data/produce/index.ts'
@@ -49,7 +46,8 @@ class Location {
       Object.assign(copy, { archivedOffset: undefined })
       for (const file of copy.files) Object.assign(file, { compactedOffset: undefined, lastRecords: undefined })
     }
-    rig.run(writeBackupMetadataFile(this.context(rig), BACKUP_MANIFEST_FILE_NAME, manifest))
+    Object.assign(manifest, { sequence: undefined, index: undefined, previousId: undefined })
+    this.files.files.set(BACKUP_MANIFEST_FILE_NAME, encodeManifest(this.context(rig).codec, manifest))
   }
 }
 

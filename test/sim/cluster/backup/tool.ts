@@ -6,6 +6,7 @@ import {
   type BackupFiles,
   type BackupRefusal,
   type BackupToolContext,
+  FILE_HEAD_BYTES,
 } from '../../../../src/core/services/backup/index.ts'
 import type { Broker } from '../../../../src/core/broker/index.ts'
 import type { TopicPartitionId } from '../../../../src/core/cluster/metadata/index.ts'
@@ -34,6 +35,16 @@ export class MemoryBackupFiles implements BackupFiles {
     this.files.set(name, bytes.slice())
   }
 
+  hasHead(name: string, head: Uint8Array | null): boolean {
+    return this.files.get(name)?.subarray(0, FILE_HEAD_BYTES).toHex() === head?.toHex()
+  }
+
+  async replace(name: string, bytes: Uint8Array, head: Uint8Array | null) {
+    if (!this.hasHead(name, head)) return false
+    await this.put(name, bytes)
+    return true
+  }
+
   async read(name: string, start: number, end: number) {
     return this.files.get(name)?.slice(start, end) ?? null
   }
@@ -47,7 +58,9 @@ export class MemoryBackupFiles implements BackupFiles {
   }
 
   async list(prefix: string) {
-    return new Map([...this.files].flatMap(([name, { length }]) => (name.startsWith(prefix) ? [[name, length]] : [])))
+    const sizes = new Map<string, number>()
+    for (const [name, { length }] of this.files) if (name.startsWith(prefix)) sizes.set(name, length)
+    return sizes
   }
 }
 

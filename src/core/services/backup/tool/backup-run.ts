@@ -3,12 +3,14 @@
 // expire, for example after a leader change. The run then obtains a new cut and keeps the files that it has already
 // written.
 
-import { isInternalName, limits } from '../../../foundation/base/index.ts'
+import { assert, isInternalName, limits } from '../../../foundation/base/index.ts'
 import { hasFeature, resolveTopicConfig } from '../../../cluster/metadata/index.ts'
 import type { ClusterBackupPoint } from '../cut.ts'
+import { commitPoint, type HistoryChange } from './commit.ts'
 import { forEachConcurrently } from './concurrency.ts'
 import { type BackupCluster, BackupError, type BackupFiles, type BackupToolContext } from './context.ts'
-import { findDroppedTopics, findObsoleteFiles, pointsOf, readNewestPoint, withHistory, writePoints } from './history.ts'
+import type { Unreadable } from './documents.ts'
+import { readNewestPoint } from './history.ts'
 import {
   DATA_FILE_PREFIX,
   dataFileSizes,
@@ -16,25 +18,17 @@ import {
   BACKUP_MANIFEST_FILE_NAME,
   type PartitionBackupManifest,
   topicPartitionMapKey,
-  BACKUP_PROGRESS_FILE_NAME,
   randomId,
-  readBackupProgress,
-  writeBackupMetadataFile,
 } from './manifest.ts'
 import { PartitionCopier, type PartitionCopierContext } from './partition-copier.ts'
+import { CLOCK_TOLERANCE_MS } from './point-expiry.ts'
+import { checkOwnership, findReusableCopies, isOwnedBy, readProgress, writeProgress } from './progress.ts'
 import { type BackupSummary, countRecords, summarizeBackup, userTopicIds } from './summary.ts'
-import { damagedBackupError, readDataFile } from './verify.ts'
+import { readDataFile, unreadablePointError } from './verify.ts'
 
 const CUTS_MAX = 20
 const LEASE_RENEWAL_INTERVAL_MS = limits.BACKUP_LEASE_MS / 4
 const PROGRESS_INTERVAL_MS = 10_000
-
-interface HistoryChange {
-  /** The number of points that the location now has. */
-  readonly points: number
-  /** The deleted topics of which the location no longer has a copy. */
-  readonly droppedTopics: readonly string[]
-}
 
 export class BackupRun {
   /** The total size of the data files that this run has written. */
@@ -44,8 +38,10 @@ export class BackupRun {
   readonly #storage: BackupFiles
   readonly #id: string
   #clusterId = ''
+  /** The point that this run builds on. */
+  #previous: Manifest | null = null
   /** The latest copy of each partition, from this run or an earlier one, by `partitionKey`. */
-  readonly #copies = new Map<string, PartitionBackupManifest>()
+  #copies = new Map<string, PartitionBackupManifest>()
   #storedFiles = new Map<string, number>()
   /** The files that this run has written but has not yet listed in the progress file. */
   readonly #unlistedFiles = new Set<string>()
@@ -58,23 +54,24 @@ export class BackupRun {
     this.#id = randomId(context.random)
   }
 
-  /** `keepMs` replaces the period of the location's history, and 0 ends the history. */
+  /** `keepMs` replaces the duration of the location's history, and 0 ends the history. */
   async run(keepMs?: number): Promise<BackupSummary & HistoryChange & { readonly copiedBytes: number }> {
-    const previous = await readNewestPoint(this.#context)
+    const { newest, head } = await readNewestPoint(this.#context)
     const cut = await this.#cluster.takeCut(this.#id)
+    this.#warnIfClocksDiffer(cut.createdAt)
     const stopRenewing = this.#startRenewingLease()
     let manifest: Manifest
     try {
-      await this.#begin(cut.clusterId, previous)
+      await this.#begin(cut.clusterId, newest)
       manifest = await this.#copyUntilComplete(cut).catch(async (error: unknown) => {
-        await this.#keepOrDiscardProgress()
+        await this.#keepOrDiscardProgress().catch(() => {})
         throw error
       })
     } finally {
       stopRenewing()
       await this.#updateLease(true)
     }
-    const change = await this.#commit(manifest, keepMs)
+    const change = await commitPoint(this.#context, { previous: this.#previous, head }, manifest, keepMs)
     const records = await this.#countRecords(manifest)
     if (hasFeature(manifest, 'backupTimes'))
       await this.#cluster.reportCompletion(this.#id, manifest.createdAt).catch((error: Error) => {
@@ -85,6 +82,15 @@ export class BackupRun {
       copiedBytes: this.#copiedBytes,
       ...change,
     }
+  }
+
+  #warnIfClocksDiffer(brokerNowMs: number): void {
+    const { clock, formatTime, warn } = this.#context
+    if (Math.abs(brokerNowMs - clock.now()) <= CLOCK_TOLERANCE_MS) return
+    warn(
+      `the broker's clock shows ${formatTime(brokerNowMs)}, but this machine's shows ${formatTime(clock.now())}. ` +
+        "The new point has the broker's time, and old points may be kept longer. Correct the wrong clock",
+    )
   }
 
   /** Renews the lease periodically. Returns a function that stops the renewals. */
@@ -104,11 +110,11 @@ export class BackupRun {
     const counted = userTopicIds(manifest)
     let records = 0
     for (const copy of manifest.partitions.filter(({ topicId }) => counted.has(topicId))) {
-      for (const file of copy.files) {
+      for (const file of copy.files.filter((one) => one.records > 0)) {
         const deleted = Math.max(0, copy.startOffset - file.offset)
         const hasGaps = file.records < file.endOffset - file.offset
         const bytes = deleted > 0 && hasGaps ? await readDataFile(this.#context, copy, file) : null
-        if (typeof bytes === 'string') throw damagedBackupError(this.#storage, [bytes])
+        if (typeof bytes === 'string') throw await unreadablePointError(this.#context, manifest, bytes)
         records += bytes === null ? file.records - deleted : countRecords(bytes, copy.startOffset, this.#context.codec)
       }
     }
@@ -124,7 +130,7 @@ export class BackupRun {
   }
 
   /** Loads the result of earlier runs, and takes ownership of the backup location by writing the progress file. */
-  async #begin(clusterId: string, previous: Manifest | 'missing' | 'corrupt'): Promise<void> {
+  async #begin(clusterId: string, previous: Manifest | Unreadable): Promise<void> {
     const storage = this.#storage
     if (typeof previous === 'object' && previous.clusterId !== clusterId) {
       throw new BackupError(
@@ -136,10 +142,10 @@ export class BackupRun {
         `${BACKUP_MANIFEST_FILE_NAME} in ${storage.location} is corrupt, so all records are copied again`,
       )
     this.#clusterId = clusterId
-    for (const earlier of [previous, await readBackupProgress(this.#context)]) {
-      if (typeof earlier !== 'object' || earlier.clusterId !== clusterId) continue
-      for (const copy of earlier.partitions) this.#copies.set(topicPartitionMapKey(copy), copy)
-    }
+    this.#previous = typeof previous === 'string' ? null : previous
+    const progress = await readProgress(this.#context)
+    const isOfThisCluster = typeof progress !== 'string' && progress.clusterId === clusterId
+    this.#copies = findReusableCopies(this.#previous, isOfThisCluster ? progress : 'missing')
     await this.#writeProgress()
     this.#storedFiles = await storage.list(DATA_FILE_PREFIX)
   }
@@ -186,6 +192,7 @@ export class BackupRun {
     ).finally(() => progress.end())
     return {
       id: this.#id,
+      previousId: this.#previous?.id ?? null,
       ...cut,
       topics: topics.map((topic) => {
         const { partitions: _, ...definition } = topic
@@ -206,65 +213,37 @@ export class BackupRun {
     this.#copies.set(topicPartitionMapKey(copy), copy)
     if (this.#context.clock.monotonic() - this.#progressSavedAtMs < PROGRESS_INTERVAL_MS) return
     this.#progressSavedAtMs = this.#context.clock.monotonic()
-    await this.#checkOwnership()
+    await checkOwnership(this.#context, this.#id)
     await this.#writeProgress()
   }
 
   async #writeProgress(): Promise<void> {
     this.#progressSavedAtMs = this.#context.clock.monotonic()
     const listed = [...this.#unlistedFiles]
-    const progress = { id: this.#id, clusterId: this.#clusterId, partitions: [...this.#copies.values()] }
-    await writeBackupMetadataFile(this.#context, BACKUP_PROGRESS_FILE_NAME, progress)
+    await writeProgress(
+      this.#context,
+      { id: this.#id, clusterId: this.#clusterId },
+      this.#previous,
+      this.#copies.values(),
+    )
     for (const name of listed) this.#unlistedFiles.delete(name)
-  }
-
-  /**
-   * Throws if a later run has taken ownership of the backup location. The later run may delete the files that this run
-   * wrote.
-   */
-  async #checkOwnership(): Promise<void> {
-    const progress = await readBackupProgress(this.#context)
-    if (typeof progress === 'object' && progress.id === this.#id) return
-    throw new BackupError(`another backup to ${this.#storage.location} has started, so this one has stopped`)
   }
 
   /** After a failure, saves the progress for the next run. If that fails too, deletes the files that no run can use. */
   async #keepOrDiscardProgress(): Promise<void> {
+    await checkOwnership(this.#context, this.#id)
     try {
-      await this.#checkOwnership()
       await this.#writeProgress()
     } catch {
-      await forEachConcurrently([...this.#unlistedFiles], (name) => this.#storage.remove(name)).catch(() => {})
+      // A write that has failed may still have been stored, and another run may then have taken over its files.
+      const progress = await readProgress(this.#context)
+      if (!isOwnedBy(progress, this.#id)) return
+      const listed = dataFileSizes([...findReusableCopies(this.#previous, progress).values()])
+      const kept = dataFileSizes(this.#previous?.partitions ?? [])
+      await forEachConcurrently([...this.#unlistedFiles.difference(listed)], (name) => {
+        assert(!kept.has(name), 'a failed run deletes only its own files')
+        return this.#storage.remove(name)
+      })
     }
-  }
-
-  /** Replaces the manifest, and then deletes the files that no point lists. */
-  async #commit(copied: Manifest, keepMs: number | undefined): Promise<HistoryChange> {
-    // Another run may have added a point before this one took ownership.
-    const newest = await readNewestPoint(this.#context)
-    const previous = typeof newest === 'object' ? newest : null
-    const manifest = withHistory(copied, previous, keepMs)
-    const droppedTopics = previous === null ? [] : await findDroppedTopics(this.#context, previous, manifest)
-    const storage = this.#storage
-    const stored = await storage.list(DATA_FILE_PREFIX)
-    await this.#checkOwnership()
-    const required = dataFileSizes(manifest.partitions)
-    for (const [name, bytes] of required) {
-      if (stored.get(name) !== bytes) throw new BackupError(`${name} has disappeared from ${storage.location}. Retry`)
-    }
-    const advice = manifest.history === undefined ? '. To keep deleted topics in future, pass --keep 7d' : ''
-    for (const name of droppedTopics)
-      this.#context.warn(`dropping the last copy of the deleted topic "${name}"${advice}`)
-    await writePoints(this.#context, previous, manifest)
-    try {
-      const obsolete = await findObsoleteFiles(this.#context, manifest, stored.keys())
-      await this.#checkOwnership()
-      for (const names of obsolete) await forEachConcurrently(names, (name) => storage.remove(name))
-      await storage.remove(BACKUP_PROGRESS_FILE_NAME)
-    } catch (error) {
-      if (!(error instanceof Error)) throw error
-      this.#context.warn(`the backup is complete, but obsolete files remain: ${error.message}`)
-    }
-    return { points: pointsOf(manifest).length, droppedTopics }
   }
 }

@@ -10,22 +10,31 @@ import type { RestoreAppendRequest, RestoreStep } from '../restore-target.ts'
  * An error whose message is meant for the operator:
  * - `damaged`: the backup is damaged or incomplete.
  * - `cut-expired`: the brokers can no longer serve the cut, so the backup needs a new one.
+ * - `point-dropped`: a later backup has dropped the point that was being read.
  * - `failed`: any other reason.
  */
 export class BackupError extends Error {
   constructor(
     message: string,
-    readonly code: 'failed' | 'damaged' | 'cut-expired' = 'failed',
+    readonly code: 'failed' | 'damaged' | 'cut-expired' | 'point-dropped' = 'failed',
   ) {
     super(message)
   }
 }
+
+/** The head of a manifest has its checksum and its id, so it tells two manifests apart. */
+export const FILE_HEAD_BYTES = 64
 
 /** The files of one backup. Writes are atomic. */
 export interface BackupFiles {
   /** The location as the user entered it. */
   readonly location: string
   put(name: string, bytes: Uint8Array): Promise<void>
+  /**
+   * Writes a file only if its first `FILE_HEAD_BYTES` are `head`, or if it is missing and `head` is null. Resolves to
+   * whether it did. The comparison and the write are one atomic step if the store has conditional writes.
+   */
+  replace(name: string, bytes: Uint8Array, head: Uint8Array | null): Promise<boolean>
   /** Reads the bytes in [start, end), or fewer if the file is shorter. Resolves to null if it does not exist. */
   read(name: string, start: number, end: number): Promise<Uint8Array | null>
   /** Reads a file of unknown size. Resolves to null if it does not exist. */

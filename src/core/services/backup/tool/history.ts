@@ -1,32 +1,18 @@
-// The points that one location keeps. They share their data files. The newest manifest lists the others, so writing it
-// adds one point and drops the old ones atomically. Only files that no listed point needs are ever deleted.
+// Reads the points that one location keeps. The newest manifest lists the others, so replacing it adds one point and
+// drops the old ones atomically. Readers take no lock, so a missing file is damage only if its point is still kept.
 
 import type { TopicId } from '../../../foundation/base/index.ts'
-import { forEachConcurrently } from './concurrency.ts'
-import { BackupError, type BackupToolContext } from './context.ts'
-import {
-  BACKUP_DATA_FILE_NAME_PATTERN,
-  BACKUP_MANIFEST_FILE_NAME,
-  dataFileSizes,
-  type Manifest,
-  readManifest,
-  writeBackupMetadataFile,
-} from './manifest.ts'
+import { BackupError, type BackupToolContext, FILE_HEAD_BYTES } from './context.ts'
+import { decodeManifest, type Unreadable } from './documents.ts'
+import { BACKUP_MANIFEST_FILE_NAME, type Manifest, type NumberedFolder, type Point, pointFileName } from './manifest.ts'
 import { totalFileBytes, userTopicIds } from './summary.ts'
 
-type Point = Pick<Manifest, 'id' | 'createdAt'>
+const NUMBERED_FILE_NAME_PATTERN = /^[a-z]+\/\d{16}-[0-9a-f]{16}$/
 
-const POINT_FILE_PREFIX = 'points/'
-const POINT_FILE_NAME_PATTERN = /^points\/\d{16}-[0-9a-f]{16}$/
-
-function pointFileName({ id, createdAt }: Point): string {
-  return `${POINT_FILE_PREFIX}${String(createdAt).padStart(16, '0')}-${id}`
-}
-
-/** Returns the names of the stored points, newest first. An interrupted run can leave some that no manifest lists. */
-async function listPointFiles({ files }: BackupToolContext): Promise<string[]> {
-  return [...(await files.list(POINT_FILE_PREFIX)).keys()]
-    .filter((name) => POINT_FILE_NAME_PATTERN.test(name))
+/** Returns the names of the files that backups have written to a folder, highest number first. */
+export async function listNumberedFiles({ files }: BackupToolContext, folder: NumberedFolder): Promise<string[]> {
+  return [...(await files.list(`${folder}/`)).keys()]
+    .filter((name) => NUMBERED_FILE_NAME_PATTERN.test(name))
     .sort()
     .reverse()
 }
@@ -36,15 +22,63 @@ export function pointsOf({ id, createdAt, history }: Manifest): Point[] {
   return [{ id, createdAt }, ...(history?.earlier ?? [])]
 }
 
-/** Reads the newest manifest. If it is missing or corrupt, the copy in a history takes its place. */
-export async function readNewestPoint(context: BackupToolContext): Promise<Manifest | 'missing' | 'corrupt'> {
-  const manifest = await readManifest(context)
-  if (typeof manifest === 'object') return manifest
-  for (const name of await listPointFiles(context)) {
+function keeps(manifest: Manifest, point: Point): boolean {
+  return pointsOf(manifest).some(({ id }) => id === point.id)
+}
+
+export async function readManifest(
+  context: BackupToolContext,
+  name = BACKUP_MANIFEST_FILE_NAME,
+): Promise<Manifest | Unreadable> {
+  return decodeManifest(context, await context.files.readAll(name))
+}
+
+/** Reads the newest manifest and the head of its file. If it is unreadable, its copy in a history takes its place. */
+export async function readNewestPoint(
+  context: BackupToolContext,
+): Promise<{ newest: Manifest | Unreadable; head: Uint8Array | null }> {
+  const bytes = await context.files.readAll(BACKUP_MANIFEST_FILE_NAME)
+  const manifest = decodeManifest(context, bytes)
+  const copy = typeof manifest === 'string' ? await findManifestCopy(context) : null
+  return { newest: copy ?? manifest, head: bytes?.slice(0, FILE_HEAD_BYTES) ?? null }
+}
+
+async function findManifestCopy(context: BackupToolContext): Promise<Manifest | null> {
+  // A first run writes its copy before its point, so this order never finds only the point.
+  const points = await listNumberedFiles(context, 'points')
+  for (const name of await listNumberedFiles(context, 'manifests')) {
     const copy = await readManifest(context, name)
-    if (typeof copy === 'object') return copy
+    if (typeof copy !== 'string') return copy
   }
-  return manifest
+  // Without an index, each point is a whole manifest. A wrong clock can have given an earlier one the latest time.
+  let newest: Manifest | null = null
+  for (const name of points) {
+    const point = await readManifest(context, name)
+    if (typeof point === 'string') continue
+    if (point.sequence !== undefined)
+      throw new BackupError(
+        `${BACKUP_MANIFEST_FILE_NAME} in ${context.files.location} and its copy in manifests/ are both missing or ` +
+          'corrupt. Put one of them back, or back up to a new location',
+        'damaged',
+      )
+    if (newest === null || keeps(point, newest)) newest = point
+  }
+  return newest
+}
+
+/** Whether a later backup has dropped the point, and may therefore have deleted its files. */
+export async function isPointDropped(context: BackupToolContext, point: Point): Promise<boolean> {
+  const newest = await readManifest(context)
+  return typeof newest !== 'string' && !keeps(newest, point)
+}
+
+/** Reads each point, newest first, and ends at one that was dropped meanwhile. A text describes a damaged manifest. */
+export async function* readPoints(context: BackupToolContext, newest: Manifest): AsyncGenerator<Manifest | string> {
+  for (const point of pointsOf(newest)) {
+    const manifest = await readPoint(context, newest, point)
+    if (typeof manifest === 'string' && (await isPointDropped(context, point))) return
+    yield manifest
+  }
 }
 
 /** Reads the manifest of a point. Returns a description of the problem if it is missing or corrupt. */
@@ -53,18 +87,24 @@ export async function readPoint(
   newest: Manifest,
   point: Point,
 ): Promise<Manifest | string> {
-  return point.id === newest.id ? newest : readPointFile(context, point)
+  return point.id === newest.id ? newest : readPointFile(context, newest, point)
 }
 
-export async function readPointFile(context: BackupToolContext, point: Point): Promise<Manifest | string> {
-  const manifest = await readManifest(context, pointFileName(point))
+export async function readPointFile(
+  context: BackupToolContext,
+  newest: Manifest,
+  point: Point,
+): Promise<Manifest | string> {
+  const manifest = decodeManifest(context, await context.files.readAll(pointFileName(point)), newest)
   return typeof manifest === 'string' ? `${pointFileName(point)} is ${manifest}` : manifest
 }
 
 /** Finds the point with an id, or the newest one that was created at or before a time. */
 export function findPoint({ files, formatTime }: BackupToolContext, newest: Manifest, wanted: string | number): Point {
   const isTime = typeof wanted === 'number'
-  const point = pointsOf(newest).find(({ id, createdAt }) => (isTime ? createdAt <= wanted : id === wanted))
+  const point = pointsOf(newest)
+    .sort((a, b) => b.createdAt - a.createdAt)
+    .find(({ id, createdAt }) => (isTime ? createdAt <= wanted : id === wanted))
   if (point !== undefined) return point
   throw new BackupError(
     `${files.location} has no point ${isTime ? `at or before ${formatTime(wanted)}` : wanted}. Run naru backup list`,
@@ -89,13 +129,12 @@ export async function describePoints(
   const points: PointDescription[] = []
   const damaged: string[] = []
   const seen = userTopicIds(newest)
-  for (const point of pointsOf(newest)) {
-    const manifest = await readPoint(context, newest, point)
+  for await (const manifest of readPoints(context, newest)) {
     if (typeof manifest === 'string') damaged.push(manifest)
     else
       points.unshift({
-        id: point.id,
-        createdAt: context.formatTime(point.createdAt),
+        id: manifest.id,
+        createdAt: context.formatTime(manifest.createdAt),
         topics: userTopicIds(manifest).size,
         bytes: totalFileBytes(manifest),
         deletedTopics: takeUnseenTopics(manifest, seen),
@@ -112,21 +151,6 @@ function takeUnseenTopics(manifest: Manifest, seen: Set<TopicId>): string[] {
     .filter(({ id }) => unseen.has(id))
     .map(({ name }) => name)
     .sort()
-}
-
-/**
- * Adds the history to a new manifest. A point's period begins when the next point is created, so the first backup after
- * a long break does not drop the only copy of a deleted topic.
- */
-export function withHistory(
-  manifest: Manifest,
-  previous: Manifest | null,
-  keepMs = previous?.history?.keepMs ?? 0,
-): Manifest {
-  if (keepMs === 0) return manifest
-  const points = previous === null ? [] : pointsOf(previous)
-  const earlier = points.filter((_, i) => i === 0 || manifest.createdAt - points[i - 1].createdAt < keepMs)
-  return { ...manifest, history: { keepMs, earlier } }
 }
 
 /** Returns the names of the topics whose last copy is in a point that `next` drops. */
@@ -146,37 +170,4 @@ export async function findDroppedTopics(
     if (!kept.has(point.id)) dropped.push(...names)
   }
   return dropped
-}
-
-/** Stores the points that `next` lists. The previous one may be from before the history began. */
-export async function writePoints(
-  context: BackupToolContext,
-  previous: Manifest | null,
-  next: Manifest,
-): Promise<void> {
-  if (next.history !== undefined) {
-    if (previous !== null && typeof (await readPointFile(context, previous)) === 'string')
-      await writeBackupMetadataFile(context, pointFileName(previous), previous)
-    await writeBackupMetadataFile(context, pointFileName(next), next)
-  }
-  await writeBackupMetadataFile(context, BACKUP_MANIFEST_FILE_NAME, next)
-}
-
-/** Returns the manifests of the dropped points, and then those of the `stored` data files that no point lists. */
-export async function findObsoleteFiles(
-  context: BackupToolContext,
-  newest: Manifest,
-  stored: Iterable<string>,
-): Promise<[points: string[], data: string[]]> {
-  const kept = new Set(pointsOf(newest).map(pointFileName))
-  const unlisted = new Set([...stored].filter((name) => BACKUP_DATA_FILE_NAME_PATTERN.test(name)))
-  await forEachConcurrently(pointsOf(newest), async (point) => {
-    if (unlisted.size === 0) return
-    const manifest = await readPoint(context, newest, point)
-    if (typeof manifest === 'string') {
-      context.warn(`${manifest}, so no data file is deleted until that point is dropped`)
-      unlisted.clear()
-    } else for (const name of dataFileSizes(manifest.partitions).keys()) unlisted.delete(name)
-  })
-  return [(await listPointFiles(context)).filter((name) => !kept.has(name)), [...unlisted]]
 }

@@ -3,19 +3,17 @@
 //   naru-backup.manifest                          the metadata, and the name, size and checksum of every data file
 //   naru-backup.progress                          the data files that an unfinished run has copied so far
 //   points/<time>-<id>                            with a history, the manifest of each point, including the newest
+//   manifests/<sequence>-<id>                     with a history and an index, a second copy of the newest manifest
+//   uploads/<time>-<id>                           announces that a run is about to replace the manifest
 //   batches/<topic id>/<partition>/<offset>-<id>  a data file: consecutive record batches of one partition
 //
 // Data files are never overwritten. A run writes the manifest last and atomically, and only then deletes the files that
 // no point lists. An interrupted run therefore leaves the previous backup intact, or no backup at all.
-//
-// The manifest and the progress file consist of the CRC-32 of a JSON document in hexadecimal, a newline and the
-// document. Fields may be added to the documents. A change that older versions cannot ignore needs a new `format`.
 
-import { type Infer, isResumedLossList, schema, type Validator } from '../../../foundation/base/index.ts'
+import { type Infer, isResumedLossList, schema } from '../../../foundation/base/index.ts'
 import { isStoredTopicConfig, type TopicPartitionId } from '../../../cluster/metadata/index.ts'
-import type { Codec, Random } from '../../../foundation/ports/index.ts'
+import type { Random } from '../../../foundation/ports/index.ts'
 import { TOPIC_DEFINITION_SCHEMA } from '../cut.ts'
-import { BackupError, type BackupToolContext } from './context.ts'
 
 const { isBoolean, isCount, isPartitionNumber, isString, isTopicIdField, listOf, nullable, objectWith, optional } =
   schema
@@ -25,11 +23,6 @@ export const BACKUP_PROGRESS_FILE_NAME = 'naru-backup.progress'
 export const DATA_FILE_PREFIX = 'batches/'
 /** Matches the names that `dataFileName` returns. Other files are never deleted. */
 export const BACKUP_DATA_FILE_NAME_PATTERN = /^batches\/[a-z2-7]{20}\/\d+\/\d{16}-[0-9a-f]{16}$/
-
-const FORMAT = 1
-/** The format of a manifest with a history. Versions before 0.6.0 reject it, and would otherwise delete earlier points. */
-const HISTORY_FORMAT = 2
-const CHECKSUM_LINE_BYTES = 9
 
 const isRandomId = schema.stringMatching(/^[0-9a-f]{16}$/)
 
@@ -61,6 +54,8 @@ const DATA_FILE_SCHEMA = {
    * record in the file. Absent in files of version 0.2.0.
    */
   compactedOffset: optional(isCount),
+  /** If the file has only the idempotency keys of deleted records, the append time of the last one. Since version 0.7.0. */
+  lastKeyAt: optional(isCount),
 }
 
 export type DataFile = Infer<typeof DATA_FILE_SCHEMA>
@@ -82,17 +77,50 @@ const PARTITION_COPY_SCHEMA = {
 
 export type PartitionBackupManifest = Infer<typeof PARTITION_COPY_SCHEMA>
 
-const PROGRESS_SCHEMA = {
-  /** The id of the run that wrote the document. In a manifest, it is the id of the backup. */
+const RUN_SCHEMA = {
+  /** The id of the run that wrote the document. In a manifest, it is the id of the point. */
   id: isRandomId,
   clusterId: isString,
+  /** The point that the run built on, or null if there was none. Since version 0.7.0. */
+  previousId: optional(nullable(isRandomId)),
   partitions: listOf(objectWith(PARTITION_COPY_SCHEMA)),
 }
 
+const isDataFile = objectWith(DATA_FILE_SCHEMA)
+/** Positions in the previous point's list of the partition's files. `to` is exclusive. */
+const isFileRange = objectWith({ from: isCount, to: isCount })
+
+const PROGRESS_SCHEMA = {
+  ...RUN_SCHEMA,
+  /** Since version 0.7.0, this takes the place of `partitions`, which is then empty. */
+  changes: optional(
+    listOf(
+      objectWith({ ...PARTITION_COPY_SCHEMA, files: listOf((one: unknown) => isDataFile(one) || isFileRange(one)) }),
+    ),
+  ),
+}
+
 export type BackupProgress = Infer<typeof PROGRESS_SCHEMA>
+export const isBackupProgress = objectWith(PROGRESS_SCHEMA)
+
+/** Exactly the points from `first` to `last` use the file. `last` is absent while the newest point uses it. */
+const INDEXED_FILE_SCHEMA = { first: isCount, last: optional(isCount), file: isDataFile }
+/** The entries are ordered by offset. */
+const INDEXED_PARTITION_SCHEMA = {
+  topicId: isTopicIdField,
+  partition: isPartitionNumber,
+  entries: listOf(objectWith(INDEXED_FILE_SCHEMA)),
+}
+
+export type IndexedFile = Infer<typeof INDEXED_FILE_SCHEMA>
+export type FileIndex = readonly Infer<typeof INDEXED_PARTITION_SCHEMA>[]
 
 const MANIFEST_SCHEMA = {
-  ...PROGRESS_SCHEMA,
+  ...RUN_SCHEMA,
+  /** The number of the point in the index. Absent if the point lists its own files. */
+  sequence: optional(isCount),
+  /** The files of all kept points. Only the newest manifest and its copy have the index. */
+  index: optional(listOf(objectWith(INDEXED_PARTITION_SCHEMA))),
   createdAt: isCount,
   featureLevel: isCount,
   nextEpoch: isCount,
@@ -103,16 +131,17 @@ const MANIFEST_SCHEMA = {
     objectWith({
       /** How long a point stays after the next one was created. */
       keepMs: isCount,
-      /** The other points of the location, newest first. */
+      /** The other points of the location, newest first. Only the oldest are ever dropped, so there are no gaps. */
       earlier: listOf(objectWith({ id: isRandomId, createdAt: isCount })),
     }),
   ),
 }
 
 export type Manifest = Infer<typeof MANIFEST_SCHEMA>
+export const isManifest = objectWith(MANIFEST_SCHEMA)
 
-const encoder = new TextEncoder()
-const decoder = new TextDecoder()
+export type Point = Pick<Manifest, 'id' | 'createdAt'>
+export type NumberedFolder = 'points' | 'manifests' | 'uploads'
 
 export function randomId(random: Random): string {
   const bytes = new Uint8Array(8)
@@ -135,43 +164,14 @@ export function dataFileSizes(partitions: readonly PartitionBackupManifest[]): M
   )
 }
 
-export function writeBackupMetadataFile(
-  { files, codec }: BackupToolContext,
-  name: string,
-  document: BackupProgress | Manifest,
-): Promise<void> {
-  const json = `${JSON.stringify({ ...document, format: 'history' in document ? HISTORY_FORMAT : FORMAT })}\n`
-  return files.put(name, encoder.encode(checksumLine(encoder.encode(json), codec) + json))
+export function numberedFileName(folder: NumberedFolder, number: number, id: string): string {
+  return `${folder}/${String(number).padStart(16, '0')}-${id}`
 }
 
-export function readManifest(
-  context: BackupToolContext,
-  name = BACKUP_MANIFEST_FILE_NAME,
-): Promise<Manifest | 'missing' | 'corrupt'> {
-  return readDocument(context, name, objectWith(MANIFEST_SCHEMA))
+export function pointFileName({ createdAt, id }: Point): string {
+  return numberedFileName('points', createdAt, id)
 }
 
-export function readBackupProgress(context: BackupToolContext): Promise<BackupProgress | 'missing' | 'corrupt'> {
-  return readDocument(context, BACKUP_PROGRESS_FILE_NAME, objectWith(PROGRESS_SCHEMA))
-}
-
-/** Reads a checksummed document. Throws `BackupError` if it is intact but this version cannot interpret it. */
-async function readDocument<Document>(
-  { files, codec }: BackupToolContext,
-  name: string,
-  isValid: Validator<Document>,
-): Promise<Document | 'missing' | 'corrupt'> {
-  const bytes = await files.readAll(name)
-  if (bytes === null) return 'missing'
-  const json = bytes.subarray(CHECKSUM_LINE_BYTES)
-  if (json.length === 0 || decoder.decode(bytes.subarray(0, CHECKSUM_LINE_BYTES)) !== checksumLine(json, codec))
-    return 'corrupt'
-  const document = schema.parseJson(json)
-  const format = schema.isObject(document) && document['format']
-  if ((format === FORMAT || format === HISTORY_FORMAT) && isValid(document)) return document
-  throw new BackupError(`a newer version of Naru wrote the backup in ${files.location}. Upgrade Naru to use it`)
-}
-
-function checksumLine(bytes: Uint8Array, codec: Codec): string {
-  return `${codec.crc32(bytes).toString(16).padStart(8, '0')}\n`
+export function manifestCopyName({ sequence = 0, id }: Manifest): string {
+  return numberedFileName('manifests', sequence, id)
 }

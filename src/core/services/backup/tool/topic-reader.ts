@@ -5,11 +5,11 @@ import { appendedAtOf, BATCH_HEADER_BYTES, batchBytesOf, validateStoredBatch } f
 import { DueTimeMinHeap } from '../../schedules/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { BackupError, type BackupToolContext } from './context.ts'
-import { pointsOf, readPoint } from './history.ts'
-import { dataFileName, type Manifest, type PartitionBackupManifest } from './manifest.ts'
+import { readPoints } from './history.ts'
+import { dataFileName, type Manifest, type PartitionBackupManifest, type Point } from './manifest.ts'
 import { isBatchLive } from './restored-topics.ts'
 import { totalFileBytes, userTopicIds } from './summary.ts'
-import { damagedBackupError, openPoint, verifyBackup } from './verify.ts'
+import { damagedBackupError, openPoint, unreadablePointError, verifyBackup } from './verify.ts'
 
 /** The memory for reading ahead, which all partitions share. */
 const READ_AHEAD_BYTES = 8 * 1024 * 1024
@@ -27,8 +27,8 @@ export async function findStoredTopic(
   wanted?: string | number,
 ): Promise<StoredTopic> {
   let found: StoredTopic | null = null
-  for (const point of wanted === undefined ? pointsOf(newest) : [await openPoint(context, newest, wanted)]) {
-    const manifest = await readPoint(context, newest, point)
+  const points = wanted === undefined ? readPoints(context, newest) : [await openPoint(context, newest, wanted)]
+  for await (const manifest of points) {
     if (typeof manifest === 'string') {
       if (found === null) throw damagedBackupError(context.files, [manifest])
       continue
@@ -40,7 +40,7 @@ export async function findStoredTopic(
     if (topic.id !== found.topic.id)
       throw new BackupError(
         `topic "${name}" was deleted and created again. ` +
-          `Pass --point ${point.id} for the deleted topic, or --point ${found.manifest.id} for the new one`,
+          `Pass --point ${manifest.id} for the deleted topic, or --point ${found.manifest.id} for the new one`,
       )
   }
   if (found !== null) return found
@@ -62,7 +62,9 @@ export async function* readStoredTopic(
   try {
     for (let set = 1; set < bounds.length; set++) {
       const copies = own.partitions.filter(({ partition }) => partition >= bounds[set - 1] && partition < bounds[set])
-      const cursors = copies.map((copy) => new BatchCursor(context, copy, Math.ceil(READ_AHEAD_BYTES / copies.length)))
+      const cursors = copies.map(
+        (copy) => new BatchCursor(context, manifest, copy, Math.ceil(READ_AHEAD_BYTES / copies.length)),
+      )
       const next = new DueTimeMinHeap()
       for (const [i, cursor] of cursors.entries()) next.push(await cursor.nextAppendedAt(), i)
       while (next.firstMs < Infinity) {
@@ -81,6 +83,7 @@ export async function* readStoredTopic(
 /** A position in the files of one partition. Between two batches, it holds at most `aheadBytes`. */
 class BatchCursor {
   readonly #context: BackupToolContext
+  readonly #point: Point
   readonly #copy: PartitionBackupManifest
   readonly #aheadBytes: number
   #file = 0
@@ -88,8 +91,9 @@ class BatchCursor {
   /** The bytes from `#position` on that have been read. */
   #ahead: Uint8Array = new Uint8Array(0)
 
-  constructor(context: BackupToolContext, copy: PartitionBackupManifest, aheadBytes: number) {
+  constructor(context: BackupToolContext, point: Point, copy: PartitionBackupManifest, aheadBytes: number) {
     this.#context = context
+    this.#point = point
     this.#copy = copy
     this.#aheadBytes = aheadBytes
   }
@@ -106,7 +110,7 @@ class BatchCursor {
     const bytes = batchBytesOf(this.#ahead, 0)
     if (this.#ahead.length < bytes) await this.#read(bytes)
     const batch = this.#ahead.subarray(0, bytes)
-    if (validateStoredBatch(batch, 0, bytes, this.#context.codec) !== null) throw this.#changedError()
+    if (validateStoredBatch(batch, 0, bytes, this.#context.codec) !== null) throw await this.#changedError()
     this.#ahead = bytes === this.#ahead.length ? new Uint8Array(0) : this.#ahead.subarray(bytes)
     this.#position += bytes
     if (this.#position === this.#copy.files[this.#file].bytes) {
@@ -120,13 +124,12 @@ class BatchCursor {
     const file = this.#copy.files[this.#file]
     const end = Math.min(file.bytes, this.#position + Math.max(bytesMin, this.#aheadBytes))
     const bytes = await this.#context.files.read(dataFileName(this.#copy, file), this.#position, end)
-    if (bytes === null || bytes.length < bytesMin) throw this.#changedError()
+    if (bytes === null || bytes.length < bytesMin) throw await this.#changedError()
     this.#ahead = bytes
   }
 
-  #changedError(): BackupError {
-    return damagedBackupError(this.#context.files, [
-      `${dataFileName(this.#copy, this.#copy.files[this.#file])} was deleted or changed during the read`,
-    ])
+  #changedError(): Promise<BackupError> {
+    const name = dataFileName(this.#copy, this.#copy.files[this.#file])
+    return unreadablePointError(this.#context, this.#point, `${name} was deleted or changed during the read`)
   }
 }

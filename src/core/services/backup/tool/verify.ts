@@ -2,34 +2,42 @@
 
 import { forEachConcurrently } from './concurrency.ts'
 import { BackupError, type BackupFiles, type BackupToolContext } from './context.ts'
-import { findPoint, pointsOf, readNewestPoint, readPoint, readPointFile } from './history.ts'
+import {
+  findPoint,
+  isPointDropped,
+  readManifest,
+  readNewestPoint,
+  readPoint,
+  readPointFile,
+  readPoints,
+} from './history.ts'
 import {
   type DataFile,
   dataFileName,
-  dataFileSizes,
   type Manifest,
   BACKUP_MANIFEST_FILE_NAME,
   type PartitionBackupManifest,
-  readManifest,
-  readBackupProgress,
+  manifestCopyName,
+  type Point,
 } from './manifest.ts'
+import { readProgress } from './progress.ts'
 import { type BackupSummary, countRecords, summarizeBackup, totalFileBytes, userTopicIds } from './summary.ts'
 
 /** Reads the newest manifest. Throws `BackupError` if the location has no complete backup. */
 export async function openBackup(context: BackupToolContext): Promise<Manifest> {
   const { location } = context.files
-  const manifest = await readNewestPoint(context)
+  const { newest: manifest } = await readNewestPoint(context)
   if (manifest === 'corrupt') throw new BackupError(`${BACKUP_MANIFEST_FILE_NAME} in ${location} is corrupt`, 'damaged')
-  const hasUnfinishedRun = (await readBackupProgress(context)) !== 'missing'
+  const progress = await readProgress(context)
   if (manifest === 'missing') {
-    if (!hasUnfinishedRun)
+    if (progress === 'missing')
       throw new BackupError(`${location} has no backup: ${BACKUP_MANIFEST_FILE_NAME} does not exist`)
     throw new BackupError(
       `the backup in ${location} is incomplete, because it was interrupted or is still running`,
       'damaged',
     )
   }
-  if (hasUnfinishedRun) {
+  if (typeof progress !== 'string' && (progress.previousId === undefined || progress.previousId === manifest.id)) {
     context.warn(
       `a later backup to ${location} has not finished. Using the last complete backup, ` +
         `created at ${context.formatTime(manifest.createdAt)}`,
@@ -44,8 +52,9 @@ export async function openPoint(
   newest: Manifest,
   wanted: string | number = newest.id,
 ): Promise<Manifest> {
-  const manifest = await readPoint(context, newest, findPoint(context, newest, wanted))
-  if (typeof manifest === 'string') throw damagedBackupError(context.files, [manifest])
+  const point = findPoint(context, newest, wanted)
+  const manifest = await readPoint(context, newest, point)
+  if (typeof manifest === 'string') throw await unreadablePointError(context, point, manifest)
   return manifest
 }
 
@@ -64,7 +73,7 @@ export async function readDataFile(
 
 /**
  * Reads all data files, and passes the intact ones to `visit`. The result's `damaged` has one line for each file that
- * is missing or corrupt.
+ * is missing or corrupt. Throws `BackupError` if a later backup has dropped the point and deleted its files.
  */
 export async function verifyBackup(
   context: BackupToolContext,
@@ -86,6 +95,7 @@ export async function verifyBackup(
     const offsets = `offsets ${file.offset} to ${file.endOffset - 1}`
     damaged.push(`${result} (topic "${names.get(copy.topicId)}", partition ${copy.partition}, ${offsets})`)
   }).finally(() => progress.end())
+  if (damaged.length > 0 && (await isPointDropped(context, manifest))) throw droppedPointError(context, manifest)
   return { ...summarizeBackup(context, manifest, records), damaged: damaged.sort() }
 }
 
@@ -95,25 +105,70 @@ export async function verifyAllPoints(
   newest: Manifest,
 ): Promise<BackupSummary & { readonly damaged: readonly string[]; readonly points: number }> {
   const summary = await verifyBackup(context, newest)
-  const damaged = [...summary.damaged]
-  const main = await readManifest(context)
-  if (typeof main === 'string') damaged.push(`${BACKUP_MANIFEST_FILE_NAME} is ${main}`)
-  const verified = new Set(dataFileSizes(newest.partitions).keys())
-  for (const point of newest.history === undefined ? [] : pointsOf(newest)) {
-    const manifest = await readPointFile(context, point)
-    if (typeof manifest === 'string') {
-      damaged.push(manifest)
-      continue
+  const damaged = [...summary.damaged, ...(await verifyNewestDocuments(context, newest))]
+  const verified = new Set(newest.partitions.flatMap(({ files }) => files.map(({ id }) => id)))
+  let points = 0
+  try {
+    for await (const manifest of readPoints(context, newest)) {
+      damaged.push(...(typeof manifest === 'string' ? [manifest] : await verifyOtherFiles(context, manifest, verified)))
+      points++
     }
-    const partitions = manifest.partitions.map((copy) => ({
-      ...copy,
-      files: copy.files.filter((file) => !verified.has(dataFileName(copy, file))),
-    }))
-    for (const name of dataFileSizes(partitions).keys()) verified.add(name)
-    for (const line of (await verifyBackup(context, { ...manifest, partitions })).damaged)
-      damaged.push(`${line}, last used by point ${point.id}`)
+  } catch (error) {
+    // The remaining points are older, so they have been dropped too.
+    if (!(error instanceof BackupError && error.code === 'point-dropped')) throw error
   }
-  return { ...summary, damaged, points: pointsOf(newest).length }
+  return { ...summary, damaged, points }
+}
+
+/** Verifies the files of a point whose ids are not in `verified`, and adds their ids to it. */
+async function verifyOtherFiles(
+  context: BackupToolContext,
+  manifest: Manifest,
+  verified: Set<string>,
+): Promise<string[]> {
+  const partitions = manifest.partitions.map((copy) => ({
+    ...copy,
+    files: copy.files.filter(({ id }) => !verified.has(id)),
+  }))
+  for (const { id } of partitions.flatMap(({ files }) => files)) verified.add(id)
+  const { damaged } = await verifyBackup(context, { ...manifest, partitions })
+  return damaged.map((line) => `${line}, last used by point ${manifest.id}`)
+}
+
+/** In a history, several files describe the newest point, and reading the point has needed only one of them. */
+async function verifyNewestDocuments(context: BackupToolContext, newest: Manifest): Promise<string[]> {
+  if (newest.history === undefined) return []
+  const progress = await readProgress(context)
+  // The first run is still writing these files.
+  if (typeof progress !== 'string' && progress.id === newest.id && progress.previousId === null) return []
+  const point = await readPointFile(context, newest, newest)
+  const copy = newest.index === undefined ? newest : await readManifest(context, manifestCopyName(newest))
+  const main = await readManifest(context)
+  if (typeof main !== 'string' && main.id !== newest.id) return []
+  return [
+    ...(typeof main === 'string' ? [`${BACKUP_MANIFEST_FILE_NAME} is ${main}`] : []),
+    ...(typeof copy === 'string' ? [`${manifestCopyName(newest)} is ${copy}`] : []),
+    ...(typeof point === 'string' ? [point] : []),
+  ]
+}
+
+/** Returns the error for a file of a point that is missing or corrupt. */
+export async function unreadablePointError(
+  context: BackupToolContext,
+  point: Point,
+  problem: string,
+): Promise<BackupError> {
+  return (await isPointDropped(context, point))
+    ? droppedPointError(context, point)
+    : damagedBackupError(context.files, [problem])
+}
+
+function droppedPointError({ files }: BackupToolContext, { id }: Point): BackupError {
+  return new BackupError(
+    `a later backup to ${files.location} dropped point ${id} while this command was reading it. Start again with a ` +
+      'newer point. To prevent this, pause the backups or give them a longer --keep',
+    'point-dropped',
+  )
 }
 
 export function damagedBackupError({ location }: BackupFiles, damaged: readonly string[]): BackupError {
