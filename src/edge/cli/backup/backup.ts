@@ -1,7 +1,8 @@
 // Declares the `naru backup` commands. Their code is loaded only when one of them runs.
 
 import { type Command, InvalidArgumentError } from 'commander'
-import { parseDurationOption, parseIsoTime } from '../duration.ts'
+import { parseDurationMs } from '../../wire/index.ts'
+import { parseIsoTime } from '../duration.ts'
 import { QUIET_OPTION } from '../output.ts'
 import { addConnectionOptions, CLUSTER_SERVER_OPTION_HELP } from '../remote-command.ts'
 import type { BackupOptions } from './actions.ts'
@@ -42,8 +43,8 @@ Examples:
   ]
   add('create', 'copy all records, group offsets, queues, schedules and keys to a folder or S3').option(
     '--keep <duration>',
-    'keep each replaced point this long, such as 7d; 0s deletes them (default: the period of the previous run)',
-    parseDurationOption,
+    'keep each replaced point this long, such as 7d; 0s deletes them (default: the duration of the previous run)',
+    parseKeepOption,
   )
   add('list', 'list the points in time that a backup keeps')
   add(
@@ -57,6 +58,15 @@ Examples:
     .option(...point('the newest'))
     .option('--keep-expired', 'disable time-based retention on the restored topics')
     .option('--dry-run', 'verify the backup and print the effects of the restore, but change nothing')
+}
+
+function parseKeepOption(text: string): number {
+  const ms = parseDurationMs(text)
+  if (ms === null)
+    throw new InvalidArgumentError(
+      'Expected a number of days, such as 7d for a week or 30d for a month. The unit m means minutes.',
+    )
+  return ms
 }
 
 function parsePointOption(text: string): string | number {
