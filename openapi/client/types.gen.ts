@@ -4917,6 +4917,19 @@ export type RestoreStepResult = {
      * Warnings about settings in the backup that this cluster could not apply.
      */
     warnings: Array<string>;
+    /**
+     * The properties of this cluster to which the settings of restored topics must be adapted.
+     */
+    target?: {
+        /**
+         * Whether the brokers have archive storage.
+         */
+        hasArchive: boolean;
+        /**
+         * Number of brokers in the cluster.
+         */
+        brokerCount: number;
+    };
 };
 
 export type RestoreStep = {

@@ -418,6 +418,24 @@ const LAYERS: readonly Layer[] = [
     },
   },
   {
+    'core/services/changes': {
+      summary: 'Who uses a topic, and what a change will do to them',
+      imports: [
+        'core/foundation/base',
+        'core/foundation/ports',
+        'core/foundation/timers',
+        'core/cluster/metadata',
+        'core/storage/record',
+        'core/data/fetch',
+        'core/services/coordinator',
+        'core/services/groups',
+        'core/services/schedules',
+        'core/services/redelivery',
+        'core/services/queues',
+      ],
+    },
+  },
+  {
     'core/services/backup': {
       summary: 'Consistent cuts for online backups, and the restore of a backup',
       imports: [
@@ -433,23 +451,8 @@ const LAYERS: readonly Layer[] = [
         'core/services/schedules',
         'core/services/queues',
         'core/services/groups',
+        'core/services/changes',
         'core/storage/partition',
-      ],
-    },
-    'core/services/changes': {
-      summary: 'Who uses a topic, and what a change will do to them',
-      imports: [
-        'core/foundation/base',
-        'core/foundation/ports',
-        'core/foundation/timers',
-        'core/cluster/metadata',
-        'core/storage/record',
-        'core/data/fetch',
-        'core/services/coordinator',
-        'core/services/groups',
-        'core/services/schedules',
-        'core/services/redelivery',
-        'core/services/queues',
       ],
     },
   },

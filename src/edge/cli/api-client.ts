@@ -44,6 +44,8 @@ export class BrokerResponseError extends CommandError {
     /** The reason for a conflict, if the problem document gives one. */
     readonly why: string | null = null,
     readonly outcome = 'unknown',
+    /** The backup whose unfinished restore has caused a conflict. */
+    readonly restoreId: string | null = null,
   ) {
     super(message, exitCodeForStatus(status))
   }
@@ -285,6 +287,7 @@ async function parseErrorResponse(response: Response): Promise<BrokerResponseErr
       response.headers.get('naru-request-id'),
       problem.why ?? null,
       problem.outcome,
+      problem.restoreId,
     )
   } catch {
     return new BrokerResponseError(
@@ -301,6 +304,7 @@ interface ProblemFields {
   code?: string
   why?: string
   outcome?: string
+  restoreId?: string
   retryable?: boolean
   title?: string
   detail?: string

@@ -12,8 +12,10 @@ export {
   type BackupToolContext,
   FILE_HEAD_BYTES,
   type TransferObserver,
+  UnfinishedRestoreError,
 } from './tool/context.ts'
 export { BACKUP_MANIFEST_FILE_NAME } from './tool/manifest.ts'
+export { prepareRestore } from './tool/restore-point.ts'
 export { RestoreRun } from './tool/restore-run.ts'
 export type { BackupSummary } from './tool/summary.ts'
 export { damagedBackupError, openBackup, openPoint, verifyAllPoints, verifyBackup } from './tool/verify.ts'

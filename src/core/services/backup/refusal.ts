@@ -14,7 +14,13 @@ export type BackupConflictReason =
   'level-too-low' | 'cut-expired' | 'corrupt' | 'restoring' | 'not-empty' | 'not-restoring' | 'invalid'
 
 export type BackupRefusal =
-  | { readonly kind: 'backup-conflict'; readonly why: BackupConflictReason; readonly detail: string }
+  | {
+      readonly kind: 'backup-conflict'
+      readonly why: BackupConflictReason
+      readonly detail: string
+      /** The backup whose unfinished restore occupies the cluster. */
+      readonly restoreId?: string
+    }
   /** The same request may succeed later. */
   | { readonly kind: 'backup-unavailable'; readonly detail: string }
   | { readonly kind: 'no-space' }

@@ -43,6 +43,7 @@ import type { TopicRouter } from '../../data/replicas/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import { BACKED_UP_INTERNAL_TOPICS, TOPIC_DEFINITION_SCHEMA } from './cut.ts'
 import { type BackupRefusal, backupConflictRefusal, describePartition, backupUnavailableRefusal } from './refusal.ts'
+import { adaptToCluster, describeAdaptation, type TargetCluster } from './topic-adaptation.ts'
 
 const { integerBetween, isCount, listOf, objectWith, optional } = schema
 
@@ -91,6 +92,7 @@ export interface RestoreStepResult {
    * attention.
    */
   readonly warnings: readonly string[]
+  readonly target: TargetCluster
 }
 
 export interface RestoreAppendRequest extends TopicPartitionId {
@@ -120,7 +122,7 @@ export class RestoreTarget {
     }
     const isOnlyFinishing = finish.length > 0 && topics.length === 0 && metadata.length === 0
     const isRepeated = isOnlyFinishing && finish.every((id) => isOpen(image, id))
-    if (isRepeated) return { kind: 'restored', warnings: [] }
+    if (isRepeated) return { kind: 'restored', warnings: [], target: this.#cluster }
     const occupied = checkEmpty(image, backup)
     if (occupied !== null) return occupied
     const records = metadata.map(parsePortableRecord)
@@ -141,7 +143,12 @@ export class RestoreTarget {
     const refusal =
       (metadata.length === 0 ? null : await this.#submit({ kind: 'restore-metadata', records: metadata })) ??
       (ids.length === 0 ? null : await this.#submit({ kind: 'finish-restore', ids }))
-    return refusal ?? { kind: 'restored', warnings }
+    return refusal ?? { kind: 'restored', warnings, target: this.#cluster }
+  }
+
+  get #cluster(): TargetCluster {
+    const { hasArchive, routes } = this.#context
+    return { hasArchive, brokerCount: [...routes.image.brokers()].length }
   }
 
   async #createTopic(backup: string, given: unknown, warnings: string[]): Promise<BackupRefusal | null> {
@@ -190,29 +197,23 @@ export class RestoreTarget {
 
   /**
    * Adapts a topic's settings to this cluster. As far as possible, the topic then behaves as it did in the original
-   * cluster.
+   * cluster. From version 0.7.0, the tool has already made the changes that need a warning.
    */
   #adaptConfig({ name, config, defaults }: RestoredTopic, warnings: string[]): TopicConfigPatch {
-    const { routes, topicDefaults, hasArchive } = this.#context
+    const { topicDefaults } = this.#context
     const original = resolveTopicConfig(config, defaults).config
     const local = resolveTopicConfig(config, topicDefaults).config
     const inherited = TOPIC_CONFIG_KEYS.filter((key) => original[key] !== local[key]).map((key) => [key, original[key]])
     const adapted: TopicConfigPatch = { ...config, ...(Object.fromEntries(inherited) as TopicConfigPatch) }
-    const change = (key: keyof TopicConfigPatch, value: string | number, reason: string): void => {
-      Object.assign(adapted, { [key]: value })
-      if (!isInternalName(name)) warnings.push(`topic "${name}" now has ${key}=${value}, because ${reason}`)
-    }
-    const brokerCount = [...routes.image.brokers()].length
-    if ((adapted.minInSyncReplicas ?? 0) > brokerCount) {
-      change('minInSyncReplicas', brokerCount, 'this cluster has too few brokers for its original value')
-    }
-    if (!hasArchive && original.archive === 'copy' && original.cleanup === 'delete') {
-      const reason = 'this cluster has no archive and stores the archived records locally'
-      change('archive', 'off', reason)
-      // Without this change, local retention would delete the restored records that the original cluster kept only in
-      // its archive.
-      change('retentionMs', longerRetention(original.retentionMs, original.archiveRetentionMs), reason)
-      change('retentionBytes', longerRetention(original.retentionBytes, original.archiveRetentionBytes), reason)
+    for (const adaptation of adaptToCluster(config, original, this.#cluster)) {
+      Object.assign(adapted, adaptation.settings)
+      if (isInternalName(name)) continue
+      warnings.push(describeAdaptation(name, adaptation))
+      if (adaptation.replacesArchive)
+        warnings.push(
+          `if the queues of topic "${name}" have deleteDone, they will delete the jobs that were archived. ` +
+            'To keep those jobs, restore with version 0.7.0 or later of the naru command',
+        )
     }
     return adapted
   }
@@ -277,10 +278,8 @@ function checkEmpty(image: ClusterImage, backup: string): BackupRefusal | null {
   for (const { restoreId } of image.topics()) {
     if (restoreId === backup) return null
     if (restoreId === undefined) continue
-    return backupConflictRefusal(
-      'not-empty',
-      'this cluster has an unfinished restore of another backup. Restore into a new cluster',
-    )
+    const detail = `this cluster has an unfinished restore of another backup. Continue it with --point ${restoreId}, or restore into a new cluster`
+    return { kind: 'backup-conflict', why: 'not-empty', detail, restoreId }
   }
   const used = image.names.at(0) ?? BACKED_UP_INTERNAL_TOPICS.find((name) => image.topicNamed(name) !== null)
   return used === undefined ? null : notEmpty(used)
@@ -291,11 +290,6 @@ function notEmpty(topic: string): BackupRefusal {
     'not-empty',
     `this cluster is not empty: it has the topic "${topic}". Restore into a new cluster`,
   )
-}
-
-/** Returns the larger of two retention limits. A limit of -1 means unlimited. */
-export function longerRetention(a: number, b: number): number {
-  return a < 0 || b < 0 ? -1 : Math.max(a, b)
 }
 
 function isOpen(image: ClusterImage, id: TopicId): boolean {

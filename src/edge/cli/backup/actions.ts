@@ -10,10 +10,10 @@ import {
   findStoredTopic,
   openBackup,
   openPoint,
+  prepareRestore,
   readStoredTopic,
   type RestorePreview,
   verifyAllPoints,
-  RestoreRun,
   verifyBackup,
 } from '../../../core/services/backup/index.ts'
 import { bunCodec, cryptoRandom, systemClock } from '../../host/index.ts'
@@ -120,12 +120,12 @@ export function verify(location: string, options: BackupOptions): Promise<void> 
 
 export function restore(location: string, options: BackupOptions): Promise<void> {
   return withBackup(BackupStorage.open(location, options, false), async (context) => {
-    const cluster = new HttpBackupCluster(options)
-    const newest = await openBackup(context)
-    const point = await openPoint(context, newest, options.point)
-    const run = new RestoreRun(context, cluster, point, options.keepExpired === true)
-    const preview = await run.prepare(newest)
+    const { run, preview } = await prepareRestore(context, new HttpBackupCluster(options), options)
     warnOfEffects(preview)
+    warn(
+      `the restored cluster has its own cluster id, so its backups to ${location} will fail. ` +
+        'Give your scheduled backups a new location',
+    )
     if (options.dryRun === true)
       return report(
         options,
@@ -133,7 +133,8 @@ export function restore(location: string, options: BackupOptions): Promise<void>
         `Would restore ${describe(preview)} as of ${preview.createdAt}. Nothing was changed.`,
       )
     const summary = await run.restore().catch((error: unknown) => {
-      const outcome = 'the restore is incomplete; run the same command again to continue it'
+      const isPointGone = error instanceof BackupError && error.code === 'point-dropped'
+      const outcome = `the restore is incomplete; ${isPointGone ? 'restore into a new cluster' : 'run the same command again to continue it'}`
       throw appendOutcomeToError(toCommandError(error), outcome)
     })
     const { createdAt, expiredRecords } = summary

@@ -7,6 +7,7 @@ import {
   type BackupReadResult,
   type ClusterBackupPoint,
   type RestoreAppendRequest,
+  UnfinishedRestoreError,
 } from '../../../core/services/backup/index.ts'
 import { batchBytesOf, validateStoredBatch } from '../../../core/storage/record/index.ts'
 import type { RestoreAppendResultView, RestoreStepResultView } from '../../frontends/api/backup/index.ts'
@@ -70,9 +71,13 @@ export class HttpBackupCluster implements BackupCluster {
     })
   }
 
-  async restore(step: Parameters<BackupCluster['restore']>[0]): Promise<readonly string[]> {
+  restore(step: Parameters<BackupCluster['restore']>[0]): Promise<RestoreStepResultView> {
     const send = (): Promise<RestoreStepResultView> => this.#api.call('POST', '/v1/backup/restore', step)
-    return (await this.#withRetries(send)).warnings
+    return this.#withRetries(send).catch((error: unknown) => {
+      if (error instanceof BrokerResponseError && error.restoreId !== null)
+        throw new UnfinishedRestoreError(error.message, error.restoreId)
+      throw error
+    })
   }
 
   append({ backup, topicId, partition, bytes, startOffset }: RestoreAppendRequest): Promise<number | null> {

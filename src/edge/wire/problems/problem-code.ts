@@ -228,7 +228,7 @@ export const problemCodes = {
     retryable: false,
     explanation:
       'A precondition of the backup or restore is not met. For example, a restore requires an empty cluster, and ' +
-      'both require feature level 6.',
+      'both require feature level 6. If the cluster has an unfinished restore of another backup, `restoreId` names it.',
     remedy: 'Resolve the cause given in the `detail` field of the error.',
   },
   'backup-expired': {

@@ -148,7 +148,9 @@ test.each(['corrupt', 'missing'])(
       else rig.files.files.set(name, bytes.with(20, bytes[20] ^ 1))
       expect(rig.verify().damaged).toEqual([expect.stringContaining(`${name} is ${damage}`)])
       expect(rig.backUp().points).toBe(3)
-      expect([...intact.keys()].filter((one) => one !== name && !one.startsWith('manifests/') && !rig.files.files.has(one))).toEqual([])
+      expect(
+        [...intact.keys()].filter((one) => one !== name && !one.startsWith('manifests/') && !rig.files.files.has(one)),
+      ).toEqual([])
     }
   },
 )
@@ -162,7 +164,7 @@ test('points share the files with the idempotency keys of deleted jobs', () => {
   expect(rig.backUp().copiedBytes).toBe(0)
 })
 
-test('the time of a backup survives a snapshot, and a restore previews the expired records but does not inherit that time', () => {
+test('the time of a backup survives a snapshot, and a restore previews the expired records and inherits that time', () => {
   const rig = new HistoryRig({ metadataSnapshotBytes: 1 })
     .start()
     .seed('a')
@@ -173,9 +175,10 @@ test('the time of a backup survives a snapshot, and a restore previews the expir
   const { createdAt } = rig.backUp()
   expect(rig.pass(KEEP_MS).restart().broker.image.backedUpAt).toBe(Number(createdAt))
   const target = new BrokerRig({ seed: 2 }).start()
+  target.pass(KEEP_MS)
   const run = new RestoreRun(rig.tool, connect(target), rig.newest, false)
   expect(target.run(run.prepare())).toMatchObject({ records: 1, expiring: [{ topic: 'short', records: 2 }] })
   expect(target.broker.image.topicCount).toBe(0)
   target.run(run.restore())
-  expect(target.broker.image.backedUpAt).toBeNull()
+  expect(target.broker.image.backedUpAt).toBe(Number(createdAt))
 })

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { BackupRun, openBackup, RestoreRun, verifyBackup } from '../../../../src/core/services/backup/index.ts'
-import { GroupLogRepair } from '../../../../src/core/services/backup/group-log-repair.ts'
+import { createGroupLogRepair } from '../../../../src/core/services/backup/group-log-repair.ts'
 import { BACKUP_MANIFEST_FILE_NAME, dataFileName } from '../../../../src/core/services/backup/tool/manifest.ts'
 import { encodeManifest } from '../../../../src/core/services/backup/tool/documents.ts'
 import { groupRecordCodec } from '../../../../src/core/services/groups/index.ts'
@@ -12,6 +12,7 @@ import { connectTool, createToolContext, MemoryBackupFiles } from '../../../sim/
 import { SimRandom } from '../../../sim/random.ts'
 import { addRecordsToSession, BrokerRig, buildProduceRequest, decodeBatchRecords } from '../../../support/broker-rig.ts'
 import { ARCHIVE_COPY_CONFIG, ArchiveRig, HOUR_MS } from '../archive/archive-rig.ts'
+import { QueueRig } from '../queues/queue-rig.ts'
 
 const PADDING = 'x'.repeat(33_000)
 const COMPACTED = { cleanup: 'compact', segmentBytes: 64 * 1024, deleteRetentionMs: 0 } as const
@@ -33,10 +34,11 @@ class Location {
     target.clock.wallOffsetMs += ageMs
     const context = this.context(target.start())
     const run = new RestoreRun(context, connect(target), target.run(openBackup(context)), keepsExpired)
-    target.run(run.prepare())
+    const preview = target.run(run.prepare())
+    const previewWarnings = [...this.warnings]
     const summary = target.run(run.restore())
     target.pass(60_000)
-    return { target, summary }
+    return { target, summary, preview, previewWarnings }
   }
 
   /** Removes the manifest fields that version 0.2.0 did not write. */
@@ -125,7 +127,7 @@ test.each([
   const { target, summary } = location.restore(hasArchive ? { target: new ArchiveRig() } : {})
   expect([target.values('t'), summary.records]).toEqual([values, values.length + 1])
   expect(location.warnings).toEqual([
-    expect.stringContaining('topic "t" now has retentionMs=-1 (unlimited) and retentionBytes=-1 (unlimited)'),
+    expect.stringContaining('topic "t" is restored with retentionMs=-1 (unlimited) and retentionBytes=-1 (unlimited)'),
   ])
 })
 
@@ -225,7 +227,7 @@ test('a group offset beyond the end of a truncated log keeps its epoch, so that 
   location.backUp(rig)
   const context = location.context(rig)
   const manifest = rig.run(openBackup(context))
-  const repair = new GroupLogRepair(context.codec, rig.clock, () => 1)
+  const repair = createGroupLogRepair(context.codec, rig.clock, () => 1)
   const groups = manifest.partitions.find((copy) => copy.topicId !== topicId && copy.files.length > 0)!
   repair.read(location.files.files.get(dataFileName(groups, groups.files[0]))!)
   const corrected = [...repair.batches()]
@@ -247,4 +249,53 @@ test('a backup stops a compaction that is already running', () => {
   partition.backupOffset = 0
   rig.run(compacting)
   expect(rig.records('t')).toEqual([before])
+})
+
+for (const [setting, config, queue] of [
+  ['keep', { keep: 'unfinished' }, {}],
+  ['deleteDone', {}, { deleteDone: true }],
+] as const)
+  test.each([
+    ['copy', false],
+    ['copy', true],
+    ['off', false],
+    ['off', true],
+  ])(
+    `the jobs that ${setting} left to the archive stay finished and stored (archive=%s, target has one: %p)`,
+    (archive, hasArchive) => {
+      const rig = new ArchiveRig()
+        .start()
+        .create('jobs', 1, { ...ARCHIVE_COPY_CONFIG, retentionBytes: -1, ...config })
+        .put(queue)
+      rig.settle(rig.add(100).receive())
+      rig.pass(HOUR_MS + 5 * 60_000)
+      expect(rig.localStart('jobs')).toBe(100)
+      rig.add(1, () => 'waiting').submit({ kind: 'alter-topic', name: 'jobs', config: { archive } })
+      const location = new Location()
+      location.backUp(rig)
+      const target = hasArchive ? new ArchiveRig() : new QueueRig({ seed: 2 })
+      const { preview, previewWarnings } = location.restore({ target, ageMs: 2 * HOUR_MS })
+      const jobs = target.restart().receive()
+      expect(jobs).toMatchObject([{ value: 'waiting' }])
+      target.settle(jobs)
+      target.pass(5 * 60_000)
+      expect(target.values('jobs')).toHaveLength(101)
+      const isChanged = archive === 'off' || !hasArchive
+      expect(preview.changes.some((change) => change.setting === setting)).toBe(isChanged)
+      expect(previewWarnings.some((one) => one.includes('will accumulate'))).toBe(isChanged)
+      expect(location.warnings).toEqual(previewWarnings)
+    },
+  )
+
+test('a restore previews a lower minInSyncReplicas with its effect, and leaves deleteDone on a topic without an archive', () => {
+  const rig = new ArchiveRig().start().create('t', 1, ARCHIVE_COPY_CONFIG).create('jobs', 1, { minInSyncReplicas: 3 })
+  const location = new Location()
+  location.backUp(rig.put({ deleteDone: true }))
+  const target = new QueueRig({ seed: 2 })
+  const { changes, effects } = location.restore({ target }).preview
+  expect(changes.filter(({ topic }) => topic === 'jobs')).toEqual([
+    { topic: 'jobs', setting: 'minInSyncReplicas', from: 3, to: 1 },
+  ])
+  expect(effects).toMatchObject([{ code: 'fewer-replicas' }])
+  expect(target.describe().settings.deleteDone).toBe(true)
 })

@@ -7,6 +7,7 @@ import {
   type BackupRefusal,
   type BackupToolContext,
   FILE_HEAD_BYTES,
+  UnfinishedRestoreError,
 } from '../../../../src/core/services/backup/index.ts'
 import type { Broker } from '../../../../src/core/broker/index.ts'
 import type { TopicPartitionId } from '../../../../src/core/cluster/metadata/index.ts'
@@ -126,6 +127,8 @@ export function connectTool(request: BrokerRequester, clock: SimClock): BackupCl
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       reply = await request(to, run)
       const refusal = reply as BackupRefusal | null
+      if (refusal?.kind === 'backup-conflict' && refusal.restoreId !== undefined)
+        throw new UnfinishedRestoreError(refusal.detail, refusal.restoreId)
       if (refusal?.kind === 'backup-conflict')
         throw new BackupError(refusal.detail, refusal.why === 'cut-expired' ? 'cut-expired' : 'failed')
       if (refusal !== null && refusal.kind !== 'backup-unavailable' && refusal.kind !== 'no-space') return reply as T
@@ -141,9 +144,9 @@ export function connectTool(request: BrokerRequester, clock: SimClock): BackupCl
     reportCompletion: async (_, createdAt) =>
       void (await request(null, ({ backups }) => backups.recordCompletion(createdAt))),
     read: (read) => retry(read, ({ backups }) => backups.read(read)),
-    async restore(step) {
+    restore(step) {
       const whole = { topics: [], metadata: [], finish: [], ...step }
-      return (await retry<{ warnings: readonly string[] }>(null, ({ backups }) => backups.restore(whole))).warnings
+      return retry<{ warnings: readonly string[] }>(null, ({ backups }) => backups.restore(whole))
     },
     async append(append) {
       const reply = await retry<{ endOffset: number | null }>(append, async ({ backups }) => {

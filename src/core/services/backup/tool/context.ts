@@ -5,6 +5,7 @@ import type { Clock, Codec, Random } from '../../../foundation/ports/index.ts'
 import type { BackupReadRequest, BackupReadResult } from '../backup-source.ts'
 import type { ClusterBackupPoint } from '../cut.ts'
 import type { RestoreAppendRequest, RestoreStep } from '../restore-target.ts'
+import type { TargetCluster } from '../topic-adaptation.ts'
 
 /**
  * An error whose message is meant for the operator:
@@ -17,6 +18,16 @@ export class BackupError extends Error {
   constructor(
     message: string,
     readonly code: 'failed' | 'damaged' | 'cut-expired' | 'point-dropped' = 'failed',
+  ) {
+    super(message)
+  }
+}
+
+/** The cluster is in the middle of restoring another point. */
+export class UnfinishedRestoreError extends BackupError {
+  constructor(
+    message: string,
+    readonly pointId: string,
   ) {
     super(message)
   }
@@ -54,8 +65,10 @@ export interface BackupCluster {
   reportCompletion(backup: string, createdAt: number): Promise<void>
   /** Reads at least one batch, with verified checksums. Rejects with `BackupError` if the cut has expired. */
   read(request: BackupReadRequest): Promise<BackupReadResult>
-  /** Runs a restore step, and resolves to its warnings. */
-  restore(step: Pick<RestoreStep, 'backup'> & Partial<RestoreStep>): Promise<readonly string[]>
+  /** Runs a restore step. Brokers before version 0.7.0 omit `target`. */
+  restore(
+    step: Pick<RestoreStep, 'backup'> & Partial<RestoreStep>,
+  ): Promise<{ readonly warnings: readonly string[]; readonly target?: TargetCluster | undefined }>
   /** Appends batches, if any. Resolves to the partition's end offset, or to null if it needs no batches. */
   append(request: RestoreAppendRequest): Promise<number | null>
 }

@@ -3,8 +3,14 @@
 import { parsePortableRecord, QUEUES_TOPIC } from '../../../cluster/metadata/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import { batchBytesOf, RecordAttribute, RecordReader } from '../../../storage/record/index.ts'
-import { pushOrigin, queueRecordCodec } from '../../queues/index.ts'
+import { pushOrigin, queueRecordCodec, type QueueSettings } from '../../queues/index.ts'
 import type { Manifest, PartitionBackupManifest } from './manifest.ts'
+
+export interface StoredQueue {
+  readonly topic: string
+  readonly queue: string
+  readonly settings: QueueSettings
+}
 
 interface PushTarget {
   readonly topic: string
@@ -30,20 +36,20 @@ export interface RestorePreview {
 
 const decoder = new TextDecoder()
 
-/** Collects the push queues from the data files of a backup, which may arrive in any order. */
-export class PushTargetCollector {
+/** Collects the queues from the data files of a backup, which may arrive in any order. */
+export class QueueCollector {
   readonly #codec: Codec
   readonly #topicNames: ReadonlyMap<string, string>
   /** The latest settings of each queue, by record key. */
-  readonly #latest = new Map<string, { readonly offset: number; readonly target: PushTarget | null }>()
+  readonly #latest = new Map<string, { readonly offset: number; readonly queue: StoredQueue | null }>()
 
   constructor({ topics }: Manifest, codec: Codec) {
     this.#codec = codec
     this.#topicNames = new Map(topics.map(({ id, name }) => [id, name]))
   }
 
-  get targets(): PushTarget[] {
-    return [...this.#latest.keys()].sort().flatMap((key) => this.#latest.get(key)!.target ?? [])
+  get queues(): StoredQueue[] {
+    return [...this.#latest.keys()].sort().flatMap((key) => this.#latest.get(key)!.queue ?? [])
   }
 
   read({ topicId }: PartitionBackupManifest, bytes: Uint8Array): void {
@@ -56,25 +62,26 @@ export class PushTargetCollector {
         const name = decoder.decode(key)
         if (!name.startsWith('queue/') || record.offset < (this.#latest.get(name)?.offset ?? 0)) continue
         const isTombstone = (record.attributes & RecordAttribute.tombstone) !== 0
-        const target = isTombstone
+        const queue = isTombstone
           ? null
-          : this.#decodeTarget(key, record.value.subarray(record.valueStart, record.valueEnd))
-        this.#latest.set(name, { offset: record.offset, target })
+          : this.#decodeQueue(key, record.value.subarray(record.valueStart, record.valueEnd))
+        this.#latest.set(name, { offset: record.offset, queue })
       }
     }
   }
 
-  #decodeTarget(key: Uint8Array, value: Uint8Array): PushTarget | null {
+  #decodeQueue(key: Uint8Array, value: Uint8Array): StoredQueue | null {
     const record = queueRecordCodec.decode({ key, value })
     const topic = this.#topicNames.get(record.topicId)
-    if (record.kind !== 'queue' || record.settings.push === null || topic === undefined) return null
-    return {
-      topic,
-      queue: record.queue,
-      origin: pushOrigin(record.settings.push.url),
-      isPaused: record.settings.paused,
-    }
+    if (record.kind !== 'queue' || topic === undefined) return null
+    return { topic, queue: record.queue, settings: record.settings }
   }
+}
+
+export function findPushTargets(queues: readonly StoredQueue[]): PushTarget[] {
+  return queues.flatMap(({ topic, queue, settings: { push, paused } }) =>
+    push === null ? [] : [{ topic, queue, origin: pushOrigin(push.url), isPaused: paused }],
+  )
 }
 
 /** Returns the unexpired API keys of a point that differ in the newest point. */

@@ -1,10 +1,10 @@
 // Decides the settings with which a topic is restored, and which of its records have expired since the backup.
 
 import { isBugInjected, isInternalName } from '../../../foundation/base/index.ts'
-import { isArchived, mayTopicBeArchived, resolveTopicConfig, TOPIC_SETTINGS } from '../../../cluster/metadata/index.ts'
+import { isArchived, mayTopicBeArchived, resolveTopicConfig } from '../../../cluster/metadata/index.ts'
 import { appendedAtOf, ttlMsOf } from '../../../storage/record/index.ts'
 import type { TopicDefinition } from '../cut.ts'
-import { longerRetention } from '../restore-target.ts'
+import { type Adaptation, replaceArchive } from '../topic-adaptation.ts'
 import type { Manifest, PartitionBackupManifest } from './manifest.ts'
 
 /**
@@ -22,17 +22,17 @@ export function withoutExpiry(topic: TopicDefinition, ageMs: number): TopicDefin
 
 /**
  * Extends the local retention of a topic that no longer archives, but whose archive still held records. A restore
- * writes these records to local disks, from which they are never uploaded. Returns the same topic if nothing changes.
+ * writes these records to local disks, from which they are never uploaded. Returns nothing for any other topic.
  */
-export function withArchivedRecordsRetained(
+export function adaptToFormerArchive(
   topic: TopicDefinition,
   manifest: Manifest,
   copies: readonly PartitionBackupManifest[],
   oldestAppendedAt: number,
-): TopicDefinition {
-  if (NARU_INJECT_BUGS && isBugInjected('expire-restored-archive')) return topic
+): Adaptation[] {
+  if (NARU_INJECT_BUGS && isBugInjected('expire-restored-archive')) return []
   const { config } = resolveTopicConfig(topic.config, manifest.topicDefaults)
-  if (isArchived(config) || config.cleanup === 'compact' || !mayTopicBeArchived(topic.config, config)) return topic
+  if (isArchived(config) || config.cleanup === 'compact' || !mayTopicBeArchived(topic.config, config)) return []
   // Version 0.2.0 did not record where the archive ends. Assume that it held the records beyond the local limits.
   const exceedsRetention = ({ files }: PartitionBackupManifest): boolean =>
     (config.retentionMs >= 0 && manifest.createdAt - oldestAppendedAt > config.retentionMs) ||
@@ -40,13 +40,8 @@ export function withArchivedRecordsRetained(
   const hasArchivedRecords = copies.some((copy) =>
     copy.archivedOffset === undefined ? exceedsRetention(copy) : copy.archivedOffset > copy.startOffset,
   )
-  const retentionMs = longerRetention(config.retentionMs, config.archiveRetentionMs)
-  // The archive and the local log hold different records, so their sizes add up.
-  const sizes = [config.retentionBytes, config.archiveRetentionBytes]
-  const retentionBytes = sizes.includes(-1) ? -1 : Math.min(sizes[0] + sizes[1], TOPIC_SETTINGS.retentionBytes.max)
-  if (!hasArchivedRecords || (retentionMs === config.retentionMs && retentionBytes === config.retentionBytes))
-    return topic
-  return { ...topic, config: { ...topic.config, retentionMs, retentionBytes } }
+  const reason = 'its archiving is off and its archived records are restored to local disks'
+  return hasArchivedRecords ? [replaceArchive(config, reason)] : []
 }
 
 /** Whether a batch has outlived neither its TTL nor the retention period. */

@@ -168,6 +168,13 @@ export const RestoreStepSchema = z
 export const RestoreStepResultSchema = z
   .object({
     warnings: z.array(z.string()).describe('Warnings about settings in the backup that this cluster could not apply.'),
+    target: z
+      .object({
+        hasArchive: z.boolean().describe('Whether the brokers have archive storage.'),
+        brokerCount: z.int().describe('Number of brokers in the cluster.'),
+      })
+      .optional()
+      .describe('The properties of this cluster to which the settings of restored topics must be adapted.'),
   })
   .openapi('RestoreStepResult')
 
