@@ -207,18 +207,21 @@ async function finish(
   await files.remove(announcement)
   const uploads = await listNumberedFiles(context, 'uploads')
   const progress = await readProgress(context)
-  const isOwner = isOwnedBy(progress, manifest.id)
-  if (isOwner) await files.remove(BACKUP_PROGRESS_FILE_NAME)
+  // A competing run that built on the same point has lost, and learns that from the missing file.
+  if (typeof progress !== 'string' && progress.previousId === manifest.previousId)
+    await files.remove(BACKUP_PROGRESS_FILE_NAME)
   const head = await files.read(BACKUP_MANIFEST_FILE_NAME, 0, FILE_HEAD_BYTES)
   if (!equalBytes(head ?? new Uint8Array(0), bytes.subarray(0, FILE_HEAD_BYTES))) {
     const newest = await readManifest(context)
-    return typeof newest === 'string' || newest.previousId === manifest.previousId ? 'collided' : 'stored'
+    const isLater = typeof newest !== 'string' && ![newest.id, newest.previousId].includes(manifest.previousId)
+    return isLater ? 'stored' : 'collided'
   }
   // Only a run that has stored its manifest removes the progress file.
   if (progress === 'missing') return 'collided'
   const isUploading = uploads.some((name) => Math.abs(clock.now() - Number(/\d+/.exec(name))) < UPLOAD_TIMEOUT_MS)
   // A run of version 0.6.0 or earlier announces nothing, but it owns the location while it runs.
-  if (isUploading || !isOwner) throw new BackupError('another backup may still be running. A later run deletes them')
+  if (isUploading || !isOwnedBy(progress, manifest.id))
+    throw new BackupError('another backup may still be running. A later run deletes them')
   await forEachConcurrently([...uploads, ...obsolete], (name) => files.remove(name))
   return 'stored'
 }
