@@ -137,7 +137,7 @@ groups:
         labels: { severity: notice }
         annotations:
           summary: 'The latest complete backup is more than 36 hours old. A restore would lose everything since then.'
-          action: 'Check the output and the API key of the scheduled backup, and run it again. If you back up less than daily, raise the threshold of this rule.'
+          action: 'Check the output and the API key of the scheduled backup, and run it again. After a restore, the age counts from the restored point, and the backups need a new location. Adjust the threshold of this rule if you do not back up daily.'
           runbook: /docs/runbooks/backup-old
       - alert: NaruKeyExpires
         expr: 'max by (cluster_id) (naru_api_keys_expiring * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'

@@ -9,7 +9,8 @@ export const METRIC_ALERT_CATALOGUE = {
     means: 'The latest complete backup is more than 36 hours old. A restore would lose everything since then.',
     doNext:
       'Check the output and the API key of the scheduled backup, and run it again. ' +
-      'If you back up less than daily, raise the threshold of this rule.',
+      'After a restore, the age counts from the restored point, and the backups need a new location. ' +
+      'Adjust the threshold of this rule if you do not back up daily.',
     prevent: 'Back up every day, and monitor the exit code of the command.',
   },
   'two-controllers': {

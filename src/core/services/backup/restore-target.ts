@@ -278,7 +278,9 @@ function checkEmpty(image: ClusterImage, backup: string): BackupRefusal | null {
   for (const { restoreId } of image.topics()) {
     if (restoreId === backup) return null
     if (restoreId === undefined) continue
-    const detail = `this cluster has an unfinished restore of another backup. Continue it with --point ${restoreId}, or restore into a new cluster`
+    const detail =
+      'this cluster has an unfinished restore of another backup. ' +
+      `Continue it with --point ${restoreId}, or restore into a new cluster`
     return { kind: 'backup-conflict', why: 'not-empty', detail, restoreId }
   }
   const used = image.names.at(0) ?? BACKED_UP_INTERNAL_TOPICS.find((name) => image.topicNamed(name) !== null)

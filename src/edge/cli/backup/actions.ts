@@ -134,8 +134,8 @@ export function restore(location: string, options: BackupOptions): Promise<void>
       )
     const summary = await run.restore().catch((error: unknown) => {
       const isPointGone = error instanceof BackupError && error.code === 'point-dropped'
-      const outcome = `the restore is incomplete; ${isPointGone ? 'restore into a new cluster' : 'run the same command again to continue it'}`
-      throw appendOutcomeToError(toCommandError(error), outcome)
+      const remedy = isPointGone ? 'restore into a new cluster' : 'run the same command again to continue it'
+      throw appendOutcomeToError(toCommandError(error), `the restore is incomplete; ${remedy}`)
     })
     const { createdAt, expiredRecords } = summary
     const expired = expiredRecords === 0 ? '' : ` Not counted: ${formatRecordCount(expiredRecords)} that expired.`

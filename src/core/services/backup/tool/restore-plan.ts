@@ -62,6 +62,10 @@ export function planTopicRestore(
     ...effects.map(({ message }) => `topic "${name}": ${message}`),
   ]
   if (after.keep !== before.keep || deleting.length > 0) warnings.push(describeAccumulation(before, after))
+  if (after.isSqs && deleting.length > 0)
+    warnings.push(
+      `a change of SQS queue "${name}" through the SQS API can set deleteDone again, and so delete the jobs that were archived`,
+    )
   return { topic, keepsFinishedJobs, changes, effects, warnings }
 }
 
