@@ -562,10 +562,19 @@ test(
 )
 
 test(
-  'alerts fire for an old backup and for a key that expires soon',
+  'alerts fire for a restored cluster whose backups fail, and for a key that expires soon',
   async () => {
     await replaceCluster([])
-    await cluster.broker(1).call('POST', '/v1/backup/lease', { backup: 'old', completedCut: Date.now() - 2 * DAY_MS })
+    const backup = `${scratch.folder}/old-backup`
+    const lost = await FailoverCluster.start(1, [], fakeClockEnvironment(Date.now() - 2 * DAY_MS))
+    try {
+      await lost.broker(1).produce('orders', [{ value: 1 }])
+      await runBackup('create', backup, '--server', lost.urlOf(1))
+    } finally {
+      await lost.end()
+    }
+    expect(await runBackup('restore', backup, '--server', cluster.urlOf(2))).toMatchObject({ code: 0 })
+    expect((await runBackup('create', backup, '--server', cluster.urlOf(3))).stderr).toContain('another cluster')
     await cluster.broker(1).cli('key', 'create', 'shop', '--role', 'producer', '--topics', 'orders', '--expires', '1d')
     await expectAlertsTriggered(['backup-old', 'key-expires'])
   },

@@ -109,3 +109,7 @@ test('a record that the broker has taken above the limits on headers returns, an
     await broker.kill()
   }
 })
+
+test('the error for an invalid --keep suggests days', async () => {
+  expect((await runBackup('create', location, '--keep', '1M')).stderr).toContain('30d for a month')
+})

@@ -17,6 +17,8 @@ export class StrictS3 {
   uploadErrors: string[] = []
   /** Requests for keys that start with this text are denied. */
   deniedPrefix: string | null = null
+  /** The bytes of objects that were uploaded or downloaded. */
+  objectBytes = 0
   readonly #server = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: (request) => this.#handle(request) })
 
   get endpoint(): string {
@@ -48,6 +50,7 @@ export class StrictS3 {
     if (injected !== undefined) return errorResponse(400, injected)
     if (digest === null) return errorResponse(400, 'InvalidRequest', 'Object Lock requires a digest')
     if (digest !== createHash('md5').update(bytes).digest('base64')) return errorResponse(400, 'BadDigest')
+    this.objectBytes += bytes.length
     this.objects.set(key, bytes)
     return new Response(null)
   }
@@ -57,6 +60,7 @@ export class StrictS3 {
     if (bytes === undefined) return errorResponse(404, 'NoSuchKey')
     const [first, last] = range.match(/\d+/g)!.map(Number)
     if (first >= bytes.length) return errorResponse(416, 'InvalidRange')
+    this.objectBytes += Math.min(bytes.length, last + 1) - first
     return new Response(bytes.slice(first, last + 1), { status: 206 })
   }
 

@@ -46,3 +46,17 @@ test('a partial archive object left by a killed process is not listed, and is de
   await new FolderArchive(folder).put('seen', new Uint8Array(1))
   expect(await files()).toEqual(['seen'])
 })
+
+test('of several conditional writes that expect the same content, exactly one succeeds', async () => {
+  let expected: number | undefined
+  for (let round = 0; round < 5; round++) {
+    const values = [0, 1, 2].map((i) => 3 * round + i)
+    const condition = { headBytes: 1, accepts: (head: Uint8Array | null) => head?.[0] === expected }
+    const results = await Promise.all(
+      values.map((value) => new FolderArchive(folder).putIf('object', Uint8Array.of(value), condition)),
+    )
+    ;[expected] = await fs.readFile(join(folder, 'object'))
+    expect(values.filter((_, i) => results[i])).toEqual([expected])
+  }
+  expect(await fs.readdir(join(folder, '.unfinished'))).toEqual([])
+})

@@ -7,6 +7,7 @@ import {
   findStoredTopic,
   openBackup,
   openPoint,
+  prepareRestore,
   readStoredTopic,
   RestoreRun,
   verifyAllPoints,
@@ -182,3 +183,56 @@ test('the time of a backup survives a snapshot, and a restore previews the expir
   target.run(run.restore())
   expect(target.broker.image.backedUpAt).toBe(Number(createdAt))
 })
+
+test('each point stores only the new idempotency keys of deleted jobs, and restores all of them', () => {
+  const rig = new HistoryRig().start().create('t')
+  const jobs = Array.from({ length: 40 }, (_, i) => ({ value: 'job', idempotencyKey: `${i}` }))
+  const sizes = [10, 20, 30, 40].map((end) => {
+    rig.produce('t', jobs.slice(end - 10, end))
+    rig.run(rig.broker.trim('t', 0, end))
+    return rig.backUp(KEEP_MS).copiedBytes
+  })
+  expect(new Set(sizes).size).toBe(1)
+  rig.files.files.delete([...rig.files.files.keys()].filter((name) => name.startsWith('batches/'))[2])
+  expect(rig.backUp().copiedBytes).toBe(2 * sizes[0])
+  rig.restart().backUp()
+  const target = new BrokerRig({ seed: 2 }).start()
+  target.run(target.run(prepareRestore(rig.tool, connect(target), {})).run.restore())
+  expect(target.produce('t', [...jobs, { value: 'new', idempotencyKey: 'new' }]).refusal).toBeNull()
+  expect(target.values('t')).toEqual(['new'])
+})
+
+test('a point does not share the idempotency keys of a log that was rolled back', () => {
+  // Brokers with the same seed have the same ids and epochs, like a data folder and an older copy of it.
+  const [lost, rig] = ['lost', 'current'].map((value, i) => {
+    const one = new HistoryRig()
+      .start()
+      .create('t')
+      .pass(i * 10_000)
+    one.produce('t', [{ value, idempotencyKey: value }])
+    one.run(one.broker.trim('t', 0, 1))
+    return one
+  })
+  lost.run(new BackupRun(rig.tool, connect(lost)).run())
+  rig.backUp()
+  const target = new BrokerRig({ seed: 2 }).start()
+  target.run(target.run(prepareRestore(rig.tool, connect(target), {})).run.restore())
+  for (const value of ['lost', 'current']) target.produce('t', [{ value, idempotencyKey: value }])
+  expect(target.values('t')).toEqual(['lost'])
+})
+
+test.each([KEEP_MS, 0])(
+  'after the next backup, an interrupted restore continues its point if that is kept (%d ms)',
+  (keepMs) => {
+    const rig = new HistoryRig().start().seed('a')
+    const { id } = rig.backUp(keepMs)
+    const target = new BrokerRig({ seed: 2 }).start()
+    const restore = (cluster = connect(target), options = {}) =>
+      target.run(target.run(prepareRestore(rig.tool, cluster, options)).run.restore())
+    expect(() => restore({ ...connect(target), append: () => Promise.reject(new Error('cut off')) })).toThrow('cut off')
+    const later = rig.seed('b').backUp()
+    if (keepMs === 0) return expect(restore).toThrow('has dropped that point')
+    expect(() => restore(undefined, { point: later.id })).toThrow(`Pass --point ${id}`)
+    expect([restore().id, target.values('a')]).toEqual([id, ['a']])
+  },
+)

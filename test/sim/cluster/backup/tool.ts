@@ -11,6 +11,7 @@ import {
 } from '../../../../src/core/services/backup/index.ts'
 import type { Broker } from '../../../../src/core/broker/index.ts'
 import type { TopicPartitionId } from '../../../../src/core/cluster/metadata/index.ts'
+import type { Clock } from '../../../../src/core/foundation/ports/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import type { SimClock } from '../../clock.ts'
 import type { SimRandom } from '../../random.ts'
@@ -65,7 +66,7 @@ export class MemoryBackupFiles implements BackupFiles {
   }
 }
 
-export function createToolContext(files: BackupFiles, clock: SimClock, random: SimRandom, warnings: string[] = []) {
+export function createToolContext(files: BackupFiles, clock: Clock, random: SimRandom, warnings: string[] = []) {
   return {
     files,
     clock,

@@ -1,0 +1,327 @@
+// Tests which points a run keeps and which files it deletes, with wrong clocks, failures, damage and other runs.
+
+import { describe, expect, test } from 'bun:test'
+import {
+  BACKUP_MANIFEST_FILE_NAME as MANIFEST,
+  describePoints,
+  openBackup,
+} from '../../../../src/core/services/backup/index.ts'
+import { INDEXED, type Interceptor, KEEP_MS, LocationRig, stopAt, UNINDEXED } from './location-rig.ts'
+
+const PROGRESS = 'naru-backup.progress'
+const HOUR_MS = 3_600_000
+const DAY_MS = 24 * HOUR_MS
+
+const failAt =
+  (start: string): Interceptor =>
+  (operation) =>
+    operation.startsWith(start) && Promise.reject(new Error('the disk is full'))
+const formatOf = (rig: LocationRig) =>
+  Number(/"format":(\d)/.exec(Buffer.from(rig.store.files.get(MANIFEST)!).toString())![1])
+
+describe.each([UNINDEXED, INDEXED])('at feature level %d', (level) => {
+  /** Each point has only one topic. The next run after half of the duration drops the first point. */
+  async function createHistory(): Promise<LocationRig> {
+    const rig = new LocationRig(level)
+    for (const topic of 'abc') {
+      rig.logs.clear()
+      await rig
+        .write(topic)
+        .pass(KEEP_MS / 2)
+        .backUp(KEEP_MS)
+    }
+    expect(rig.warnings).toEqual([])
+    return rig
+  }
+
+  test('a run deletes the files of the dropped points, and no file that a backup has not written', async () => {
+    const rig = await createHistory()
+    const foreign = ['batches/notes', 'points/notes', 'manifests/notes', 'uploads/notes']
+    for (const name of foreign) rig.store.files.set(name, Uint8Array.of(1))
+    expect(await rig.pass(KEEP_MS / 2).backUp()).toMatchObject({ points: 3, droppedTopics: ['a'] })
+    expect(rig.warnings).toEqual(['dropping the last copy of the deleted topic "a"'])
+    expect(await rig.expectIntact()).toHaveLength(3)
+    expect([rig.names('batches/a'), rig.names('points/0').length]).toEqual([[], 3])
+    await rig.backUp(0)
+    expect(rig.warnings[1]).toContain('"b". To keep deleted topics')
+    expect(rig.names().sort()).toEqual([...foreign, MANIFEST, rig.names('batches/c')[0]].sort())
+  })
+
+  test('a topic is not reported as dropped while the oldest kept point has it', async () => {
+    const rig = new LocationRig(level).write('a')
+    for (let i = 0; i < 2; i++) await rig.backUp(KEEP_MS)
+    rig.drop('a').pass(KEEP_MS / 2)
+    for (let i = 0; i < 2; i++) await rig.backUp()
+    expect(await rig.pass(KEEP_MS / 2).backUp()).toMatchObject({ points: 4, droppedTopics: [] })
+  })
+
+  test('a damaged point loses no data file, and does not stop later runs or its own expiry', async () => {
+    const rig = await createHistory()
+    const [name] = rig.names('points/')
+    rig.store.files.delete(name)
+    expect((await describePoints(rig.tool(), await openBackup(rig.tool()))).damaged).toEqual([`${name} is missing`])
+    rig.featureLevel = INDEXED
+    await rig.backUp()
+    expect([rig.names('batches/').length, rig.warnings.length]).toEqual([3, level === INDEXED ? 0 : 1])
+    await rig.pass(KEEP_MS / 2).backUp()
+    await rig.expectIntact()
+    expect([rig.names('batches/').length, formatOf(rig)]).toEqual([2, 3])
+  })
+
+  test('deleting any one file and running again repairs the newest point', async () => {
+    for (const name of (await createHistory()).names()) {
+      const rig = await createHistory()
+      rig.store.files.delete(name)
+      const { id, points } = await rig.backUp()
+      expect([await rig.restore(), points]).toEqual([id, 4])
+    }
+  })
+
+  test.each([30, -400])('a lost manifest loses no point after a clock was off by %d days', async (days) => {
+    const rig = await createHistory()
+    for (rig.brokerOffsetMs of [days * DAY_MS, 0]) await rig.write('c').backUp(undefined, failAt('remove manifests/'))
+    const points = await rig.expectIntact()
+    rig.store.files.delete(MANIFEST)
+    const { id } = await rig.backUp()
+    expect(await rig.expectIntact()).toEqual([...points, id])
+  })
+
+  test.each(['read points/', 'read batches/a'])(
+    'a point that is dropped before "%s" is not called damaged',
+    async (stop) => {
+      const rig = await createHistory()
+      const [oldest] = await rig.expectIntact()
+      const verifying = await stopAt(stop, (intercept) => rig.verify(intercept))
+      const restoring = await stopAt(stop, (intercept) => rig.restore(oldest, intercept))
+      await rig.pass(KEEP_MS / 2).backUp()
+      expect(await verifying.resume()).toEqual([])
+      expect(await restoring.resume()).toHaveProperty('code', 'point-dropped')
+    },
+  )
+
+  test('a time selects the last point up to and including that time', async () => {
+    const rig = await createHistory()
+    const ids = await rig.expectIntact()
+    expect([await rig.restore(rig.clock.now() - 1), await rig.restore(rig.clock.now())]).toEqual(ids.slice(1))
+    await expect(rig.restore(0)).rejects.toThrow('no point at or before')
+  })
+
+  test('a run fails if a file of its point disappears', async () => {
+    const rig = await createHistory()
+    const run = await stopAt('put batches/', (intercept) => rig.write('c').backUp(0, intercept))
+    rig.store.files.delete(rig.names('batches/c')[0])
+    expect(await run.resume()).toHaveProperty('message', expect.stringContaining('has disappeared'))
+    expect(rig.names('points/')).toHaveLength(3)
+  })
+
+  test('a run that drops nothing reads no earlier point but the previous and the oldest', async () => {
+    const rig = new LocationRig(level).write('b')
+    for (let i = 0; i < 6; i++) await rig.write('a').backUp(KEEP_MS)
+    if (level === INDEXED) rig.drop('b')
+    const operations: string[] = []
+    await rig.backUp(undefined, (operation) => operations.push(operation))
+    expect(operations.filter((one) => / points\/./.test(one)).map((one) => one.split(' ')[0])).toEqual([
+      'read',
+      'read',
+      'put',
+    ])
+  })
+})
+
+test('a location gains the index only at its feature level, and then keeps it', async () => {
+  const rig = new LocationRig()
+  for (const [level, keepMs, format] of [
+    [UNINDEXED, 0, 1],
+    [UNINDEXED, KEEP_MS, 2],
+    [INDEXED, KEEP_MS, 3],
+    [UNINDEXED, KEEP_MS, 3],
+  ]) {
+    rig.featureLevel = level
+    await rig.drop('b').write('a', 'b').backUp(keepMs)
+    expect([formatOf(rig), rig.names('manifests/').length]).toEqual([format, format === 3 ? 1 : 0])
+  }
+  expect(await rig.expectIntact()).toHaveLength(4)
+})
+
+test('a point, the progress file and the index do not repeat the files of earlier points', async () => {
+  const rig = new LocationRig().write('b')
+  await rig.backUp()
+  await rig.drop('b').backUp()
+  for (let i = 0; i < 30; i++) await rig.write('a').backUp(KEEP_MS)
+  await stopAt('put batches/', (intercept) => rig.write('a').backUp(undefined, intercept))
+  for (const name of [PROGRESS, rig.names('points/').at(-1)!])
+    expect(rig.store.files.get(name)!.length).toBeLessThan(500)
+  expect((await openBackup(rig.tool())).index!.map(({ entries }) => entries.length)).toEqual([30])
+})
+
+test('a run changes nothing if both copies of the index are unreadable', async () => {
+  const rig = new LocationRig().write('a')
+  await rig.backUp(KEEP_MS)
+  for (const name of [MANIFEST, ...rig.names('manifests/')]) rig.store.files.set(name, Uint8Array.of(1))
+  const before = new Map(rig.store.files)
+  await expect(rig.drop('a').backUp()).rejects.toThrow('both missing or corrupt')
+  expect(rig.store.files).toEqual(before)
+})
+
+describe('a wrong clock', () => {
+  async function createWeek(): Promise<LocationRig> {
+    const rig = new LocationRig().write('a')
+    for (let day = 0; day < 10; day++) await rig.pass(DAY_MS - 1).backUp(7 * DAY_MS)
+    return rig
+  }
+
+  test.each([30, 3, -3, -400])('of the broker, off by %d days for three runs, drops no point', async (days) => {
+    const rig = await createWeek()
+    const week = await rig.expectIntact()
+    expect(week).toHaveLength(8)
+    for (const offset of [days, days, days, 0, 0]) {
+      rig.brokerOffsetMs = offset * DAY_MS
+      await rig.backUp()
+    }
+    expect(await rig.expectIntact()).toHaveLength(13)
+    expect(rig.warnings).toEqual(Array(3).fill(expect.stringContaining('Correct the wrong clock')))
+    expect(await rig.restore(rig.clock.now() - HOUR_MS)).toBe(week[6])
+  })
+
+  test.each([30, 3, -3, -400])(
+    'of a host with both broker and tool, off by %d days once, drops no point',
+    async (days) => {
+      const rig = await createWeek()
+      for (const step of [days, -days, 0]) await rig.pass(step * DAY_MS).backUp()
+      expect(await rig.expectIntact()).toHaveLength(11)
+      for (let day = 0; day < 12; day++) await rig.pass(DAY_MS).backUp()
+      expect(await rig.expectIntact()).toHaveLength(8)
+    },
+  )
+})
+
+describe('with another run', () => {
+  async function createPoint(): Promise<LocationRig> {
+    const rig = new LocationRig().write('a')
+    await rig.backUp()
+    return rig.drop('a').write('b')
+  }
+
+  test.each([true, false])(
+    'a delayed manifest fails its run and damages nothing (conditional writes: %p)',
+    async (isConditional) => {
+      const rig = Object.assign(await createPoint(), { hasConditionalWrites: isConditional })
+      const delayed = await stopAt(`put ${MANIFEST}`, (intercept) => rig.backUp(0, intercept))
+      rig.store.files.set(`uploads/${'0'.repeat(16)}-${'0'.repeat(16)}`, Uint8Array.of(1))
+      for (let i = 0; i < 2; i++)
+        await rig
+          .drop('b')
+          .pass(HOUR_MS / 3)
+          .backUp()
+      expect(await delayed.resume()).toHaveProperty(
+        'message',
+        expect.stringContaining(isConditional ? 'finished first' : 'at the same time'),
+      )
+      await rig.expectIntact()
+      await rig.backUp()
+      expect(rig.names()).toEqual([MANIFEST])
+    },
+  )
+
+  test('a run fails if a delayed upload overwrites its manifest', async () => {
+    const rig = Object.assign(await createPoint(), { hasConditionalWrites: false })
+    const delayed = await stopAt(`put ${MANIFEST}`, (intercept) => rig.backUp(0, intercept))
+    const overwritten = await stopAt('remove uploads/', (intercept) => rig.backUp(0, intercept))
+    const stored = await delayed.resume()
+    expect(await overwritten.resume()).toHaveProperty('message', expect.stringContaining('at the same time'))
+    expect(stored).toMatchObject({ id: (await rig.expectIntact())[0] })
+  })
+
+  test('a run fails if its upload overwrites the manifest of a run from which it took the location', async () => {
+    const rig = Object.assign(await createPoint(), { hasConditionalWrites: false })
+    const first = await stopAt('put uploads/', (intercept) => rig.backUp(0, intercept))
+    const second = await stopAt(`put ${MANIFEST}`, (intercept) => rig.backUp(0, intercept))
+    await first.resume()
+    expect(await second.resume()).toBeInstanceOf(Error)
+    await rig.expectIntact()
+  })
+
+  test('a run succeeds if a later run has already built on its point', async () => {
+    const rig = await createPoint()
+    const first = await stopAt('list uploads/', (intercept) => rig.backUp(KEEP_MS, intercept))
+    await rig.backUp()
+    expect(await first.resume()).toMatchObject({ id: (await rig.expectIntact())[1] })
+  })
+
+  test('a run that was killed during its upload delays deletions for an hour', async () => {
+    const rig = await createPoint()
+    await stopAt(`put ${MANIFEST}`, (intercept) => rig.backUp(0, intercept))
+    await rig
+      .drop('b')
+      .pass(HOUR_MS - 1)
+      .backUp()
+    expect(rig.names()).toEqual([MANIFEST])
+  })
+
+  test.each(['put batches/', 'remove uploads/'])(
+    'a run that loses the location before "%s" deletes nothing',
+    async (stop) => {
+      const rig = await createPoint()
+      const first = await stopAt(stop, (intercept) => rig.backUp(0, intercept))
+      const second = await stopAt('list batches/', (intercept) => rig.backUp(0, intercept))
+      await first.resume()
+      expect(rig.names('batches/a')).toHaveLength(1)
+      expect(await second.resume()).toMatchObject({ points: 1 })
+      await rig.expectIntact()
+    },
+  )
+
+  test('a run ignores the progress of a run that built on an earlier point, whose files are being deleted', async () => {
+    const rig = await createPoint()
+    await rig
+      .write('c')
+      .backUp(0, failAt('put batches/c'))
+      .catch(() => {})
+    const [stale, log] = [rig.store.files.get(PROGRESS)!, rig.logs.get('b')!]
+    const deleting = await stopAt('remove batches/', (intercept) => rig.drop('b').backUp(0, intercept))
+    rig.store.files.set(PROGRESS, stale)
+    rig.logs.set('b', log)
+    await rig.backUp()
+    await deleting.resume()
+    await rig.expectIntact()
+  })
+})
+
+describe('after a failed run', () => {
+  test.each([0, 3])('the next run copies only the rest (earlier points: %d)', async (points) => {
+    const rig = new LocationRig()
+    for (let i = 0; i < points; i++) await rig.write('a').backUp()
+    const failLate: Interceptor = async (operation) =>
+      operation.startsWith('put batches/b') && new Promise(setImmediate).then(() => failAt('')(''))
+    await expect(rig.write('a', 'b').backUp(0, failLate)).rejects.toThrow('full')
+    expect(await rig.backUp()).toMatchObject({ copiedBytes: rig.logs.get('b')![0].length })
+    await rig.expectIntact()
+  })
+
+  test.each([
+    ['is not stored', 0],
+    ['is stored', 1],
+    ['is overtaken', 1],
+  ])('whose last progress %s, %d of its files remain', async (outcome, remaining) => {
+    const rig = new LocationRig().write('a', 'b')
+    const put = rig.store.put.bind(rig.store)
+    let isFull = false
+    rig.store.put = async (name, bytes) => {
+      isFull ||= name.startsWith('batches/b')
+      if (!isFull) return put(name, bytes)
+      if (name === PROGRESS && outcome === 'is stored') await put(name, bytes)
+      if (name === PROGRESS && outcome === 'is overtaken') rig.store.files.delete(name)
+      throw new Error('the disk is full')
+    }
+    await expect(rig.backUp()).rejects.toThrow('full')
+    expect(rig.names('batches/')).toHaveLength(remaining)
+  })
+})
+
+test('a run of another cluster leaves the location as it is', async () => {
+  const rig = new LocationRig().write('a')
+  const { id } = await rig.backUp()
+  rig.clusterId = 'restored'
+  await expect(rig.backUp()).rejects.toThrow('another cluster')
+  expect(await rig.expectIntact()).toEqual([id])
+})
