@@ -170,6 +170,14 @@ describe('a wrong clock', () => {
     return rig
   }
 
+  test('of a host that stays ahead drops no point for 20 hours, and each run warns', async () => {
+    const rig = await createWeek()
+    const counts: number[] = []
+    for (const hours of [720, 0, 1, 18, 2, 20]) counts.push((await rig.pass(hours * HOUR_MS).backUp()).points)
+    expect(counts).toEqual([9, 10, 11, 12, 6, 7])
+    expect(rig.warnings).toEqual(Array(4).fill(expect.stringContaining('correct the clock')))
+  })
+
   test.each([30, 3, -3, -400])('of the broker, off by %d days for three runs, drops no point', async (days) => {
     const rig = await createWeek()
     const week = await rig.expectIntact()

@@ -28,7 +28,7 @@ import {
   numberedFileName,
   pointFileName,
 } from './manifest.ts'
-import { countKeptPoints } from './point-expiry.ts'
+import { countKeptPoints, DOUBT_HOURS } from './point-expiry.ts'
 import { checkOwnership, isOwnedBy, readProgress } from './progress.ts'
 
 /** An upload that was announced this long ago has failed. The CLI gives up on a request much sooner. */
@@ -92,18 +92,23 @@ export async function commitPoint(
 }
 
 function withHistory(
-  { clock }: BackupToolContext,
+  { clock, formatTime, warn }: BackupToolContext,
   copied: Manifest,
   previous: Manifest | null,
   keepMs: number,
 ): Manifest {
   if (keepMs === 0) return copied
   const points = [copied, ...(previous === null ? [] : pointsOf(previous))]
-  const count = countKeptPoints(
+  const { count, doubted } = countKeptPoints(
     points.map(({ createdAt }) => createdAt),
     keepMs,
     clock.now(),
   )
+  if (doubted > 0)
+    warn(
+      `the time between two recent backups was unusually long, so expired points stay for up to ${DOUBT_HOURS} more hours. ` +
+        `If it is not ${formatTime(copied.createdAt)} now, correct the clock before a later run deletes them`,
+    )
   return { ...copied, history: { keepMs, earlier: points.slice(1, count) } }
 }
 

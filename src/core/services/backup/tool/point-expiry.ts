@@ -6,10 +6,23 @@
 
 /** Smaller differences between clocks, or between two intervals of a schedule, raise no doubt. */
 export const CLOCK_TOLERANCE_MS = 2 * 3_600_000
+/** The time that an operator has to correct a clock that has jumped. It ends before the next daily run. */
+export const DOUBT_HOURS = 20
 
-/** `times` has the time of each point, newest first, starting with the point that is being added. */
-export function countKeptPoints(times: readonly number[], keepMs: number, toolNowMs: number): number {
-  const nowMs = Math.min(toolNowMs, confirmedTime(times))
+/**
+ * `times` has the time of each point, newest first, starting with the point that is being added. `doubted` counts the
+ * kept points that have expired unless a clock has jumped.
+ */
+export function countKeptPoints(
+  times: readonly number[],
+  keepMs: number,
+  toolNowMs: number,
+): { count: number; doubted: number } {
+  const count = countUnexpired(times, keepMs, Math.min(toolNowMs, times[0] - sumRecentJumps(times)))
+  return { count, doubted: count - countUnexpired(times, keepMs, Math.min(toolNowMs, times[0])) }
+}
+
+function countUnexpired(times: readonly number[], keepMs: number, nowMs: number): number {
   let count = times.length
   let latestMs = 0
   for (let i = times.length - 1; i > 0; i--) {
@@ -22,8 +35,13 @@ export function countKeptPoints(times: readonly number[], keepMs: number, toolNo
   return count
 }
 
-/** An unusually long interval can be a clock that has jumped, so it counts only once the next run has confirmed it. */
-function confirmedTime([newest, previous = newest, earlier = previous]: readonly number[]): number {
-  const usualIntervalMs = Math.max(0, previous - earlier)
-  return newest - previous > usualIntervalMs + CLOCK_TOLERANCE_MS ? previous : newest
+/** Adds up the recent intervals that are much longer than the one before them. Each can be a clock that has jumped. */
+function sumRecentJumps(times: readonly number[]): number {
+  const intervals = times.slice(1).map((time, i) => Math.max(0, times[i] - time))
+  let sumMs = 0
+  for (const [i, intervalMs] of intervals.entries()) {
+    if (times[0] - times[i] >= DOUBT_HOURS * 3_600_000) break
+    if (intervalMs > (intervals.at(i + 1) ?? 0) + CLOCK_TOLERANCE_MS) sumMs += intervalMs
+  }
+  return sumMs
 }
