@@ -188,7 +188,7 @@ class BenchRun {
     try {
       await this.#remote.call('PUT', this.#path, { config: { compression, protected: 'off' } })
     } catch (error) {
-      // A cluster below feature level 11 rejects the setting, and protects no topic.
+      // A broker before version 0.7.0 rejects the setting, and protects no topic.
       if (!(error instanceof BrokerResponseError && error.code === 'invalid')) throw error
       await this.#remote.call('PUT', this.#path, { config: { compression } })
     }

@@ -39,7 +39,8 @@ test('a cluster that older brokers may join never stores the setting', () => {
   const rig = createRig(true, FEATURE_LEVELS.protectedTopics - 1)
   const config = { protected: 'on' }
   expect(rig.submit({ kind: 'create-topic', name, config }).kind).toBe('invalid-topic')
-  rig.submit({ kind: 'create-topic', name })
+  expect(rig.submit({ kind: 'create-topic', name, config: { protected: 'off' } }).kind).toBe('created')
+  expect(rig.submit({ kind: 'alter-topic', name, config: { protected: 'off' } }).kind).toBe('altered')
   expect(rig.submit({ kind: 'alter-topic', name, config }).kind).toBe('invalid-topic')
   expect(rig.image.topicNamed(name)!.config).toEqual({})
 })

@@ -24,3 +24,12 @@ export function withDefaultProtection(
 ): TopicConfigPatch {
   return isProtectedByDefault && hasFeature(image, 'protectedTopics') ? { protected: 'on', ...given } : given
 }
+
+/** Below its feature level, no topic is protected, so "off" is accepted from a client that sends back what it has read. */
+export function withoutRedundantProtection(
+  image: ClusterImage,
+  given: Readonly<Record<string, unknown>> = {},
+): Readonly<Record<string, unknown>> {
+  const { protected: value, ...others } = given
+  return value === 'off' && !hasFeature(image, 'protectedTopics') ? others : given
+}
