@@ -72,7 +72,12 @@ import { BUILD_INFO, formatChangedSettings, redactUrl } from './settings.ts'
 import { notifyServiceManager } from './service-manager.ts'
 import { StopSignals } from './stop-signals.ts'
 import { WebSocketRouter } from './websocket-router.ts'
-import { parseTopicDefaults, reportChangedDefaults, TOPIC_DEFAULTS_FILE } from './topic-defaults.ts'
+import {
+  parseTopicDefaults,
+  reportChangedDefaults,
+  TOPIC_DEFAULTS_FILE,
+  warnIfProtectionIsUnavailable,
+} from './topic-defaults.ts'
 import { watchShutdown } from './shutdown-watchdog.ts'
 import { limits, WeightedSemaphore } from '../../core/foundation/base/index.ts'
 
@@ -294,6 +299,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   if (certificates !== null) metrics.gauge('naru_tls_not_after_seconds', () => certificates.notAfterMs / 1_000)
   const unwatch = loop.start(createCollectionCheck())
   const signal = signals.next()
+  warnIfProtectionIsUnavailable(config, broker.image.featureLevel, events)
   const failure =
     startupTask && (await Promise.race([runStartupTask(startupTask, server, events), signal.then(() => null)]))
   if (failure === null) {

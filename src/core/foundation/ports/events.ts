@@ -292,6 +292,11 @@ export const LOG_EVENT_CATALOGUE = {
       '`featureLevel` field gives the new one.',
     'featureLevel was',
   ),
+  'protection-unavailable': warn(
+    'New topics are not protected from deletion, because protected=on in --topic-defaults requires feature level 11. ' +
+      'Run `naru cluster upgrade`, and then set protected=on on the existing topics.',
+    'featureLevel',
+  ),
   'identity-copy-restored': warn(
     'One of the two copies of the identity file in the data directory was corrupt and has been rewritten. ' +
       'Check the disk.',
