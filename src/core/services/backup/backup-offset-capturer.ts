@@ -172,7 +172,10 @@ function describeCoordinators(image: ClusterImage): string {
 }
 
 function defineTopic(topic: TopicImage): TopicDefinition {
-  const { id, name, nextPartition: partitionCount, replicationFactor, config, createdAt, partitions } = topic
+  const { id, name, nextPartition: partitionCount, replicationFactor, createdAt, partitions } = topic
+  // Older versions of the tool cannot read a backup with this setting, and "off" is its default.
+  const { protected: protection, ...unprotected } = topic.config
+  const config = protection === 'on' ? topic.config : unprotected
   const existing = new Set(partitions.map(({ partition }) => partition))
   const removed = Array.from({ length: partitionCount }, (_, partition) => partition).filter(
     (one) => !existing.has(one),
