@@ -6,6 +6,7 @@ import {
   describePoints,
   openBackup,
 } from '../../../../src/core/services/backup/index.ts'
+import { encodeProgress } from '../../../../src/core/services/backup/tool/documents.ts'
 import { INDEXED, type Interceptor, KEEP_MS, LocationRig, stopAt, UNINDEXED } from './location-rig.ts'
 
 const PROGRESS = 'naru-backup.progress'
@@ -170,6 +171,19 @@ describe('a wrong clock', () => {
     return rig
   }
 
+  test.each([
+    [[1, 3, 1, 1, 1, 3], false],
+    [[7, 7, 7, 7], false],
+    [[1, 40, 1, 1, 30], true],
+  ])('after intervals of %j days is suspected: %p', async (intervals, isSuspected) => {
+    const rig = new LocationRig()
+    for (const days of intervals) {
+      rig.warnings.length = 0
+      await rig.pass(days * DAY_MS).backUp(5 * DAY_MS)
+    }
+    expect(rig.warnings.length > 0).toBe(isSuspected)
+  })
+
   test('of a host that stays ahead drops no point for 20 hours, and each run warns', async () => {
     const rig = await createWeek()
     const counts: number[] = []
@@ -247,6 +261,25 @@ describe('with another run', () => {
     await first.resume()
     expect(await second.resume()).toBeInstanceOf(Error)
     await rig.expectIntact()
+  })
+
+  test('a run that takes the location from an older version deletes nothing', async () => {
+    const rig = await createPoint()
+    const progress = { id: '0'.repeat(16), clusterId: rig.clusterId, partitions: [] }
+    rig.store.files.set(PROGRESS, encodeProgress(rig.tool().codec, progress))
+    await rig.backUp()
+    expect(rig.names('batches/a')).toHaveLength(1)
+  })
+
+  test('a lost manifest is not replaced with the copy of a killed run', async () => {
+    const rig = await createPoint()
+    for (let round = 0; round < 6; round++) {
+      await stopAt(`put ${MANIFEST}`, (intercept) => rig.backUp(KEEP_MS, intercept))
+      const { id } = await rig.backUp(KEEP_MS)
+      rig.store.files.delete(MANIFEST)
+      expect(await rig.restore()).toBe(id)
+      await rig.backUp()
+    }
   })
 
   test('a run succeeds if a later run has already built on its point', async () => {

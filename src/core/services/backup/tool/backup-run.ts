@@ -6,7 +6,7 @@
 import { assert, isInternalName, limits } from '../../../foundation/base/index.ts'
 import { hasFeature, resolveTopicConfig } from '../../../cluster/metadata/index.ts'
 import type { ClusterBackupPoint } from '../cut.ts'
-import { commitPoint, type HistoryChange } from './commit.ts'
+import { announceUpload, commitPoint, type HistoryChange } from './commit.ts'
 import { forEachConcurrently } from './concurrency.ts'
 import { type BackupCluster, BackupError, type BackupFiles, type BackupToolContext } from './context.ts'
 import type { Unreadable } from './documents.ts'
@@ -146,6 +146,8 @@ export class BackupRun {
     const progress = await readProgress(this.#context)
     const isOfThisCluster = typeof progress !== 'string' && progress.clusterId === clusterId
     this.#copies = findReusableCopies(this.#previous, isOfThisCluster ? progress : 'missing')
+    // Versions before 0.7.0 neither announce their upload nor make it conditional.
+    if (isOfThisCluster && progress.changes === undefined) await announceUpload(this.#context, progress.id)
     await this.#writeProgress()
     this.#storedFiles = await storage.list(DATA_FILE_PREFIX)
   }

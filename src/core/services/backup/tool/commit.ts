@@ -71,8 +71,7 @@ export async function commitPoint(
   const droppedTopics = previous === null ? [] : await findDroppedTopics(context, previous, manifest)
   const bytes = encodeManifest(codec, manifest)
   if (keepMs > 0) await writeHistory(context, previous, manifest, bytes)
-  const announcement = numberedFileName('uploads', Math.floor(context.clock.now()), manifest.id)
-  await files.put(announcement, bytes.subarray(0, FILE_HEAD_BYTES))
+  const announcement = await announceUpload(context, manifest.id)
   if (!(await files.replace(BACKUP_MANIFEST_FILE_NAME, bytes, head))) {
     for (const name of [manifestCopyName(manifest), announcement]) await files.remove(name)
     throw new BackupError(`another backup to ${files.location} has finished first, so this one has stopped`)
@@ -89,6 +88,13 @@ export async function commitPoint(
         'points. Run the backup again',
     )
   return { points: pointsOf(manifest).length, droppedTopics }
+}
+
+/** Stops all deletions while the manifest of a run may still arrive. Returns the name of the announcement. */
+export async function announceUpload({ files, clock }: BackupToolContext, runId: string): Promise<string> {
+  const name = numberedFileName('uploads', Math.floor(clock.now()), runId)
+  await files.put(name, new TextEncoder().encode(runId))
+  return name
 }
 
 function withHistory(
@@ -224,9 +230,9 @@ async function finish(
   // Only a run that has stored its manifest removes the progress file.
   if (progress === 'missing') return 'collided'
   const isUploading = uploads.some((name) => Math.abs(clock.now() - Number(/\d+/.exec(name))) < UPLOAD_TIMEOUT_MS)
-  // A run of version 0.6.0 or earlier announces nothing, but it owns the location while it runs.
+  // A run of version 0.6.0 or earlier that has started meanwhile announces nothing, but it owns the location.
   if (isUploading || !isOwnedBy(progress, manifest.id))
-    throw new BackupError('another backup may still be running. A later run deletes them')
+    throw new BackupError('another backup is running or has failed within the last hour. A later run deletes them')
   await forEachConcurrently([...uploads, ...obsolete], (name) => files.remove(name))
   return 'stored'
 }

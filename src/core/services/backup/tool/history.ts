@@ -46,12 +46,15 @@ export async function readNewestPoint(
 async function findManifestCopy(context: BackupToolContext): Promise<Manifest | null> {
   // A first run writes its copy before its point, so this order never finds only the point.
   const points = await listNumberedFiles(context, 'points')
+  let newest: Manifest | null = null
   for (const name of await listNumberedFiles(context, 'manifests')) {
     const copy = await readManifest(context, name)
-    if (typeof copy !== 'string') return copy
+    if (typeof copy === 'string') continue
+    // A run that was killed leaves a copy with the same number as that of the next run.
+    if (newest === null || (copy.sequence === newest.sequence && copy.createdAt > newest.createdAt)) newest = copy
   }
+  if (newest !== null) return newest
   // Without an index, each point is a whole manifest. A wrong clock can have given an earlier one the latest time.
-  let newest: Manifest | null = null
   for (const name of points) {
     const point = await readManifest(context, name)
     if (typeof point === 'string') continue

@@ -8,6 +8,8 @@
 export const CLOCK_TOLERANCE_MS = 2 * 3_600_000
 /** The time that an operator has to correct a clock that has jumped. It ends before the next daily run. */
 export const DOUBT_HOURS = 20
+/** A schedule can pause for a night or a long weekend. Such a pause raises no doubt if it has happened before. */
+const PAUSE_MS_MAX = 4 * 86_400_000
 
 /**
  * `times` has the time of each point, newest first, starting with the point that is being added. `doubted` counts the
@@ -35,13 +37,16 @@ function countUnexpired(times: readonly number[], keepMs: number, nowMs: number)
   return count
 }
 
-/** Adds up the recent intervals that are much longer than the one before them. Each can be a clock that has jumped. */
+/** Adds up the recent intervals that are much longer than the earlier ones. Each can be a clock that has jumped. */
 function sumRecentJumps(times: readonly number[]): number {
   const intervals = times.slice(1).map((time, i) => Math.max(0, times[i] - time))
   let sumMs = 0
   for (const [i, intervalMs] of intervals.entries()) {
     if (times[0] - times[i] >= DOUBT_HOURS * 3_600_000) break
-    if (intervalMs > (intervals.at(i + 1) ?? 0) + CLOCK_TOLERANCE_MS) sumMs += intervalMs
+    const isUsual = intervals.some(
+      (other, at) => at > i && (at === i + 1 || other <= PAUSE_MS_MAX) && intervalMs <= other + CLOCK_TOLERANCE_MS,
+    )
+    if (intervalMs > CLOCK_TOLERANCE_MS && !isUsual) sumMs += intervalMs
   }
   return sumMs
 }

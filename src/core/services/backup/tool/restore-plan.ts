@@ -62,9 +62,10 @@ export function planTopicRestore(
     ...effects.map(({ message }) => `topic "${name}": ${message}`),
   ]
   if (after.keep !== before.keep || deleting.length > 0) warnings.push(describeAccumulation(before, after))
-  if (after.isSqs && deleting.length > 0)
+  if (deleting.length > 0)
     warnings.push(
-      `a change of SQS queue "${name}" through the SQS API can set deleteDone again, and so delete the jobs that were archived`,
+      `the archived jobs of topic "${name}" are deleted if a worker, a manifest or the SQS API declares its queues with ` +
+        'deleteDone again. Remove that setting from your clients before they connect, or restore with --archive',
     )
   return { topic, keepsFinishedJobs, changes, effects, warnings }
 }
