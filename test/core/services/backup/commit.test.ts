@@ -107,6 +107,12 @@ describe.each([UNINDEXED, INDEXED])('at feature level %d', (level) => {
     await expect(rig.restore(0)).rejects.toThrow('no point at or before')
   })
 
+  test('a missing file is reported as damage even if the manifest is missing too', async () => {
+    const rig = await createHistory()
+    for (const name of [MANIFEST, ...rig.names('batches/a')]) rig.store.files.delete(name)
+    expect(await rig.verify()).toHaveLength(2)
+  })
+
   test('a run fails if a file of its point disappears', async () => {
     const rig = await createHistory()
     const run = await stopAt('put batches/', (intercept) => rig.write('c').backUp(0, intercept))

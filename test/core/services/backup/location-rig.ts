@@ -82,7 +82,8 @@ export class LocationRig {
       read: (name, start, end) => step(`read ${name}`, () => store.read(name, start, end)),
       readAll: (name) => step(`read ${name}`, () => store.readAll(name)),
       remove: (name) => step(`remove ${name}`, () => store.remove(name)),
-      list: (prefix) => step(`list ${prefix}`, () => store.list(prefix)),
+      // A listing promises no order.
+      list: (prefix) => step(`list ${prefix}`, async () => new Map([...(await store.list(prefix))].reverse())),
       replace: async (name, bytes, head) => {
         if (this.hasConditionalWrites) return step(`put ${name}`, () => store.replace(name, bytes, head))
         if (!(await step(`read ${name}`, () => store.hasHead(name, head)))) return false
