@@ -110,6 +110,7 @@ test.each([
   ['config: {flush: group}', 'config: {flush: os}'],
   ['config: {idempotencyMs: 5000}', 'config: {idempotencyMs: 4000}'],
   ['config: {writerHeader: on}', ''],
+  ['config: {protected: on}', 'config: {protected: off}'],
   ['config: {archiveCaching: none}', 'config: {archiveCaching: public}'],
   ['queues: {q: {}}', 'queues: {q: {deadLetter: null}}'],
   ['queues: {q: {push: {url: "https://localhost/a"}}}', 'queues: {q: {}}'],

@@ -80,6 +80,8 @@ function describeWeakening({ setting, from, to }: Difference, { kind }: Resource
     case 'config.keep':
       if (to === 'unfinished') return 'records that every queue and group has finished will be deleted'
       return to === 'both' ? null : 'retention and compaction may delete unfinished jobs'
+    case 'config.protected':
+      return from === 'on' ? 'the topic can be deleted' : null
     case 'config.writerHeader':
       return from === 'on' ? 'writers may be able to forge the naru-writer header' : null
     case 'config.archiveCaching':
