@@ -87,9 +87,12 @@ async function countRecords(broker: BrokerProcess, key: string, start = 'from=ea
 
 export async function measureKeys(broker: BrokerProcess): Promise<Column> {
   const column = await measureKeyReads(broker.pid, (key) => countRecords(broker, key))
+  return column.set('Memory of the index of keys (MiB)', await readIndexMiB(broker))
+}
+
+async function readIndexMiB(broker: BrokerProcess): Promise<number> {
   const metrics = await (await fetch(`${broker.url}/metrics`)).text()
-  const used = /^naru_budget_used_bytes\{pool="skip-index"\} (\S+)/m.exec(metrics)
-  return used === null ? column : column.set('Memory of the index of keys (MiB)', Number(used[1]) / 2 ** 20)
+  return Number(/^naru_budget_used_bytes\{pool="skip-index"\} (\S+)/m.exec(metrics)?.[1] ?? 0) / 2 ** 20
 }
 
 export async function measureJobs(broker: BrokerProcess): Promise<Column> {
@@ -101,6 +104,9 @@ export async function measureJobs(broker: BrokerProcess): Promise<Column> {
     isFound ? ms : `Gave up after ${Math.round(ms).toLocaleString('en')}`
   const column: Column = new Map()
   column.set('First lookup of the oldest job', describe(await measureCpuMs(broker.pid, find)))
+  // A lookup has a time limit, so a slow machine needs several to index the whole topic.
+  for (let indexedMiB = 0; indexedMiB < (await readIndexMiB(broker)); await find())
+    indexedMiB = await readIndexMiB(broker)
   return column.set('Warm lookup of the oldest job', describe(await measureRepeatedCpuMs(broker.pid, find)))
 }
 

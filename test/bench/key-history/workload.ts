@@ -6,7 +6,7 @@ export const ROOMS = 100
 export const ROOM_RECORDS = 50
 export const VALUE = 'v'.repeat(100)
 /** The keys that are read, with the number of their records. */
-export const READS = [
+const READS = [
   { label: 'an absent key', key: 'absent', count: 0 },
   { label: 'a burst of one key', key: 'room-3', count: ROOM_RECORDS },
   { label: 'a spread key', key: 'spread', count: ROOMS },
