@@ -35,7 +35,7 @@ interface Bucket {
 }
 
 export class PrincipalQuota {
-  /** The principal, followed by the address of an anonymous client or by `tickets`. Empty for a webhook. */
+  /** The principal, followed by the address of an anonymous client. Empty for a webhook and for `tickets`. */
   readonly owner: string
   readonly #defaults: QuotaLimits
   readonly #buckets: Readonly<Record<QuotaDimension, Bucket>>
@@ -44,6 +44,9 @@ export class PrincipalQuota {
   /** The key's own quota overrides, from which `#rates` was computed. */
   #keyQuota: Quota | undefined
   #waitingCount = 0
+  #tickets: PrincipalQuota | null = null
+  /** The quota of the principal whose `tickets` this is, or null. */
+  #issuer: PrincipalQuota | null = null
 
   constructor(rates: QuotaLimits, own: Quota | undefined, nowMs: () => number, owner = '') {
     this.owner = owner
@@ -65,6 +68,29 @@ export class PrincipalQuota {
     return this.#rates
   }
 
+  /**
+   * The quota of the principal's plain tickets. They share the broker's default limits with the principal. While its key
+   * has a quota of its own, they have the default limits to themselves.
+   */
+  get tickets(): PrincipalQuota {
+    if (this.#tickets === null) {
+      this.#tickets = new PrincipalQuota(this.#defaults, undefined, this.#nowMs)
+      this.#tickets.#issuer = this
+    }
+    return this.#tickets
+  }
+
+  /** The quota that this one's usage counts against at the moment. */
+  get #charged(): PrincipalQuota {
+    return this.#issuer !== null && this.#issuer.#keyQuota === undefined ? this.#issuer : this
+  }
+
+  /** The number of long-lived requests that count against this quota. */
+  get #chargedWaitingCount(): number {
+    const tickets = this.#tickets
+    return this.#waitingCount + (tickets !== null && tickets.#charged === this ? tickets.#waitingCount : 0)
+  }
+
   /** Applies a changed key quota, including to requests in progress. */
   renew(own: Quota | undefined): void {
     if (own === this.#keyQuota) return
@@ -82,7 +108,7 @@ export class PrincipalQuota {
   get isFull(): boolean {
     const buckets = Object.values(this.#buckets)
     const isRested = buckets.every((bucket) => bucket.perS === 0 || this.#refill(bucket) >= bucket.perS * BURST_S)
-    return this.#waitingCount === 0 && isRested
+    return this.#waitingCount === 0 && isRested && this.#tickets?.isFull !== false
   }
 
   /** Counts the start (1) or end (-1) of a socket, stream or long poll. */
@@ -93,7 +119,7 @@ export class PrincipalQuota {
   /** Returns a quota error if the concurrency limit is reached, or null if another long-lived request is allowed. */
   waitingRefusal(): Problem | null {
     const { waiting } = this.#rates
-    if (waiting === 0 || this.#waitingCount < waiting) return null
+    if (waiting === 0 || this.#charged.#chargedWaitingCount < waiting) return null
     const detail =
       `You have reached the quota of ${waiting} concurrent WebSockets, streams and long-polling requests on this ` +
       'broker. Close one and retry.'
@@ -105,7 +131,7 @@ export class PrincipalQuota {
   refusal(metered: QuotaDimension): Problem | null {
     const waitMs = this.waitMs(metered)
     if (waitMs === 0) return null
-    const { perS } = this.#buckets[metered]
+    const { perS } = this.#charged.#buckets[metered]
     const detail =
       `You have exceeded the quota of ${perS} ${UNIT_LABELS[metered]} per second on this broker. The request had no ` +
       'effect. Retry after the time in Retry-After.'
@@ -114,13 +140,13 @@ export class PrincipalQuota {
   }
 
   take(metered: QuotaDimension, amount: number): void {
-    const bucket = this.#buckets[metered]
+    const bucket = this.#charged.#buckets[metered]
     if (bucket.perS > 0) bucket.left = this.#refill(bucket) - amount
   }
 
   /** Returns the time until the bucket is positive again. */
   waitMs(metered: QuotaDimension): number {
-    const bucket = this.#buckets[metered]
+    const bucket = this.#charged.#buckets[metered]
     if (bucket.perS === 0) return 0
     const left = this.#refill(bucket)
     return left > 0 ? 0 : Math.ceil((-left * 1_000) / bucket.perS) + 1
@@ -190,10 +216,10 @@ export class QuotaRegistry {
     // Check whether any quota applies before looking up the client address, because the lookup requires a system call.
     if (!this.needsTracking(quota, isFree)) return null
     if (caller.isAnonymous) return this.of(`${caller.principal} ${addressOf()}`)
-    if (isQuotaWaived === true && quota !== undefined) return this.of(`${caller.principal} tickets`)
     // A credential that has ended does not know the key's quota, which the key's other secrets still use.
     if (ended !== null) return this.#allowances.get(caller.principal) ?? null
-    return this.of(caller.principal, quota)
+    const allowance = this.of(caller.principal, quota)
+    return isQuotaWaived === true ? allowance.tickets : allowance
   }
 
   /** Returns the usage of `who`, and applies `own` to all of its connections. */

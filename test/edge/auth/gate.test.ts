@@ -221,6 +221,30 @@ for (const credential of ['key', 'plain ticket', 'scoped ticket'] as const) {
   })
 }
 
+test('an open plain ticket shares the default limits with its key, but never a quota that the key gets later', () => {
+  const quotas = new QuotaRegistry({ requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 1_000, waiting: 1 }, () => 0)
+  const quotaOf = (permissions: object) =>
+    quotas.ofCaller(
+      { principal: 'key:a', isAnonymous: false, permissions: { isFree: false, ended: null, ...permissions } },
+      () => '',
+    )!
+  const [key, ticket] = [quotaOf({}), quotaOf({ isQuotaWaived: true })]
+  const refusals = (quota) => [quota.refusal('fetchBytes') !== null, quota.waitingRefusal() !== null]
+  ticket.countLongLived(1)
+  expect(key.isFull).toBe(false)
+
+  quotaOf({ quota: { fetchBytesPerS: 1 } })
+  ticket.take('fetchBytes', 500)
+  expect([refusals(key), refusals(ticket)]).toEqual([
+    [false, false],
+    [false, true],
+  ])
+
+  quotaOf({})
+  ticket.take('fetchBytes', 1e6)
+  expect(refusals(key)).toEqual([true, true])
+})
+
 test('does not report a secret that was sent in the place of a key id', () => {
   expect(describePresentedKey(`AWS4-HMAC-SHA256 Credential=${generateKeyText()}/20270101/x/sqs/aws4_request`)).toEqual(
     {},
