@@ -17,13 +17,16 @@ test.each([1, 2])(
       scheduleId: `r${id}`,
       delayMs: 600_000,
       ttlMs: 600_000,
-      headers: { 'job-id': `r${id}` },
+      headers: { 'job-id': `r${id}`, to: 'ann' },
+      tags: ['a', 'b'],
     }
     await broker.call('PUT', `${topic}/queues/q`, {})
     await broker.call('POST', `${topic}/records`, [reminder])
     await broker.call('POST', `${topic}/queues/q/cancel`, { id: `r${id}` })
     for (const one of [broker, other])
       expect(await one.call('POST', `${topic}/records`, [reminder]).catch(String)).toContain('already-cancelled')
+    const reordered = { ...reminder, headers: { to: 'ann', 'job-id': `r${id}` }, tags: ['b', 'a'] }
+    expect(await broker.call('POST', `${topic}/records`, [reordered]).catch(String)).toContain('already-cancelled')
     await other.call('POST', `${topic}/records`, [{ ...reminder, delayMs: 1 }])
     expect(await broker.call('POST', `${topic}/queues/q/receive?wait=30s&ack=now`)).toMatchObject({
       records: [{ value: id }],

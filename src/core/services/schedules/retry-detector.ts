@@ -2,7 +2,7 @@
 // retry must not revive its job, but a new record must run.
 
 import { WRITER_HEADER } from '../../data/produce/index.ts'
-import { RecordFieldSpans, setRecordHeaders } from '../../storage/record/index.ts'
+import { RecordFieldSpans, splitRecordHeaders } from '../../storage/record/index.ts'
 import {
   decodeScheduledRecord,
   decodeScheduledRecordMetadata,
@@ -33,17 +33,17 @@ function hasSameTime(pending: Uint8Array, sent: Uint8Array): boolean {
   return Math.abs(differenceMs) <= DERIVED_DELAY_TOLERANCE_MS
 }
 
-/** Omits the timestamp, which defaults to the time of the request. */
+/**
+ * Omits the timestamp, which defaults to the time of the request. Headers and tags are sorted, because many languages
+ * serialize a map or a set in a different order each time.
+ */
 function contentOf(stored: Uint8Array): string {
   const { partition, debounce } = decodeScheduledRecordMetadata(stored)
   const record = new RecordFieldSpans()
   decodeScheduledRecord(stored, record)
-  setRecordHeaders(
-    record,
-    REQUEST_HEADERS.map((name) => [name, null]),
-  )
+  const headers = splitRecordHeaders(record, REQUEST_HEADERS).map((header) => header.toBase64())
   const key = record.keyStart < 0 ? null : record.key.subarray(record.keyStart, record.keyEnd).toBase64()
   const value = record.value.subarray(record.valueStart, record.valueEnd).toBase64()
-  const { attributes, headers, tags, ttlMs } = record
-  return JSON.stringify([partition, debounce?.id, attributes, key, headers.toBase64(), tags, ttlMs]) + value
+  const { attributes, tags, ttlMs } = record
+  return JSON.stringify([partition, debounce?.id, attributes, key, headers.toSorted(), tags.toSorted(), ttlMs]) + value
 }

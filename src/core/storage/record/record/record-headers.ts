@@ -38,16 +38,10 @@ export function findRecordHeader(
  * to clients, so the result may exceed them. The record's previous bytes are not modified.
  */
 export function setRecordHeaders(record: RecordFieldSpans, changes: RecordHeaderChanges): void {
-  const { headers, headersStart, headersEnd, headerCount } = record
-  const parts: Uint8Array[] = []
-  for (let i = 0, at = headersStart; i < headerCount; i++) {
-    const start = at
-    const nameBytes = readVarint(headers, at, headersEnd)
-    const nameStart = varintEnd
-    const valueBytes = readVarint(headers, nameStart + nameBytes, headersEnd)
-    at = varintEnd + valueBytes
-    if (!changes.some(([name]) => isName(headers, nameStart, nameBytes, name))) parts.push(headers.subarray(start, at))
-  }
+  const parts = splitRecordHeaders(
+    record,
+    changes.map(([name]) => name),
+  )
   for (const [name, value] of changes) if (value !== null) parts.push(encodeRecordHeader(name, value))
   record.headers = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0))
   record.headersStart = 0
@@ -57,6 +51,21 @@ export function setRecordHeaders(record: RecordFieldSpans, changes: RecordHeader
     record.headers.set(part, record.headersEnd)
     record.headersEnd += part.length
   }
+}
+
+/** Returns the encoded headers of a record one by one, except those with the given ASCII names. */
+export function splitRecordHeaders(record: RecordFieldSpans, omitted: readonly string[]): Uint8Array[] {
+  const { headers, headersStart, headersEnd, headerCount } = record
+  const parts: Uint8Array[] = []
+  for (let i = 0, at = headersStart; i < headerCount; i++) {
+    const start = at
+    const nameBytes = readVarint(headers, at, headersEnd)
+    const nameStart = varintEnd
+    const valueBytes = readVarint(headers, nameStart + nameBytes, headersEnd)
+    at = varintEnd + valueBytes
+    if (!omitted.some((name) => isName(headers, nameStart, nameBytes, name))) parts.push(headers.subarray(start, at))
+  }
+  return parts
 }
 
 export function encodeRecordHeader(name: string, value: string): Uint8Array {
