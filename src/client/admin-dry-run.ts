@@ -13,6 +13,8 @@ const OPTIONS_INDEX: Readonly<Record<string, number | undefined>> = {
   purgeQueue: 2,
   deleteQueue: 2,
 }
+/** The correct spelling comes first, because argument parsers such as yargs set `dry-run` as well. */
+const SPELLINGS = ['dryRun', 'dryrun', 'dry_run', 'dry-run', 'DryRun']
 const CHANGES_NOTHING = /^(?:(?:get|list|find|count|plan)[A-Z].*|close|constructor)$/
 
 type Method = (this: unknown, ...args: unknown[]) => Promise<unknown>
@@ -35,12 +37,25 @@ export function guardDryRuns(prototype: object): void {
 function findRefusal(name: string, args: readonly unknown[]): string | null {
   const optionsIndex = OPTIONS_INDEX[name]
   for (const [index, argument] of args.entries()) {
-    const dryRun = (argument as { dryRun?: unknown } | null | undefined)?.dryRun
-    // The value may come from an environment variable.
-    if (!dryRun || dryRun === 'false' || dryRun === '0') continue
+    if (index === optionsIndex && argument === true)
+      return `Pass the options of ${name} as an object, such as { dryRun: true }`
+    const request = findDryRunRequest(argument)
+    if (request === undefined) continue
+    const [spelling, dryRun] = request
     if (optionsIndex === undefined) return `${name} does not support the "dryRun" option`
     if (index !== optionsIndex) return `Pass the "dryRun" option as argument ${optionsIndex + 1} of ${name}`
+    if (spelling !== 'dryRun') return `The option "${spelling}" must be spelled "dryRun"`
     if (dryRun !== true) return `The "dryRun" option must be a boolean, but its type is ${typeof dryRun}`
   }
   return null
+}
+
+/** Returns the field of an argument that asks for a dry run, and its value. */
+function findDryRunRequest(argument: unknown): [spelling: string, value: unknown] | undefined {
+  for (const spelling of SPELLINGS) {
+    const value = (argument as Record<string, unknown> | null | undefined)?.[spelling]
+    // The value may come from an environment variable.
+    if (value && value !== 'false' && value !== '0') return [spelling, value]
+  }
+  return undefined
 }

@@ -62,9 +62,10 @@ async function checkDryRuns(options: { binary?: string }, plan: object): Promise
   for (const name of METHODS) {
     const args = PLANNED[name] ?? ['t', 'q', 'all', 0]
     if (name in PLANNED) expect(await call(admin, name, [...args, { dryRun: true }]), name).toMatchObject(plan)
-    for (const dryRun of [true, 'true'])
+    if (name in PLANNED) await call(admin, name, [...args, true])
+    for (const options of [{ dryRun: true }, { dryRun: 'true' }, { dry_run: true }])
       for (let count = 0; count <= args.length + 1; count++)
-        await call(admin, name, [...[...args, {}].slice(0, count), { dryRun }])
+        await call(admin, name, [...[...args, {}].slice(0, count), options])
     expect(changes, name).toEqual([])
   }
   expect(await describeCluster(admin)).toEqual(before)
