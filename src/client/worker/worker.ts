@@ -39,6 +39,8 @@ const FINAL_SETTLE_MS = 3_000
  * the call, so an unlimited wait would deadlock.
  */
 const CALLER_WAIT_MS = 1_000
+/** How long a `key` function has to learn a new secret after the broker has rejected the old one. */
+const KEY_RENEWAL_WAIT_MS = 1_000
 
 /** One of the worker's queues, with the state of its long poll. */
 interface PolledQueue {
@@ -46,6 +48,8 @@ interface PolledQueue {
   readonly backoff: Backoff
   /** True while a long poll, or the backoff after a failed one, is in progress. */
   isPolling: boolean
+  /** True if the previous long poll failed because its credential was invalid. */
+  wasUnauthenticated: boolean
 }
 
 /**
@@ -110,6 +114,7 @@ export class Worker<T = unknown> {
     this.#queues = checked.queues.map((address) => ({
       session: new QueueSession(address, checked, owner),
       backoff: new Backoff(),
+      wasUnauthenticated: false,
       isPolling: false,
     }))
     this.#options = checked
@@ -216,7 +221,12 @@ export class Worker<T = unknown> {
     if (this.#receiveLimit === 0) return
     queue.isPolling = true
     const received = await queue.session.receive(this.#receiveLimit, POLL_WAIT_MS)
+    const isUnauthenticated = typeof received !== 'number' && received.error.problem?.status === 401
+    // A rotation ends the poll of the old secret. A `key` function may return the new one a moment later.
+    const mayRenewKey = isUnauthenticated && !queue.wasUnauthenticated && typeof this.#options.key === 'function'
+    queue.wasUnauthenticated = isUnauthenticated
     if (typeof received === 'number') queue.backoff.reset()
+    else if (mayRenewKey) await sleep(KEY_RENEWAL_WAIT_MS, this.#closing)
     else if (received.error.retryable) await sleep(queue.backoff.next(received.retryAfterMs), this.#closing)
     else throw received.error
     queue.isPolling = false
