@@ -251,7 +251,7 @@ function grantsOfRole(
 async function rotateKey(remote: ApiClient, id: string, request: object): Promise<void> {
   const path = `/v1/keys/${encodeURIComponent(id)}`
   // Fails before any output if the key does not exist or the caller may not manage keys.
-  await remote.call('GET', path)
+  const { grants } = await remote.call<ApiKeyView>('GET', path)
   await printSecret(KEY_PREFIX).catch((error: Error) => {
     throw new CommandError(`${error.message}. Key ${id} was not rotated, and its secret remains valid.`)
   })
@@ -260,6 +260,11 @@ async function rotateKey(remote: ApiClient, id: string, request: object): Promis
     throw new CommandError(`${error.message}. Key ${id} was rotated, but its new secret is lost. Rotate it again.`)
   })
   for (const warning of warnings) warn(warning)
+  if (grants.some(({ actions }) => actions.includes('consume') || actions.includes('work')))
+    warn(
+      'a job that was received before this rotation can be acknowledged only until the old secret ends, and otherwise ' +
+        'counts as a failed attempt. Give the workers the new secret now. naru work reads its key file only when it starts',
+    )
 }
 
 async function listAll(remote: ApiClient): Promise<ApiKeyView[]> {

@@ -5,9 +5,16 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
+import { Worker } from '../../../src/client/index.ts'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { cryptoRandom } from '../../../src/edge/host/index.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
+import {
+  binaryPath,
+  BrokerProcess,
+  createScratchFolder,
+  pollUntilTrue,
+  waitUntil,
+} from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('changing-credentials')
 const admin = generateApiKey((bytes) => cryptoRandom.fill(bytes))
@@ -112,3 +119,47 @@ test.if(existsSync('/dev/full'))(
     expect([await statusWith(old), await statusWith(rotated)]).toEqual([401, 200])
   },
 )
+
+async function callWith(key: string, method: string, path: string, body?: object) {
+  const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
+  return (await fetch(`${broker.url}/v1${path}`, { method, headers, body: JSON.stringify(body) })).json()
+}
+
+function createWorkerKey(name: string) {
+  const grants = [
+    { actions: ['read'], topics: [name] },
+    { actions: ['work'], groups: ['q'] },
+  ]
+  return callWith(admin, 'POST', '/keys', { name, grants })
+}
+
+test('a rotation warns about running jobs, and a ticket of the old secret reports the end of the overlap', async () => {
+  const { id, key } = await createWorkerKey('overlap')
+  expect((await runKeyCommand(`rotate ${id} --overlap 5m`)).err).toContain('Give the workers the new secret')
+  const { expiresAt } = await callWith(key, 'POST', '/tickets', { topics: ['overlap'], ttlMs: 600_000 })
+  expect(expiresAt).toBeLessThan(Date.now() + 360_000)
+})
+
+test('a worker with a key function survives a rotation without an overlap, and stops after a revocation', async () => {
+  const queue = '/topics/renewed/queues/q'
+  await callWith(admin, 'PUT', queue, {})
+  let current = createWorkerKey('renewed')
+  const { id } = await current
+  const completed = Promise.withResolvers<void>()
+  const key = async () => (await current).key
+  const worker = new Worker({
+    brokers: broker.url,
+    topic: 'renewed',
+    queue: 'q',
+    key,
+    onCompleted: () => completed.resolve(),
+  })
+  const ended = worker.run(() => {}).catch((error) => error)
+  await pollUntilTrue(Date.now() + 60_000, async () => (await callWith(admin, 'GET', queue)).receivers.length > 0)
+  current = callWith(admin, 'POST', `/keys/${id}/rotate`, {})
+  await current
+  await callWith(admin, 'POST', '/topics/renewed/records', { value: 1 })
+  expect(await Promise.race([completed.promise, ended])).toBeUndefined()
+  await callWith(admin, 'DELETE', `/keys/${id}`)
+  expect(await ended).toMatchObject({ code: 'token-invalid' })
+})

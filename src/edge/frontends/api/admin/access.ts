@@ -286,7 +286,13 @@ function createTicket(
       'List fewer topics, keys or tags.'
     return problemResponse(Problem.at('', message))
   }
-  return jsonResponse({ ticket, expiresAt, url: `/v1/records/stream?topics=${topics.join()}&ticket=${ticket}` }, 201)
+  // A ticket ends with the secret of its API key, and its holder must know when to renew it.
+  const { secretHash, expiresAt: secretEndsAt } = caller.permissions
+  const endsAt = secretHash === undefined ? expiresAt : Math.min(expiresAt, secretEndsAt ?? Infinity)
+  return jsonResponse(
+    { ticket, expiresAt: endsAt, url: `/v1/records/stream?topics=${topics.join()}&ticket=${ticket}` },
+    201,
+  )
 }
 
 async function putAccess(path: ControlPathDeps, { caller, body, watch }: ControlRequestContext): Promise<Response> {
