@@ -63,3 +63,8 @@ export function QueueStateLabel({ queue }: { queue: Queue }) {
   const { label, tone } = queueStatus(queue)
   return <span class={tone}>{label}</span>
 }
+
+/** Whether a job was cancelled while it ran, and holds its key until its worker has stopped. */
+export function isCancelledInFlight(state: string | undefined, reason: string | undefined): boolean {
+  return state === 'in-flight' && reason === 'cancelled'
+}

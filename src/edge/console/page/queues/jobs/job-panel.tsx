@@ -18,7 +18,7 @@ import { buildRouteLink, linkWithQuery } from '../../router.ts'
 import { AttemptTimeline } from '../attempts/attempt-timeline.tsx'
 import { SendNowButton } from '../attempts/send-now.tsx'
 import { queuePath } from '../queue-paths.ts'
-import { JOB_STATES } from '../queue-state.tsx'
+import { isCancelledInFlight, JOB_STATES } from '../queue-state.tsx'
 import { CancelJobButton } from './cancel-job.tsx'
 import { JobResultSection, mayReadResults } from './job-results.tsx'
 import { type FollowedJob, JOB_POLL_INTERVAL_MS, useJob } from './use-job.ts'
@@ -103,6 +103,7 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
         <AttemptTimeline attempts={attempts} isTruncated={history.answer!.after !== null} />
       ) : (
         reason !== undefined &&
+        !isCancelledInFlight(status?.state, reason) &&
         (history.answer ?? history.problem) !== null && (
           <section>
             <h3>Failure reason</h3>
@@ -146,7 +147,7 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
 }
 
 function mayBePending({ order, fair }: Queue, status: FollowedJob['status']): boolean {
-  if (status === null || status.state === 'dead') return false
+  if (status === null || status.state === 'dead' || isCancelledInFlight(status.state, status.held?.reason)) return false
   return status.state !== 'unlisted' || order === 'key' || fair
 }
 
@@ -160,6 +161,7 @@ function JobStatusLine({ queue, status }: { queue: Queue; status: NonNullable<Fo
   }
   const { attempts = 0, until } = held ?? {}
   const facts = [
+    isCancelledInFlight(state, held?.reason) && 'cancelled, but holds its key until its worker stops',
     attempts > 0 && `attempt ${attempts}${queue.attemptsMax === 0 ? '' : ` of ${queue.attemptsMax}`}`,
     until !== undefined && state === 'retrying' && `next attempt ${formatTimeUntil(until)}`,
     until !== undefined && state === 'in-flight' && `lease ends ${formatTimeUntil(until)}`,

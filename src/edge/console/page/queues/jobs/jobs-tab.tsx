@@ -15,7 +15,7 @@ import { RelativeTime } from '../../parts/time.tsx'
 import { VALUE_COLUMN } from '../../records/record-table.tsx'
 import { currentRoute, linkWithQuery, replaceRouteQuery } from '../../router.ts'
 import { queuePath } from '../queue-paths.ts'
-import { JOB_STATES, jobCounts, type JobState } from '../queue-state.tsx'
+import { isCancelledInFlight, JOB_STATES, jobCounts, type JobState } from '../queue-state.tsx'
 import { DeadJobActions } from './dead-job-actions.tsx'
 import { chosenReason, DeadReasonFilter } from './dead-reasons.tsx'
 import { RetryNowButton } from './retry-now.tsx'
@@ -167,7 +167,8 @@ const REASON: TableColumn<Job> = {
 const RECEIVER: TableColumn<Job> = {
   title: 'Receiver',
   kind: 'receiver',
-  cell: ({ receiver }) => escapeBidiControls(receiver ?? '') || null,
+  cell: ({ receiver, reason }) =>
+    (isCancelledInFlight('in-flight', reason) ? '(cancelled) ' : '') + escapeBidiControls(receiver ?? '') || null,
 }
 
 function untilColumn(title: string): TableColumn<Job> {
