@@ -795,7 +795,7 @@ export type TopicConfigPatch = {
      */
     compactionLagMs?: number;
     /**
-     * Compaction runs once a new record is this old and its segment is closed, which bounds how long a replaced or deleted value stays on disk. With -1, compaction waits until the log has doubled in size.
+     * Compaction runs once a new record is this old and its segment is closed, which bounds how long a replaced or deleted value stays on disk. With -1, compaction waits until the log has doubled in size, or has reached a lower `min.cleanable.dirty.ratio`, and a topic that Kafka clients write keeps the tombstone that ends a partition.
      */
     compactionLagMsMax?: -1 | number;
     /**
@@ -971,7 +971,7 @@ export type TopicConfigChange = {
      */
     compactionLagMs?: number | null;
     /**
-     * Compaction runs once a new record is this old and its segment is closed, which bounds how long a replaced or deleted value stays on disk. With -1, compaction waits until the log has doubled in size.
+     * Compaction runs once a new record is this old and its segment is closed, which bounds how long a replaced or deleted value stays on disk. With -1, compaction waits until the log has doubled in size, or has reached a lower `min.cleanable.dirty.ratio`, and a topic that Kafka clients write keeps the tombstone that ends a partition.
      */
     compactionLagMsMax?: -1 | number | null;
     /**

@@ -58,7 +58,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     {
       text:
         'Cancelling a reassignment restores the previous replicas, but a new replica that has caught up is removed only ' +
-        'when all of them are in sync. It stays if one of their brokers has been removed from the cluster, or if the ' +
+        'when all previous replicas are in sync. It stays if the broker of a previous replica has left the cluster, or if the ' +
         'reassignment began below feature level 11.',
     },
     {
