@@ -504,3 +504,17 @@ test('a page may send and read the headers of its exchange, but include credenti
   const writes = [WRITE, 'OPTIONS /v1/records', 'POST /v1/topics/orders/partitions/10/records']
   expect([...writes, READ, `${WRITE}/x`, 'POST /x/v1/records', 'POST /v1/keys'].filter(allows)).toEqual(writes)
 })
+
+test('a permit ends with any operation that it has admitted, but not with one that it has refused', async () => {
+  const door = new Door()
+  const key = door.putKey()
+  const { permit } = await door.send(READ, bearer(key))
+  const denials = ['t', 'u'].map((topic) => permit.admit(OPERATIONS.produce, { topic })?.code)
+  expect([denials, permit.denial]).toEqual([[undefined, 'not-allowed'], null])
+  let hasEnded = false
+  permit.hold(() => (hasEnded = true))
+  for (const action of ['read', 'write'] as const) {
+    door.putKey({ grants: [{ actions: [action], topics: ['t'] }] }, key)
+    expect([hasEnded, permit.denial?.code]).toEqual([true, 'not-allowed'])
+  }
+})

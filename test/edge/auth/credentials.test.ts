@@ -402,3 +402,7 @@ test('only a secret that was created for SQS can sign its requests', () => {
     [],
   ])
 })
+
+test('a key ends with its CRC-32 in base 62, so keys of earlier versions stay valid', () => {
+  expect(generateApiKey(() => {})).toBe(`naru_${'a'.repeat(12)}_${'A'.repeat(43)}1ZDo8w`)
+})

@@ -84,3 +84,11 @@ test('isGrants accepts well-formed stored grants and rejects malformed ones', ()
   }
   expect(isGrantList([{ actions: ['read'], cluster: false }])).toBe(false)
 })
+
+test('grants that are too many or too long to be read back are refused', () => {
+  const grantOf = (count: number): Grant => ({ actions: ['read'], topics: Array(count).fill('t') })
+  for (let count = 1; count <= 1_100; count++)
+    for (const grants of [[grantOf(count)], Array<Grant>(Math.min(count, 130)).fill(grantOf(1))])
+      expect(validateGrants(grants).length === 0).toBe(isGrantList(grants))
+  expect(isGrantList([grantOf(1_100)])).toBe(false)
+})

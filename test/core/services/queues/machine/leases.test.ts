@@ -221,10 +221,11 @@ test('cancelling keeps the deferred keys, their counts and the highest epoch of 
     [3_000, 7],
     [3_001, 3],
     [0, 9],
+    [2_996, 9],
     [2_998, 9],
   ])
     rig.cancel(offset, { keyHash: 1, epoch })
-  expect([partition.deferred, partition.cancelledEpoch]).toEqual([[{ ...first, count: first.count - 1 }, second], 7])
+  expect([partition.deferred, partition.cancelledEpoch]).toEqual([[{ ...first, count: first.count - 2 }, second], 7])
 })
 
 test('a job that is passed over is never cancelled, and older levels store no order', () => {
@@ -233,4 +234,18 @@ test('a job that is passed over is never cancelled, and older levels store no or
   expect(rig.cancel(0, { isPassedOver: true })).toMatchObject({ isCancelled: false })
   rig.cancel(1)
   expect([rig.lease(unread(0, null, null)), rig.queue.cancellations.size]).toEqual([[0], 0])
+})
+
+test('a lease that covers more jobs than fit in one decision expires in steps', () => {
+  const rig = LeaseRig.with({ order: 'key' })
+  for (let partition = 0; partition < 40; partition++)
+    rig.lease({
+      ...unread(0, ...Array.from({ length: 500 }, (_, i) => 500 * partition + i)),
+      partition,
+      recordsMax: 500,
+    })
+  const { reply, timers } = rig.machine.decide({ kind: 'time-up', ...TEST_QUEUE_NAME, timer: 'lease' }, 1_000)
+  expect([reply.kind, timers?.length]).toEqual(['time-taken', 1])
+  rig.pass(1_001)
+  expect(rig.queue.totals!.failed).toBe(20_000)
 })
