@@ -373,3 +373,13 @@ describe('cancelling and retrying', () => {
     expect([isLate(1, 70_000), isLate(2, 110_000), isLate(0, 70_000)]).toEqual([false, true, true])
   })
 })
+
+test('a lease of a new partition is refused while the queue has unread jobs from before the resize', () => {
+  const rig = GuardRig.with({ order: 'key' }).add(2)
+  rig.run(rig.broker.submit({ kind: 'resize-topic', name: 'jobs', count: 2 }))
+  rig.pass(1_000)
+  const lease = { lease: 'lease', leaseMs: 1_000, isDone: false, recordsMax: 1, logStartOffset: 0 }
+  const next = { from: 0, nextOffset: 1, offsets: [0], keyHashes: [1] }
+  const records = { partition: 1, redeliveries: [], gone: [], expired: [], next }
+  expect(rig.run(rig.coordinator.submit({ kind: 'take', ...rig.queue.name, ...lease, ...records })).kind).toBe('moved')
+})
