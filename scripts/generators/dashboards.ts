@@ -196,6 +196,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       usagePanel('Limit usage', 'naru_limit_used', 'naru_limit_max', 'instance', 'limit'),
       usagePanel('Indexed keys', 'naru_indexed_keys', 'naru_indexed_keys_limit', 'instance'),
       panel('Key index memory', 'naru_key_index_bytes', 'instance'),
+      usagePanel('Skip index usage', 'naru_skip_index_bytes', 'naru_skip_index_limit_bytes', 'instance'),
       panel('Records read to load key indexes', 'naru_key_index_scanned_records_total', 'instance'),
       panel('Runtime memory by kind', 'naru_memory_bytes', 'kind'),
       panel('Virtual memory', 'process_virtual_memory_bytes', 'instance'),

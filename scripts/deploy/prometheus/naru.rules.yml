@@ -260,7 +260,7 @@ groups:
           action: 'Raise the file descriptor limit (`LimitNOFILE=` in the systemd unit, or `ulimit -n` in the shell) and restart the broker. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/descriptors-low
       - alert: NaruBudgetFull
-        expr: 'naru_budget_used_bytes{pool!~"recent-writes|archive|skip-index"} / naru_budget_limit_bytes{pool!~"recent-writes|archive|skip-index"} > 0.9'
+        expr: 'naru_budget_used_bytes{pool!~"recent-writes|archive"} / naru_budget_limit_bytes{pool!~"recent-writes|archive"} > 0.9'
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -384,7 +384,7 @@ groups:
         for: 1m
         labels: { severity: notice }
         annotations:
-          summary: 'In the last hour, a Kafka or SQS client made a change that may delete or stop the work of others. Those protocols cannot return a warning.'
+          summary: 'In the last hour, a change was made that may delete or stop the work of others, and no response could warn of it. It came from a Kafka or SQS client, or from a restart with other `--topic-defaults`.'
           action: 'Run `naru topic describe TOPIC` to see who uses the topic. Undo the change if it was not intended. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/harmful-change
       - alert: NaruWorkAtRisk

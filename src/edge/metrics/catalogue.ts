@@ -139,11 +139,12 @@ export const METRIC_CATALOGUE = {
   naru_kafka_disconnects_total: counter('Kafka connections that the broker refused, or closed because of an error.'),
   naru_budget_used_bytes: gauge(
     'Bytes in use in each memory pool. If a pool is full, the broker rejects requests that need memory ' +
-      'from that pool. The cache of recent writes evicts entries instead, filtered reads scan what `skip-index` has no ' +
-      'room for, and Kafka consumers fetch without a session.',
+      'from that pool. The cache of recent writes evicts entries instead, and Kafka consumers fetch without a session.',
     'pool',
   ),
   naru_budget_limit_bytes: gauge('Capacity of each memory pool in bytes.', 'pool'),
+  naru_skip_index_bytes: gauge('Memory of the index that speeds up reads by key, tag or job id.'),
+  naru_skip_index_limit_bytes: gauge('Capacity of the skip index. Reads scan the records for which it has no room.'),
   naru_limit_used: gauge(
     'Use of each limit that state accumulates toward, where it is fullest on this broker.',
     'limit',

@@ -92,7 +92,7 @@ export async function measureKeys(broker: BrokerProcess): Promise<Column> {
 
 async function readIndexMiB(broker: BrokerProcess): Promise<number> {
   const metrics = await (await fetch(`${broker.url}/metrics`)).text()
-  return Number(/^naru_budget_used_bytes\{pool="skip-index"\} (\S+)/m.exec(metrics)?.[1] ?? 0) / 2 ** 20
+  return Number(/^naru_skip_index_bytes (\S+)/m.exec(metrics)?.[1] ?? 0) / 2 ** 20
 }
 
 export async function measureJobs(broker: BrokerProcess): Promise<Column> {

@@ -146,7 +146,6 @@ test('reports each exceeded process limit with the time at which it was first se
     descriptorsMax: 1_000,
     budgets: [
       { pool: 'bodies', usedBytes: 91, limitBytes: 100 },
-      { pool: 'skip-index', usedBytes: 100, limitBytes: 100 },
       { pool: 'recent-writes', usedBytes: 100, limitBytes: 100 },
     ],
     certificateEndsAt: nowMs + 3 * 24 * 60 * MINUTE_MS,
