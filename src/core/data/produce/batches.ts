@@ -20,7 +20,7 @@ import {
   recordsBytesOf,
   ttlMsOf,
 } from '../../storage/record/index.ts'
-import type { TopicImage } from '../../cluster/metadata/index.ts'
+import { isCompacted, type TopicImage } from '../../cluster/metadata/index.ts'
 import {
   type PartitionWriter,
   type PartitionAppendResult,
@@ -52,7 +52,7 @@ export async function validateBatches(
 ): Promise<ProduceRefusal | null> {
   const { codec, featureLevel } = host
   const { topic, config } = route
-  const reader = config.cleanup === 'delete' ? null : new RecordReader()
+  const reader = isCompacted(config) ? new RecordReader() : null
   let batch = 0
   let numbered = 0
   let recordCount = 0
