@@ -37,7 +37,6 @@ export {
   type ChangeRequestContext,
   defineChangeHandler,
   submitTopicCommand,
-  authorizeRecordCopyToTopics,
   topicCommandReplyToResponse,
   topicResponse,
 } from './operation/topic-command.ts'

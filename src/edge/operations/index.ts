@@ -1,9 +1,7 @@
 export { findRecordFault } from '../../core/data/produce/index.ts'
-export type { Effect } from '../../core/services/changes/index.ts'
 export { VALUES_FIELD, parseAckBody, splitAckValues, toAckSettlement } from './ack-values.ts'
 export type { Broker } from './broker.ts'
 export {
-  checkAutoCreation,
   changeTopic,
   ensureTopic,
   submitTopicChange,
@@ -11,8 +9,9 @@ export {
   type TopicChangeReply,
   trimPartition,
 } from './changes/topic-changes.ts'
-export { type ChangeRequest, lateRetryWarning, listUses, observedEffect, planFor } from './changes/plans.ts'
-export { changeQueue } from './changes/queue-changes.ts'
+export { type ChangeRequest, lateRetryWarning, listUses, planFor } from './changes/plans.ts'
+export { changeQueue, declareQueue, setQueuePaused } from './changes/queue-changes.ts'
+export { validateQueueSettings } from './changes/queue-topics.ts'
 export { CoordinatorRouter, FAILOVER_TIMEOUT_MS } from './coordinator/coordinator-router.ts'
 export { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
 export { HttpGroupClient } from './coordinator/http-group-client.ts'
@@ -28,7 +27,13 @@ export { BodyMemoryBudget, BodyMemoryReservation } from './intake/body-memory-bu
 export { Deadline, DeadlineList } from './intake/deadlines.ts'
 export { Intake, type IntakeResult } from './intake/intake.ts'
 export { openWrite, writeBatches, writeRequestOf } from './intake/writes.ts'
-export { authorize, charge, type Target } from './rules/admission.ts'
+export { authorize, authorizePart, charge, type Target } from './rules/admission.ts'
+export {
+  authorizeAction,
+  authorizeCopies,
+  authorizePositions,
+  authorizeReplacement,
+} from './rules/derived-permissions.ts'
 export { Permit } from './rules/permit.ts'
 export {
   type ChangeWatch,

@@ -2,10 +2,10 @@
 // Clients do not retry such errors.
 
 import { expect, spyOn, test } from 'bun:test'
-import { prepareResultsTopic } from '../../../src/edge/frontends/api/queues/results-topic.ts'
 import { replicaOperations } from '../../../src/edge/frontends/api/replication/replicas.ts'
 import { webhookOperations } from '../../../src/edge/frontends/api/webhooks/webhooks.ts'
-import { authorizeRecordCopyToTopics } from '../../../src/edge/http/index.ts'
+import { prepareResultsTopic } from '../../../src/edge/operations/changes/queue-topics.ts'
+import { authorizeCopies } from '../../../src/edge/operations/index.ts'
 import { Problem } from '../../../src/edge/wire/index.ts'
 import { startHealthyCluster } from './healthy-cluster.ts'
 
@@ -34,12 +34,12 @@ const REQUESTS = [
   },
   {
     name: 'a results topic without an index',
-    send: (broker) => prepareResultsTopic({ broker }, 't', { caller: writer }),
+    send: (broker) => prepareResultsTopic(broker, 't', { caller: writer }),
     final: 'invalid',
   },
   {
     name: 'a copy to an unknown topic',
-    send: (broker) => authorizeRecordCopyToTopics({ broker }, writer, ['dead']),
+    send: (broker) => authorizeCopies(broker, writer, ['dead']),
     final: 'forbidden',
   },
   {

@@ -22,7 +22,7 @@ import type { SubscriptionCredit } from './feed/credit.ts'
 import type { SubscriptionSink, ActiveSubscription } from './subscription.ts'
 import { ChunkReader } from './feed/chunk-reader.ts'
 import type { RecordChunk } from './feed/chunk.ts'
-import { FAILOVER_TIMEOUT_MS, type GroupCoordinatorClient } from '../../operations/index.ts'
+import { FAILOVER_TIMEOUT_MS, type GroupCoordinatorClient, authorizePositions } from '../../operations/index.ts'
 import type { PushContext } from './context.ts'
 import { type AssignedPartitionOffset, AssignedPartitions, type MemberPartition } from './member/assigned-partitions.ts'
 
@@ -354,7 +354,7 @@ export class PushGroupMember implements ActiveSubscription {
           'To read several topics, use the "cursor" field of a message that the broker sent',
       )
     }
-    const unseen = caller.positionsRefusal(positions, this.#context.broker.image)
+    const unseen = authorizePositions(this.#context.broker, caller, positions)
     if (unseen !== null) return unseen
     for (const [i, { topic, partition, nextOffset: offset }] of offsets.entries()) {
       const topicId = this.#context.broker.image.topicNamed(topic)?.id

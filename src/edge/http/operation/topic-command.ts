@@ -2,15 +2,7 @@
 
 import type { TopicImage, PreviewableTopicCommand } from '../../../core/cluster/metadata/index.ts'
 import { TopicRoutingTable } from '../../../core/data/replicas/index.ts'
-import type { AuthenticatedCaller } from '../../auth/index.ts'
-import {
-  type Problem,
-  refusalToProblem,
-  topicView,
-  DRY_RUN_ABOUT,
-  planFields,
-  type PlanView,
-} from '../../wire/index.ts'
+import { refusalToProblem, topicView, DRY_RUN_ABOUT, planFields, type PlanView } from '../../wire/index.ts'
 import { jsonResponse, problemResponse } from '../responses.ts'
 import { type TopicChangeReply, type ChangeRequest, changeTopic } from '../../operations/index.ts'
 import type { ControlPathDeps, ControlRequestContext } from './table.ts'
@@ -36,27 +28,6 @@ export async function submitTopicCommand(
 ): Promise<Response> {
   const { reply, effects } = await changeTopic(path.broker, request, command)
   return topicCommandReplyToResponse(path, reply, planFields(effects, request.isDryRun))
-}
-
-/**
- * Checks that the broker may copy records to `topics` on the caller's behalf. If a topic does not exist, the caller
- * also needs the create permission, because the first copy creates the topic. Returns null if the copy is allowed.
- */
-export async function authorizeRecordCopyToTopics(
-  { broker }: ControlPathDeps,
-  caller: AuthenticatedCaller,
-  topics: readonly string[],
-): Promise<Problem | null> {
-  const denied = caller.topicsRefusal('write', topics)
-  const mayNotCreate = (): Problem | null =>
-    caller.topicsRefusal(
-      'create',
-      topics.filter((topic) => broker.image.topicNamed(topic) === null),
-    )
-  if (denied !== null || mayNotCreate() === null) return denied
-  // The topic may have just been created through another broker.
-  const behind = await broker.member.catchUp()
-  return behind === null ? mayNotCreate() : refusalToProblem(behind)
 }
 
 /** Returns a response that describes the topic's current state. */

@@ -1,4 +1,4 @@
-// The operations that create, change, purge and delete queues. Each plans, acts unless the request is a dry run, and
+// The operations that create, change, pause, purge and delete queues. Each plans, acts unless the request is a dry run, and
 // returns what the audit log cannot find by comparing the queue's settings.
 
 import type { Effect, QueueChange } from '../../../core/services/changes/index.ts'
@@ -10,13 +10,24 @@ import type {
   QueueSettings,
 } from '../../../core/services/queues/index.ts'
 import type { AuditDetails } from '../../auth/index.ts'
-import { queueView } from '../../wire/index.ts'
+import { omitUndefined, Problem, queueRefusalToProblem, queueView } from '../../wire/index.ts'
 import type { Broker } from '../broker.ts'
 import { PLACEHOLDER_TOPIC_ID } from '../delayed/dry-run-session.ts'
 import { type ChangeRequest, observedEffect, planFor } from './plans.ts'
+import {
+  chooseDefaultDeadLetter,
+  createTopicOfQueue,
+  defaultDeadLetterOf,
+  type GivenSettings,
+  missingDeadLetterEffect,
+  prepareResultsTopic,
+  type QueueRequest,
+} from './queue-topics.ts'
+
+type PutRequest = Parameters<Broker['queues']['put']>[0]
 
 type Command =
-  | { readonly kind: 'put'; readonly request: Parameters<Broker['queues']['put']>[0] }
+  | { readonly kind: 'put'; readonly request: PutRequest }
   | { readonly kind: 'order'; readonly order: QueueSettings['order'] }
   | { readonly kind: 'purge' | 'delete-queue' }
 
@@ -65,6 +76,58 @@ export async function changeQueue(
       return reply.kind === 'deleted' ? { effects } : reply
     }
   }
+}
+
+/**
+ * Creates or updates a queue, and creates the topics that it needs. `given` must have passed `validateQueueSettings`.
+ * The coordinator depends on the topic's id, so a request can turn out to belong to another broker only here.
+ */
+export async function declareQueue(
+  broker: Broker,
+  request: QueueRequest & { readonly mayForward: boolean },
+  given: Omit<GivenSettings, 'from' | 'push'>,
+  { from, push }: Pick<PutRequest, 'from' | 'push'>,
+): Promise<Changed | Problem | { readonly forwardTo: string }> {
+  const { caller, topic, queue } = request
+  const deadLetterIfNew = await chooseDefaultDeadLetter(broker, request, given)
+  if (deadLetterIfNew instanceof Problem) return deadLetterIfNew
+  const { results = null, deadLetter = defaultDeadLetterOf(request) } = given
+  if (results !== null && results === deadLetter)
+    return Problem.at('/results', 'must differ from the dead-letter topic')
+  const hasCoordinator = await createTopicOfQueue(broker, request)
+  if (hasCoordinator instanceof Problem) return hasCoordinator
+  const leader = hasCoordinator && request.mayForward && broker.queues.remoteCoordinator({ topic, queue })?.leader
+  if (leader) return { forwardTo: leader.address }
+  const effects = results === null ? [] : await prepareResultsTopic(broker, results, request)
+  if (effects instanceof Problem) return effects
+
+  const { paused: isPausedIfNew, ...settings } = omitUndefined(given)
+  const mayChangePushQueue = caller.mayOnTopic('push', topic)
+  const put = await changeQueue(broker, request, queue, {
+    kind: 'put',
+    request: { topic, queue, settings, push, mayChangePushQueue, deadLetterIfNew, isPausedIfNew, from },
+  })
+  if ('kind' in put) {
+    const needsLogin = put.kind === 'push-queue-protected' && caller.isAnonymous
+    return needsLogin ? caller.refusal('push', { topic }) : queueRefusalToProblem(put, topic)
+  }
+  if (put.isNew === true && given.deadLetter === undefined && put.queue!.settings.deadLetter === null)
+    effects.unshift(missingDeadLetterEffect(request))
+  return { ...put, effects: [...effects, ...put.effects] }
+}
+
+/** A pause has no dry run. It is planned afterwards, from the age of the oldest job that it holds back. */
+export async function setQueuePaused(
+  broker: Broker,
+  { caller, topic, queue }: Omit<QueueRequest, 'isDryRun'>,
+  paused: boolean,
+  until?: number,
+): Promise<Changed | QueueServiceRefusal> {
+  const described = await broker.queues.setPaused({ topic, queue }, paused, until)
+  if ('kind' in described) return described
+  const ageMs = (until ?? Infinity) - (described.oldestAt ?? broker.nowMs())
+  const request = { caller, topic, isDryRun: false }
+  return { queue: described, effects: paused ? await planFor(broker, request, { kind: 'pause', queue, ageMs }) : [] }
 }
 
 function changeOf(command: Command, { before, queue: { queue, settings: after } }: QueuePreview): QueueChange {

@@ -2,6 +2,7 @@
 
 import type { AuthenticatedCaller, PrincipalQuota } from '../../auth/index.ts'
 import type { Problem } from '../../wire/index.ts'
+import { type OperationName, OPERATIONS, type PartOf } from './catalogue.ts'
 import type { OperationRule, RequiredPermission } from './rule.ts'
 
 /** The resources that a request names. */
@@ -10,6 +11,8 @@ export interface Target {
   readonly topics?: readonly string[] | undefined
   readonly group?: string
   readonly queue?: string
+  /** Absent until the schedule has been looked up. */
+  readonly scheduleTopic?: string
 }
 
 /** Returns the first missing permission. It looks nothing up, so it does not reveal whether a resource exists. */
@@ -22,10 +25,20 @@ export function authorize(caller: AuthenticatedCaller, { needs }: OperationRule,
   return null
 }
 
+/** Returns the missing permission for one of the `parts` of an admitted operation. */
+export function authorizePart<Name extends OperationName>(
+  caller: AuthenticatedCaller,
+  operation: Name,
+  part: PartOf<Name>,
+  target: Target = {},
+): Problem | null {
+  return checkPermission(caller, OPERATIONS[operation].parts![part], target)
+}
+
 function checkPermission(
   caller: AuthenticatedCaller,
   need: RequiredPermission,
-  { topic = '', topics, group = '', queue = '' }: Target,
+  { topic = '', topics, group = '', queue = '', scheduleTopic }: Target,
 ): Problem | null {
   switch (need[1]) {
     case 'topic':
@@ -46,6 +59,7 @@ function checkPermission(
     case 'cluster':
       return caller.clusterRefusal(need[0])
     case 'schedule-topic':
+      return scheduleTopic === undefined ? null : caller.topicsRefusal(need[0], [scheduleTopic])
     case 'listed-topics':
     case 'listed-groups':
       return null

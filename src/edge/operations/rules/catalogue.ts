@@ -17,6 +17,8 @@ const READ_IN_GROUP = [
   ['consume', 'group'],
   ['read', 'group-topics'],
 ] as const
+/** A response about offsets reveals whether their topics exist, and where they end. */
+const SEE_TOPICS = ['describe', 'topics'] as const
 /** A backup contains the hashes of API keys. */
 const BACK_UP = [
   ['operate', 'cluster'],
@@ -43,15 +45,19 @@ const RULES = {
   listGroups: { needs: [['describe', 'listed-groups']] },
   getGroup: { needs: [['describe', 'group']] },
   deleteGroup: { needs: [['delete', 'group']], audit: 'request' },
-  joinGroup: { needs: READ_IN_GROUP },
+  joinGroup: { needs: READ_IN_GROUP, parts: { topics: ['read', 'topics'] } },
   heartbeat: { needs: [['consume', 'group']], label: 'heartbeat' },
-  retryRecords: { needs: [['consume', 'group']] },
+  retryRecords: { needs: [['consume', 'group']], parts: { records: ['read', 'topics'] } },
   leaveGroup: { needs: [['consume', 'group']], audit: 'reported' },
   putPlan: { needs: [['consume', 'group']] },
   getGroupOffsets: { needs: [['describe', 'group']] },
-  putGroupOffsets: { needs: [['consume', 'group-offsets']], audit: 'reported' },
-  deleteGroupOffsets: { needs: [['alter', 'group']], audit: 'request' },
-  resetGroupOffsets: { needs: [['alter', 'group']], audit: 'request' },
+  putGroupOffsets: {
+    needs: [['consume', 'group-offsets']],
+    audit: 'reported',
+    parts: { withoutMember: ['alter', 'group'], offsets: SEE_TOPICS },
+  },
+  deleteGroupOffsets: { needs: [['alter', 'group']], audit: 'request', parts: { filter: SEE_TOPICS } },
+  resetGroupOffsets: { needs: [['alter', 'group']], audit: 'request', parts: { filter: SEE_TOPICS } },
 
   // --- Queues ---
   listAllQueues: { needs: [['read', 'listed-topics']], tickets: 'plain' },
@@ -60,7 +66,12 @@ const RULES = {
   listDeadReasons: { needs: [['read', 'topic']] },
   listQueues: { needs: [['read', 'topic']], tickets: 'plain' },
   getQueue: { needs: [['read', 'topic']], tickets: 'plain' },
-  putQueue: { needs: CONSUME, audit: 'queue', hides: ['push'] },
+  putQueue: {
+    needs: CONSUME,
+    audit: 'queue',
+    hides: ['push'],
+    parts: { push: ['push', 'topic'], deleteDone: ['alter', 'topic'], paused: ['alter', 'topic'] },
+  },
   rotatePushSecret: { needs: PUSH, audit: 'request' },
   deleteQueue: { needs: [['alter', 'topic']], audit: 'queue' },
   pauseQueue: { needs: [['alter', 'topic']], audit: 'queue' },
@@ -121,10 +132,14 @@ const RULES = {
   // --- Transactions ---
   beginTransaction: { needs: [['write', 'any-topic']] },
   listTransactions: { needs: [['monitor', 'cluster']] },
-  getTransaction: { needs: 'admitted' },
-  putTransactionOffsets: { needs: [['write', 'any-topic']] },
+  getTransaction: { needs: 'admitted', parts: { asOwner: ['write', 'any-topic'], asOperator: ['monitor', 'cluster'] } },
+  putTransactionOffsets: { needs: [['write', 'any-topic']], parts: { group: ['consume', 'group'] } },
   commitTransaction: { needs: [['write', 'any-topic']] },
-  abortTransaction: { needs: 'admitted', audit: 'reported' },
+  abortTransaction: {
+    needs: 'admitted',
+    audit: 'reported',
+    parts: { asOwner: ['write', 'any-topic'], asOperator: ['operate', 'cluster'] },
+  },
 
   // --- The cluster ---
   getHealth: { needs: 'open' },
@@ -134,7 +149,7 @@ const RULES = {
   getHealthReport: { needs: [['monitor', 'cluster']] },
   getLimitUsage: { needs: [['monitor', 'cluster']] },
   getBroker: { needs: [['monitor', 'cluster']] },
-  getStats: { needs: [['monitor', 'cluster']] },
+  getStats: { needs: [['monitor', 'cluster']], parts: { topic: ['describe', 'topic'], group: ['describe', 'group'] } },
   listEvents: { needs: [['operate', 'cluster']] },
   getSettings: { needs: [['operate', 'cluster']] },
   getCluster: { needs: [['monitor', 'cluster']] },
@@ -164,8 +179,8 @@ const RULES = {
 
   // --- Access ---
   whoAmI: { needs: 'admitted', tickets: 'plain' },
-  checkAccess: { needs: 'admitted' },
-  createTicket: { needs: [['describe', 'any-topic']] },
+  checkAccess: { needs: 'admitted', parts: { otherPrincipal: ['access', 'cluster'] } },
+  createTicket: { needs: [['describe', 'any-topic']], parts: { read: ['read', 'topics'], write: ['write', 'topics'] } },
   getAccess: { needs: [['access', 'cluster']] },
   putAccess: { needs: [['access', 'cluster']], audit: 'access' },
   listKeys: { needs: [['access', 'cluster']] },
@@ -186,7 +201,12 @@ const RULES = {
   },
   produceBatches: { needs: [['write', 'topic']], label: 'produceBatches', quota: 'produceBytes' },
   deliverWebhook: { needs: 'open', label: 'produce', quota: 'produceBytes' },
-  produceTopics: { needs: [['write', 'any-topic']], label: 'produceTopics', quota: 'produceBytes' },
+  produceTopics: {
+    needs: [['write', 'any-topic']],
+    label: 'produceTopics',
+    quota: 'produceBytes',
+    parts: { records: ['write', 'topics'], group: ['consume', 'group'] },
+  },
   fetch: { needs: [['read', 'topic']], label: 'fetch', tickets: 'all' },
   fetchPartition: { needs: [['read', 'topic']], label: 'fetchPartition', tickets: 'all' },
   fetchTopics: { needs: [['read', 'topics']], label: 'fetchTopics', tickets: 'all' },
@@ -220,5 +240,9 @@ export type OperationName = keyof typeof RULES
 export type OperationOn<Kind extends string> = {
   [Name in OperationName]: (typeof RULES)[Name]['needs'] extends readonly (readonly [string, Kind])[] ? Name : never
 }[OperationName]
+
+export type PartOf<Name extends OperationName> = (typeof RULES)[Name] extends { parts: infer Parts }
+  ? keyof Parts & string
+  : never
 
 export const OPERATIONS: Readonly<Record<OperationName, OperationRule>> = RULES

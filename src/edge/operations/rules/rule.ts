@@ -5,8 +5,8 @@ import type { ClusterAction, GroupAction, TopicAction } from '../../../core/foun
 /**
  * A required permission: an action and its resource. `topic`, `group` and `queue` refer to the resource in the path. A
  * queue is authorized like a group of the same name. `topics` refers to the topics in the query. With `listed-…`, the
- * response omits the resources that the caller may not access. With `group-topics` and `schedule-topic`, the handler
- * checks each topic. With `group-offsets` and `delayed-record`, the `alter` action is accepted too.
+ * response omits the resources that the caller may not access. With `group-topics` and `schedule-topic`, each topic
+ * is checked once it is known. With `group-offsets` and `delayed-record`, the `alter` action is accepted too.
  */
 export type RequiredPermission =
   | readonly [TopicAction, 'topic' | 'topics' | 'any-topic' | 'listed-topics' | 'group-topics' | 'schedule-topic']
@@ -45,6 +45,8 @@ export type AuditedResource = 'topic' | 'queue' | 'schedule' | 'webhook' | 'key'
 
 export interface OperationRule {
   readonly needs: RoutePermissions
+  /** The further permissions that parts of a request need. Each is checked once the front end has decoded that part. */
+  readonly parts?: Readonly<Record<string, RequiredPermission>>
   readonly label?: RouteLabel
   /** The byte quota that must not be exhausted when the operation starts. */
   readonly quota?: 'produceBytes'

@@ -3,15 +3,7 @@
 
 import { randomBytes, randomFillSync } from 'node:crypto'
 import { z } from '@hono/zod-openapi'
-import {
-  type Action,
-  CLUSTER_ACTIONS,
-  type Grant,
-  validateGrants,
-  GROUP_ACTIONS,
-  isActionIn,
-  TOPIC_ACTIONS,
-} from '../../../../core/foundation/access/index.ts'
+import { type Grant, validateGrants } from '../../../../core/foundation/access/index.ts'
 import { limits } from '../../../../core/foundation/base/index.ts'
 import { type AccessCommand, type ApiKeyImage, hasFeature, isKeyId } from '../../../../core/cluster/metadata/index.ts'
 import { type AuthenticatedCaller, deriveSigningHash, parseApiKey, generateApiKey } from '../../../auth/index.ts'
@@ -51,6 +43,7 @@ import {
   type QueryValues,
   defineQueryParamHandler,
 } from '../../../http/index.ts'
+import { authorizeAction, authorizePart } from '../../../operations/index.ts'
 import { listKeyResources } from './key-resources.ts'
 
 const PAGE_DEFAULT = 100
@@ -231,7 +224,7 @@ function checkAccess({ authenticator: gate }: ControlPathDeps, { caller, body }:
   const given = parseJsonWithSchema(AccessCheckRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const { principal = caller.principal, action, topic, group } = given
-  const denied = principal === caller.principal ? null : caller.clusterRefusal('access')
+  const denied = principal === caller.principal ? null : authorizePart(caller, 'checkAccess', 'otherPrincipal')
   if (denied !== null) return problemResponse(denied)
   const subject = principal === caller.principal ? caller : gate.callerForIdentity(principal)
   const refusal = authorizeAction(subject, action, topic, group)
@@ -242,25 +235,6 @@ function checkAccess({ authenticator: gate }: ControlPathDeps, { caller, body }:
   return jsonResponse({ allowed: refusal === null, because: refusal?.detail ?? because })
 }
 
-/**
- * Returns the error that `caller` would receive for `action` on the given resource, or null if the action is allowed.
- */
-function authorizeAction(caller: AuthenticatedCaller, action: Action, topic?: string, group?: string): Problem | null {
-  if (topic !== undefined && group === undefined && isActionIn(TOPIC_ACTIONS, action)) {
-    return caller.topicsRefusal(action, [topic])
-  }
-  if (group !== undefined && topic === undefined && isActionIn(GROUP_ACTIONS, action)) {
-    return caller.groupRefusal(action, group)
-  }
-  if (topic === undefined && group === undefined && isActionIn(CLUSTER_ACTIONS, action))
-    return caller.clusterRefusal(action)
-  return Problem.at(
-    '/action',
-    'does not apply to this resource. Set "topic" for an action on a topic, or "group" for an action on a ' +
-      'consumer group. For an action on the cluster, omit both.',
-  )
-}
-
 function createTicket(
   { broker, authenticator: gate }: ControlPathDeps,
   { caller, body }: ControlRequestContext,
@@ -269,7 +243,7 @@ function createTicket(
   if (given instanceof Problem) return problemResponse(given)
   const { topics, ttlMs = 600_000, actions = ['read'], keys = null, tags = null, subject = null } = given
   for (const action of actions) {
-    const denied = caller.topicsRefusal(action, topics)
+    const denied = authorizePart(caller, 'createTicket', action, { topics })
     if (denied !== null) return problemResponse(denied)
   }
   const isScoped = actions.includes('write') || keys !== null || tags !== null || subject !== null

@@ -29,6 +29,7 @@ import {
   type QueryValues,
   defineQueryParamHandler,
 } from '../../../http/index.ts'
+import { authorizePart } from '../../../operations/index.ts'
 
 const STATS_WINDOW_MAX_MS = 7 * 24 * 60 * 60_000
 const EVENTS_DEFAULT = 100
@@ -110,8 +111,8 @@ async function getStats(
     )
   }
   const denied =
-    (topic === undefined ? null : caller.topicsRefusal('describe', [topic])) ??
-    (group === undefined ? null : caller.groupRefusal('describe', group))
+    (topic === undefined ? null : authorizePart(caller, 'getStats', 'topic', { topic })) ??
+    (group === undefined ? null : authorizePart(caller, 'getStats', 'group', { group }))
   if (denied !== null) return problemResponse(denied)
   // Do not track series for a topic that does not exist, or a caller could exhaust memory with arbitrary names.
   const topicExists = topic === undefined || path.broker.image.topicNamed(topic) !== null

@@ -2,7 +2,7 @@
 // assigned partitions. An operator can change the offsets of a partition only while no member consumes it.
 
 import type { OffsetResetRequest, OffsetCommit } from '../../../../core/services/groups/index.ts'
-import { describeOffsets } from '../../../operations/index.ts'
+import { describeOffsets, authorizePart, authorizePositions } from '../../../operations/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import {
   OffsetCommitResponseSchema,
@@ -139,8 +139,8 @@ async function putOffsets(
   const { group } = address
   const given = parseJsonWithSchema(OffsetCommitRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  // The `consume` action allows only a member's commit.
-  const denied = (given.member ?? null) === null ? caller.groupRefusal('alter', group) : null
+  const denied =
+    (given.member ?? null) === null ? authorizePart(caller, 'putGroupOffsets', 'withoutMember', { group }) : null
   if (denied !== null) return problemResponse(denied)
   const offsets = parseOffsetCommits(path, caller, given)
   if (offsets instanceof Problem)
@@ -169,10 +169,7 @@ async function putOffsets(
     : problemResponse(memberRefusalToProblem(reply, member, path.broker.image))
 }
 
-/**
- * Parses the offsets to commit from either a list or a cursor. The response can reveal the end offset of a topic, so
- * the caller needs the `describe` permission on every topic.
- */
+/** Parses and authorizes the offsets to commit, from either a list or a cursor. */
 export function parseOffsetCommits(
   { broker }: Pick<ControlPathDeps, 'broker'>,
   caller: AuthenticatedCaller,
@@ -185,10 +182,10 @@ export function parseOffsetCommits(
     const read = parseCursorCommits(cursor, 'cursor')
     if (read instanceof Problem) return read
     const existing = withoutDeletedPartitions(read, broker.image)
-    return caller.positionsRefusal(existing, broker.image) ?? existing
+    return authorizePositions(broker, caller, existing) ?? existing
   }
-  const topics = new Set(offsets!.map(({ topic }) => topic))
-  const denied = caller.topicsRefusal('describe', [...topics])
+  const topics = [...new Set(offsets!.map(({ topic }) => topic))]
+  const denied = authorizePart(caller, 'putGroupOffsets', 'offsets', { topics })
   if (denied !== null) return denied
   const commits: OffsetCommit[] = []
   const named = new Set<string>()
@@ -213,7 +210,7 @@ async function deleteOffsets(
 ): Promise<Response> {
   const { group } = address
   const { topic, partition } = query
-  const only = resolvePartitionFilter(path, caller, { topic, ...omitUndefined({ partition }) })
+  const only = resolvePartitionFilter(path, caller, 'deleteGroupOffsets', { topic, ...omitUndefined({ partition }) })
   if (only instanceof Problem) return problemResponse(only)
   const { topicId } = only![0]
   const reply = await path.broker.groups.deleteOffsets(group, topicId, partition ?? null)
@@ -228,7 +225,7 @@ async function resetOffsets(
   const given = parseJsonWithSchema(OffsetResetRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
   const group = address.group
-  const only = resolvePartitionFilter(path, caller, given)
+  const only = resolvePartitionFilter(path, caller, 'resetGroupOffsets', given)
   if (only instanceof Problem) return problemResponse(only)
   const to = parseStartParameter(String(given.to), path.broker.nowMs(), true, 'to')
   if (to instanceof Problem) return problemResponse(to)
@@ -252,12 +249,13 @@ async function resetOffsets(
 function resolvePartitionFilter(
   { broker }: ControlPathDeps,
   caller: AuthenticatedCaller,
+  operation: 'deleteGroupOffsets' | 'resetGroupOffsets',
   { topic, partition }: Pick<GroupResetBody, 'topic' | 'partition'>,
 ): OffsetResetRequest['only'] | Problem {
   if (topic === undefined) {
     return partition === undefined ? null : Problem.at('/partition', 'can only be used together with the "topic" field')
   }
-  const denied = caller.topicsRefusal('describe', [topic])
+  const denied = authorizePart(caller, operation, 'filter', { topics: [topic] })
   if (denied !== null) return denied
   const image = broker.image.topicNamed(topic)
   if (image === null) return refusalToProblem({ kind: 'unknown-topic', name: topic })

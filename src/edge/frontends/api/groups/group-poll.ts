@@ -54,7 +54,7 @@ import {
   fetchPositionHeaders,
   formatFetchPositionJson,
 } from '../records/index.ts'
-import { OPERATIONS } from '../../../operations/index.ts'
+import { OPERATIONS, authorizePositions } from '../../../operations/index.ts'
 
 interface PollCall {
   readonly fetchCall: ParsedFetchRequest
@@ -118,7 +118,7 @@ export async function handleGroupMemberPoll(
   const ended = transaction === null ? null : await path.broker.transactions.join(transaction, [], [])
   if (ended !== null) return problemResponse(refusalToProblem(ended))
   const commit = withoutDeletedPartitions(read.commit, path.broker.image)
-  const unseen = call.caller.positionsRefusal(commit, path.broker.image)
+  const unseen = authorizePositions(path.broker, call.caller, commit)
   if (unseen !== null) return problemResponse(unseen)
   const callerIdentity = call.caller.memberOwnerAt(path.broker.image.featureLevel)
   const request = { group, member, generation, commit, waitMs: fetchCall.waitMs, ...callerIdentity }

@@ -31,7 +31,6 @@ import {
   problemResponse,
   disableIdleTimeout,
   restoreIdleTimeout,
-  authorizeRecordCopyToTopics,
   type ControlRequestContext,
   type ControlPathDeps,
   type ControlOperation,
@@ -44,6 +43,7 @@ import {
   defineQueryParamHandler,
   withAuditDetails,
 } from '../../../http/index.ts'
+import { authorizeCopies, authorizePart } from '../../../operations/index.ts'
 
 const HEARTBEAT_QUERY = {
   wait: durationParameter(
@@ -212,7 +212,7 @@ async function deleteGroup(path: ControlPathDeps, { address }: ControlRequestCon
 async function joinGroup(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(GroupJoinRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const denied = caller.topicsRefusal('read', given.topics)
+  const denied = authorizePart(caller, 'joinGroup', 'topics', { topics: given.topics })
   if (denied !== null) return problemResponse(denied)
   const { group, member } = address
   return membershipResponse(
@@ -271,8 +271,9 @@ async function retryRecords(
   if (given instanceof Problem) return problemResponse(given)
   const { group, member } = address
   const { retry, dead } = retryTopicsOf(group)
-  const read = caller.topicsRefusal('read', [...new Set(given.records.map(({ topic }) => topic))])
-  const denied = read ?? (await authorizeRecordCopyToTopics(path, caller, [retry, dead]))
+  const topics = [...new Set(given.records.map(({ topic }) => topic))]
+  const read = authorizePart(caller, 'retryRecords', 'records', { topics })
+  const denied = read ?? (await authorizeCopies(path.broker, caller, [retry, dead]))
   if (denied !== null) return problemResponse(denied)
   const { reason = null, ...ask } = given
   const reply = await path.broker.retries.retry({ group, member, reason, ...ask, ...principalField(path, caller) })

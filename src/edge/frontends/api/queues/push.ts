@@ -15,6 +15,7 @@ import {
   queueRefusalToProblem,
 } from '../../../wire/index.ts'
 import { generateSigningSecret, isReservedPushHeader } from '../../../outbound/index.ts'
+import { authorizePart } from '../../../operations/index.ts'
 import { formatOptionalTime } from './queue-view.ts'
 
 /** Authorizes and validates the `push` field of a request. An omitted or null field is returned unchanged. */
@@ -25,7 +26,7 @@ export async function parsePushUpdate(
   given: PushRequestBody | null | undefined,
 ): Promise<PushUpdate | Problem | null | undefined> {
   if (given === undefined) return undefined
-  const denied = caller.topicsRefusal('push', [topic])
+  const denied = authorizePart(caller, 'putQueue', 'push', { topic })
   if (denied !== null || given === null) return denied
   const target = parsePushTarget(given)
   if (target instanceof Problem) return target

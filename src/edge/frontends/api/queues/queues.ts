@@ -36,7 +36,7 @@ import {
   omitUndefined,
   planFields,
 } from '../../../wire/index.ts'
-import { parseAckBody, lateRetryWarning, planFor, changeQueue } from '../../../operations/index.ts'
+import { parseAckBody, lateRetryWarning, changeQueue, setQueuePaused } from '../../../operations/index.ts'
 import { rotatePushSecret } from './push.ts'
 import { buildQueueView } from './queue-view.ts'
 import { queueJobOperations } from './queue-jobs.ts'
@@ -404,12 +404,13 @@ async function setPaused(
   paused: boolean,
   until?: number,
 ): Promise<Response> {
-  const described = await broker.queues.setPaused(address, paused, until)
-  if ('kind' in described) return queueErrorResponse(described, address.topic)
-  const ageMs = (until ?? Infinity) - (described.oldestAt ?? broker.nowMs())
-  const request = { caller, topic: address.topic, isDryRun: false }
-  const effects = paused ? await planFor(broker, request, { kind: 'pause', queue: address.queue, ageMs }) : []
-  return jsonResponse({ ...buildQueueView(broker, caller, address.topic, described), ...planFields(effects, false) })
+  const { topic, queue } = address
+  const changed = await setQueuePaused(broker, { caller, topic, queue }, paused, until)
+  if ('kind' in changed) return queueErrorResponse(changed, topic)
+  return jsonResponse({
+    ...buildQueueView(broker, caller, topic, changed.queue!),
+    ...planFields(changed.effects, false),
+  })
 }
 
 async function setOrder(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {

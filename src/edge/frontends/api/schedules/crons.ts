@@ -23,8 +23,16 @@ import {
   RecordsJsonWriter,
   scheduleRefusalToProblem,
 } from '../../../wire/index.ts'
-import { PLACEHOLDER_TOPIC_ID, type Broker, openWrite, writeRequestOf } from '../../../operations/index.ts'
-import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import {
+  PLACEHOLDER_TOPIC_ID,
+  type Broker,
+  openWrite,
+  writeRequestOf,
+  authorize,
+  authorizeReplacement,
+  type OperationOn,
+  OPERATIONS,
+} from '../../../operations/index.ts'
 import {
   jsonResponse,
   jsonTextResponse,
@@ -78,7 +86,7 @@ export const cronOperations: readonly ControlOperation[] = [
     summary: 'Get a recurring schedule',
     responses: scheduleResponses,
     problems: SCHEDULE_PROBLEMS,
-    run: (path, call) => withAuthorizedSchedule(path, call, 'read', (cron) => ({ cron })),
+    run: (path, call) => withAuthorizedSchedule(path, call, 'getSchedule', (cron) => ({ cron })),
   },
   {
     id: 'putSchedule',
@@ -126,7 +134,7 @@ export const cronOperations: readonly ControlOperation[] = [
     responses: scheduleResponses,
     problems: SCHEDULE_PROBLEMS,
     run: (path, call) =>
-      withAuthorizedSchedule(path, call, 'write', ({ name }) => path.broker.schedules.crons.pause(name, true)),
+      withAuthorizedSchedule(path, call, 'pauseSchedule', ({ name }) => path.broker.schedules.crons.pause(name, true)),
   },
   {
     id: 'resumeSchedule',
@@ -137,7 +145,9 @@ export const cronOperations: readonly ControlOperation[] = [
     responses: scheduleResponses,
     problems: SCHEDULE_PROBLEMS,
     run: (path, call) =>
-      withAuthorizedSchedule(path, call, 'write', ({ name }) => path.broker.schedules.crons.pause(name, false)),
+      withAuthorizedSchedule(path, call, 'resumeSchedule', ({ name }) =>
+        path.broker.schedules.crons.pause(name, false),
+      ),
   },
   {
     id: 'runSchedule',
@@ -151,7 +161,7 @@ export const cronOperations: readonly ControlOperation[] = [
       withAuthorizedSchedule(
         path,
         call,
-        'write',
+        'runSchedule',
         ({ name, batch }) => call.caller.chargeWrite(batch.length) ?? path.broker.schedules.crons.run(name),
       ),
   },
@@ -210,46 +220,42 @@ async function listSchedules(
   return jsonTextResponse(`{"schedules":[${names.map((name) => found.get(name)).join(',')}]${token}}`)
 }
 
-/** Looks up a schedule. If the caller may not describe its topic, the schedule is reported as unknown. */
-async function findVisibleSchedule(
+/** Looks up a schedule and authorizes the operation. If the caller may not describe its topic, the schedule is unknown. */
+async function findSchedule(
   { broker }: ControlPathDeps,
-  caller: AuthenticatedCaller,
-  name: string,
-): Promise<{ readonly cron: CronScheduleView } | CronScheduleRefusal> {
+  { address: { schedule: name }, caller }: ControlRequestContext,
+  operation: OperationOn<'schedule-topic'>,
+): Promise<CronScheduleView | Response> {
   const found = await broker.schedules.crons.get(name)
-  const isHidden = 'cron' in found && !caller.mayOnTopic('describe', found.cron.topic)
-  return isHidden ? { kind: 'unknown-cron', name } : found
+  if (!('cron' in found)) return scheduleErrorResponse(found)
+  if (!caller.mayOnTopic('describe', found.cron.topic)) return scheduleErrorResponse({ kind: 'unknown-cron', name })
+  const denied = authorize(caller, OPERATIONS[operation], { scheduleTopic: found.cron.topic })
+  return denied === null ? found.cron : problemResponse(denied)
 }
 
-/** Looks up a schedule, checks that the caller has the `action` permission on its topic, and calls `run`. */
 async function withAuthorizedSchedule(
   path: ControlPathDeps,
-  { address, caller }: ControlRequestContext,
-  action: 'read' | 'write',
+  call: ControlRequestContext,
+  operation: OperationOn<'schedule-topic'>,
   run: (
     cron: CronScheduleView,
   ) => Problem | { cron: CronScheduleView } | Promise<{ cron: CronScheduleView } | CronScheduleRefusal>,
 ): Promise<Response> {
-  const found = await findVisibleSchedule(path, caller, address.schedule)
-  if (!('cron' in found)) return scheduleErrorResponse(found)
-  const denied = caller.topicsRefusal(action, [found.cron.topic])
-  if (denied !== null) return problemResponse(denied)
-  const done = await run(found.cron)
+  const found = await findSchedule(path, call, operation)
+  if (found instanceof Response) return found
+  const done = await run(found)
   if (done instanceof Problem) return problemResponse(done)
   if (!('cron' in done)) return scheduleErrorResponse(done)
-  return caller.mayOnTopic('read', done.cron.topic)
+  return call.caller.mayOnTopic('read', done.cron.topic)
     ? scheduleResponse(path, done.cron)
     : jsonTextResponse(formatCronScheduleJson(done.cron, null))
 }
 
-async function deleteSchedule(path: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
-  const { crons } = path.broker.schedules
-  const name = address.schedule
-  const found = await findVisibleSchedule(path, caller, name)
-  if (!('cron' in found)) return scheduleErrorResponse(found)
-  const denied = caller.topicsRefusal('write', [found.cron.topic])
-  if (denied !== null) return problemResponse(denied)
-  const done = await crons.delete(name)
+async function deleteSchedule(path: ControlPathDeps, call: ControlRequestContext): Promise<Response> {
+  const found = await findSchedule(path, call, 'deleteSchedule')
+  if (found instanceof Response) return found
+  const name = call.address.schedule
+  const done = await path.broker.schedules.crons.delete(name)
   return done.kind === 'cron-deleted' ? jsonResponse({ name }) : scheduleErrorResponse(done)
 }
 
@@ -268,12 +274,10 @@ async function putSchedule(path: ControlPathDeps, { address, caller, body }: Con
   if (error !== null) return problemResponse(Problem.at(`/${error.of}`, error.message))
   const before = await crons.get(name)
   if (!('cron' in before) && before.kind !== 'unknown-cron') return scheduleErrorResponse(before)
-  const denied = caller.topicsRefusal('write', [topic])
+  const denied =
+    authorize(caller, OPERATIONS.putSchedule, { scheduleTopic: topic }) ??
+    ('cron' in before ? authorizeReplacement(caller, name, before.cron.topic) : null)
   if (denied !== null) return problemResponse(denied)
-  if ('cron' in before && !caller.mayOnTopic('write', before.cron.topic)) {
-    // The name belongs to a schedule that the caller may not change. Do not reveal that schedule's topic.
-    return problemResponse(caller.refusal('write', { schedule: name }))
-  }
   // Validate the record first, because a rejected request must not create the topic.
   const unfit = validateScheduleRecord(broker, given)
   if (unfit !== null) return problemResponse(unfit)

@@ -43,6 +43,7 @@ import {
   defineQueryParamHandler,
   withAuditDetails,
 } from '../../../http/index.ts'
+import { authorizePart } from '../../../operations/index.ts'
 
 /**
  * Default time that a commit waits for its markers to reach every partition. A request to begin a transaction also
@@ -207,7 +208,7 @@ async function endTransaction(
 ): Promise<Response> {
   const given = isCommitted
     ? parseOwnedTransactionId(address.transaction, caller)
-    : authorizeTransactionId('operate', address.transaction, caller)
+    : authorizeTransactionId('abortTransaction', address.transaction, caller)
   if (given instanceof Problem) return problemResponse(given)
   const { coordinator, ...id } = given
   const by = id.token === null ? 'operator' : 'holder'
@@ -228,14 +229,13 @@ async function endTransaction(
  * permission.
  */
 function authorizeTransactionId(
-  action: 'monitor' | 'operate',
+  operation: 'getTransaction' | 'abortTransaction',
   text: string,
   caller: AuthenticatedCaller,
 ): ReturnType<typeof parseTransactionId> {
   const given = parseTransactionId(text, caller)
   if (given instanceof Problem) return given
-  if (given.token === null) return caller.clusterRefusal(action) ?? given
-  return caller.mayOnSomeTopic('write') ? given : caller.refusal('write', { topic: '*' })
+  return authorizePart(caller, operation, given.token === null ? 'asOperator' : 'asOwner') ?? given
 }
 
 async function putOffsets(path: ControlPathDeps, { address, caller, body }: ControlRequestContext): Promise<Response> {
@@ -243,7 +243,7 @@ async function putOffsets(path: ControlPathDeps, { address, caller, body }: Cont
   if (handle instanceof Problem) return problemResponse(handle)
   const given = parseJsonWithSchema(TransactionOffsetsRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const denied = caller.groupRefusal('consume', given.group)
+  const denied = authorizePart(caller, 'putTransactionOffsets', 'group', { group: given.group })
   if (denied !== null) return problemResponse(denied)
   const offsets = parseOffsetCommits(path, caller, given)
   if (offsets instanceof Problem) return problemResponse(offsets)
@@ -266,7 +266,7 @@ async function putOffsets(path: ControlPathDeps, { address, caller, body }: Cont
 }
 
 async function getTransaction(path: ControlPathDeps, { address, caller }: ControlRequestContext): Promise<Response> {
-  const given = authorizeTransactionId('monitor', address.transaction, caller)
+  const given = authorizeTransactionId('getTransaction', address.transaction, caller)
   if (given instanceof Problem) return problemResponse(given)
   const { coordinator, ...id } = given
   const described = await path.broker.transactions.describe(coordinator, id)

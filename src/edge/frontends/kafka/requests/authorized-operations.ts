@@ -1,6 +1,7 @@
 // Reports a caller's grants as the bit sets of Kafka's ACL operations, from which tools decide what to offer.
 
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
+import { authorizeAction } from '../../../operations/index.ts'
 
 const OPERATION_BITS = {
   read: 3,
@@ -46,7 +47,7 @@ export function groupOperations(caller: AuthenticatedCaller, group: string): num
 export function clusterOperations(caller: AuthenticatedCaller): number {
   return toBitSet({
     describe: true,
-    describeConfigs: caller.clusterRefusal('monitor') === null,
+    describeConfigs: authorizeAction(caller, 'monitor') === null,
     create: caller.mayOnSomeTopic('create'),
     idempotentWrite: caller.mayOnSomeTopic('write'),
   })

@@ -10,6 +10,7 @@ import type {
   TransactionCoordinator,
   Participants,
 } from '../../../../core/services/transactions/index.ts'
+import { authorizePart } from '../../../operations/index.ts'
 import { ErrorCode, Failure, SUCCESS } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse, ApiName } from '../protocol/frames.ts'
 import { escapeName } from '../protocol/identifiers.ts'
@@ -85,7 +86,7 @@ async function terminateForOperator(
   call: Call,
 ): Promise<TransactionServiceRefusal | null> {
   if (!ADMIN_CLIENT_ID.test(call.header.clientId)) return null
-  if (call.owner === undefined || call.caller.clusterRefusal('operate') !== null) return null
+  if (call.owner === undefined || authorizePart(call.caller, 'abortTransaction', 'asOperator') !== null) return null
   const loaded = await coordinator.records()
   if ('kind' in loaded) return loaded
   const others = coordinator.usedSessionsNamed(name).filter(({ owner = call.owner }) => owner !== call.owner)

@@ -1,7 +1,14 @@
 // Maps the operations of a WebSocket to those of the catalogue, and applies their grants and quotas.
 
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
-import { charge, type OperationName, type OperationRule, OPERATIONS, type Permit } from '../../../operations/index.ts'
+import {
+  charge,
+  type OperationName,
+  type OperationRule,
+  OPERATIONS,
+  type Permit,
+  authorizePart,
+} from '../../../operations/index.ts'
 import type { ClientOp, InvalidClientOp } from '../schemas/push-ops.ts'
 import { Problem } from '../../../wire/index.ts'
 import { resolveSubscriptionFilter } from './socket-ops.ts'
@@ -30,8 +37,8 @@ export function ruleOf({ op }: ClientOp | InvalidClientOp): OperationRule {
 /** Adds an operation to its permit. One with `sub` runs under the permit of that subscription. */
 export function admitClientOp(permit: Permit, op: ClientOp): Problem | null {
   const { caller } = permit
-  // The response to a commit reveals whether its topics exist.
-  if (op.op === 'commit') return caller.topicsRefusal('describe', op.offsets?.map(({ topic }) => topic) ?? [])
+  if (op.op === 'commit')
+    return authorizePart(caller, 'putGroupOffsets', 'offsets', { topics: op.offsets?.map(({ topic }) => topic) })
   if ('sub' in op || op.op === 'hello' || op.op === 'ping') return null
   if (op.op !== 'subscribe') return permit.admit(ruleOf(op), op)
   const { group, topics } = op
