@@ -4,6 +4,7 @@ import { describe, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import {
+  checkGrantChecks,
   checkGroups,
   checkImports,
   checkLayers,
@@ -361,4 +362,10 @@ test('no file is 1 MiB or larger', () => {
 test('a front end may import neither another front end nor the unrestricted broker', () => {
   const check = (other: string) => checkFrontEnds(new Map([['edge/frontends/api/queues', { imports: [other] }]])).length
   expect(['edge/frontends/api/records', 'edge/frontends/sqs', 'core/broker'].map(check)).toEqual([0, 1, 1])
+})
+
+test('a front end may filter by a grant, but only an operation may refuse for one', () => {
+  const source = "who.topicsRefusal('read', []) ?? call.caller.refusal('read', {}) ?? caller.mayOnTopic('read', 't')"
+  const paths = ['edge/frontends/sqs/send.ts', 'edge/http/responses.ts', 'edge/operations/index.ts']
+  expect(paths.map((path) => checkGrantChecks(path, source).length)).toEqual([2, 2, 0])
 })

@@ -3,6 +3,7 @@
 // - A module imports only the modules and packages that it lists, and lists only modules in lower layers.
 // - A module lists only modules of its own group or of a lower group.
 // - A front end imports no other front end, and reaches the broker only through `edge/operations`.
+// - A front end does not build the refusal for a missing grant. It asks `edge/operations`.
 // - Other modules are imported through their entry point: `index.ts`, or the file itself for a single-file module.
 // - A feature's `machine/` folder imports only its own files and `MACHINE_IMPORTS`.
 // - The files and folders of a module do not form an import cycle.
@@ -992,6 +993,15 @@ export function checkFrontEnds(modules: ReadonlyMap<string, Pick<Module, 'import
   })
 }
 
+/** Reports each grant check that a front end or an HTTP helper makes by itself. `path` is relative to `src`. */
+export function checkGrantChecks(path: string, source: string): string[] {
+  if (!/^edge\/(frontends|http)\//.test(path)) return []
+  const calls = source.match(/(?<=\.)(topics|group|cluster|positions)Refusal\b|\bcaller\.refusal\b/g) ?? []
+  return calls.map(
+    (call) => `src/${path} uses ${call}. Declare the permission in src/edge/operations/rules/catalogue.ts`,
+  )
+}
+
 /** Returns the position of a module's group in `GROUPS`, or -1 if it has none. */
 function groupRank(name: string): number {
   return GROUPS.findIndex((group) => `${name}/`.startsWith(`${group}/`))
@@ -1077,6 +1087,7 @@ export function checkTree(tree: Tree): string[] {
     ...checkGroups(),
     ...checkFrontEnds(),
     ...[...tree].flatMap(([path, source]) => checkImports(path, source)),
+    ...[...tree].flatMap(([path, source]) => checkGrantChecks(path, source)),
     ...findCycles(tree).map((members) => `import cycle between ${members.map((node) => `src/${node}`).join(', ')}`),
   ]
 }
