@@ -17,6 +17,7 @@ import {
 
 const TOPIC = '/v1/topics/history'
 const REQUEST_RECORDS = 10_000
+const UNFILTERED_ROUNDS = 5
 export const PAGES_ROW = `${ROOMS} pages at once, after a restart`
 
 interface Page {
@@ -152,7 +153,9 @@ export async function measureUnfiltered(broker: BrokerProcess, batchRecords: num
   }
   for (const [label, run] of Object.entries(runs)) {
     await measureRepeatedCpuMs(broker.pid, run)
-    column.set(label, await measureRepeatedCpuMs(broker.pid, run))
+    const rounds: number[] = []
+    while (rounds.length < UNFILTERED_ROUNDS) rounds.push(await measureRepeatedCpuMs(broker.pid, run))
+    column.set(label, rounds.toSorted((a, b) => a - b)[UNFILTERED_ROUNDS >> 1])
   }
   await broker.call('DELETE', scratch)
   return column
