@@ -1,6 +1,9 @@
 // Tests cancellations whose search fails, continues or is overtaken.
 
-import { afterEach, expect, mock, test } from 'bun:test'
+import { afterEach, expect, mock, spyOn, test } from 'bun:test'
+import * as groups from '../../../../../src/core/services/groups/index.ts'
+import { JobFinder } from '../../../../../src/core/services/queues/inspection/job-finder.ts'
+import { JobResultWriter } from '../../../../../src/core/services/queues/results/job-result-writer.ts'
 import { countCancelled } from '../../../../../src/core/services/queues/index.ts'
 import type { JobCancelRequest } from '../../../../../src/core/services/queues/requests.ts'
 import type { DelayedProduceSession } from '../../../../../src/core/services/schedules/index.ts'
@@ -112,4 +115,83 @@ test.each([
   schedules.serveJobs = (command) =>
     command.kind === 'cancel-delayed-jobs' ? Promise.resolve(reply as never) : serve(command)
   expect([false, true].map((all) => cancel(rig, { id: 'j', all }))).toMatchObject([expected, expected])
+})
+
+/** Answers the cancellations of the job at `offset` in place of the state machine. */
+function refuse(rig: GuardRig, offset: number, kind: string): void {
+  const submit = rig.coordinator.submit.bind(rig.coordinator)
+  spyOn(rig.coordinator, 'submit').mockImplementation((command) =>
+    command.kind === 'cancel' && command.offset === offset ? Promise.resolve({ kind } as never) : submit(command),
+  )
+}
+
+test.each([
+  ['no-space', 'no-space', 'unknown-outcome'],
+  ['moved', 'unreadable', 'unreadable'],
+])('the refusal %s is reported as %s, or as %s once something has changed', (refusal, untouched, changed) => {
+  const rig = send(GuardRig.with().create('results', 1, { keyIndex: 'on' }), 1, 1)
+  refuse(rig, 0, refusal)
+  const all = { id: 'j', all: true }
+  const answers = [
+    cancel(rig, at(0)),
+    cancel(rig, all),
+    cancel(rig, all),
+    cancel(rig.put({ results: 'results' }), at(0)),
+  ]
+  expect(answers).toEqual([untouched, changed, untouched, changed].map((kind) => expect.objectContaining({ kind })))
+})
+
+test('a job whose result has just been stored is not cancelled, and a failed result is not hidden', () => {
+  const rig = send(GuardRig.with().create('results', 1, { keyIndex: 'on' }).put({ results: 'results' }), 60_000).add(1)
+  spyOn(JobResultWriter.prototype, 'storeCancellation').mockResolvedValue(false)
+  spyOn(JobResultWriter.prototype, 'storeDelayedCancellation').mockResolvedValue({ kind: 'no-space' })
+  expect([cancel(rig, at(0)), cancel(rig, { id: 'j' })]).toMatchObject([
+    { isCancelled: false },
+    { kind: 'unknown-outcome' },
+  ])
+})
+
+test('a cancellation starts again after a rewind, and needs no read for a job that the queue knows', () => {
+  const rig = GuardRig.with().add(1)
+  rig.receive()
+  spyOn(rig.coordinator, 'rewindIfTruncated').mockResolvedValue('intact').mockResolvedValueOnce('rewound')
+  rig.fail('reads')
+  expect([cancel(rig, at(0)), cancel(rig, at(0))]).toMatchObject([{ isCancelled: true }, { isCancelled: true }])
+})
+
+test.each([
+  [[1], false],
+  [[60_000], false],
+  [[60_000, 1], true],
+  [[60_000, 60_000], true],
+])('among jobs with the delays %j, a cancellation leaves a delayed one: %p', (delaysMs, leavesDelayed) => {
+  expect('leavesDelayed' in cancel(send(GuardRig.with(), ...delaysMs), { id: 'j' })).toBe(leavesDelayed)
+})
+
+test('a job that may wait behind an open transaction is not reported as missing or finished', () => {
+  const rig = send(GuardRig.with(), 1)
+  rig.settle(rig.receive())
+  spyOn(JobFinder.prototype, 'isHidden').mockResolvedValue(true)
+  expect(['j', 'other'].map((id) => cancel(rig, { id }))).toEqual(Array(2).fill({ kind: 'job-hidden' }))
+  expect([cancel(send(rig, 1), { id: 'j' }), cancel(rig, { id: 'j' })]).toMatchObject(
+    Array(2).fill({ isCancelled: true }),
+  )
+  spyOn(groups, 'fetchOffsetBounds').mockResolvedValue({ visibleEnd: 2, nextOffset: 3, highWatermark: 4 } as never)
+  expect([2, 3, 4].map((offset) => cancel(rig, at(offset)))).toEqual([NOT_FOUND, { kind: 'job-hidden' }, NOT_FOUND])
+})
+
+test('a retry is judged by a known earlier job, or by the current time, if its own job cannot be read', () => {
+  const rig = GuardRig.with({}, { retentionMs: 100_000 }).add(4).restart(50_000)
+  const isLate = (delayMs: number, receipts = [jobs.shift()!]): boolean => {
+    const settlement = { kind: 'postpone', delayMs } as const
+    const reply = rig.run(rig.broker.queues.settle({ ...JOBS_QUEUE, receipts, settlement }))
+    return 'isLate' in reply && reply.isLate === true
+  }
+  const { host } = rig
+  const jobs = rig.receive()
+  expect(isLate(10_000)).toBe(false)
+  rig.fail('reads', host)
+  expect(isLate(10_000)).toBe(false)
+  expect(spyOn(host, 'positionIn')).not.toHaveBeenCalled()
+  expect([isLate(70_000), isLate(110_000)]).toEqual([false, true])
 })

@@ -13,7 +13,7 @@ class Scene {
   readonly clock = new SimClock()
   readonly events: string[] = []
   readonly space = { isLow: false, isSoftLow: false }
-  readonly partition = { partition: 0, leaderEpoch: 3, isr: [1], losses: [] as object[] }
+  readonly partition = { partition: 0, leader: 1, leaderEpoch: 3, isr: [1], losses: [] as object[] }
   topic = { id: 't', name: 't', createdAt: 0, config: { keep: 'unfinished' }, partitions: [this.partition] }
   readonly progress = { partition: 0, nextOffset: 80, firstOffset: 60, epoch: 3, lossEpoch: 0, uncheckedOffset: 0 }
   readonly readers = {
@@ -53,6 +53,7 @@ class Scene {
     replica: this.leader,
   }
   deletedEnd = 0
+  featureLevel = 10
   isBackingUp = false
   isAnswered = true
   unfinished: object | null = { hasUncounted: false }
@@ -66,11 +67,13 @@ class Scene {
     events: { warn: (event: string) => this.events.push(event) },
     halt: (why: string) => this.events.push(why),
     image: () => ({
-      featureLevel: 10,
+      featureLevel: this.featureLevel,
       topicById: () => this.topic,
       isDeleted: () => false,
       losses: () => this.partition.losses,
     }),
+    callRemoteBroker: ({ leader }: { leader: { nodeId: number } }, { kind }: { kind: string }) =>
+      this.events.push(`${kind} to ${leader.nodeId}`),
     localPartitions: () => [this.local],
     hasRunningBackup: () => this.isBackingUp,
     survey: {
@@ -232,4 +235,167 @@ test('the wait for a first queue makes nothing overdue, and is reported once if 
   scene.plan()
   scene.plan()
   expect(scene).toMatchObject({ deletedEnd: 60, events: ['queue-wait-ended'] })
+})
+
+test.each<[string, Change, number[]]>([
+  ['a group has committed the end', (s) => (s.progress.uncheckedOffset = 100), [60, 60, 80]],
+  ['the readers have no epoch', (s) => Object.assign(s.progress, { epoch: null }), [60, 60, 80]],
+  ['another partition is reserved', (s) => s.readers.reserved.push({ partition: 1, offset: 0 }), [60, 60, 80]],
+  ['it is a follower', (s) => Object.assign(s.local, { replica: null }), [0, 60, 80]],
+  ['the finished jobs are gone', (s) => (s.leader.startOffset = 60), [0, 60, 80]],
+  ['its topic is deleted', (s) => Object.assign(s, { topic: null }), NOTHING],
+  ['it is empty', (s) => (s.leader.startOffset = 100), NOTHING],
+  ['the skipped records are gone', all(START_LATE, (s) => (s.leader.finishedEnd = 10)), [60, 60, 80]],
+  ['a new reader takes every record', (s) => s.claim({ createdAt: s.clock.now() }), [60, 60, 80]],
+  ['a new topic has a queue', (s) => (s.topic.createdAt = s.clock.now()), [60, 60, 80]],
+  ['retention is unlimited', (s) => Object.assign(s.topic.config, { keep: 'both', retentionMs: -1 }), [0, 60, 0]],
+  [
+    'only one reader with tags is new',
+    (s) => (s.readers.claims = [0, s.clock.now()].map((createdAt) => ({ tag: 'a', since: 0, createdAt }))),
+    [0, 60, 80],
+  ],
+  [
+    'nothing is kept for future queues',
+    all(
+      RESERVE,
+      (s) => s.withoutKeep(1, 1),
+      (s) => s.claim({ tag: 'a', createdAt: s.clock.now() }),
+    ),
+    [0, 60, 80],
+  ],
+])('a replica releases exactly its finished records if %s', (_, change, ends) => {
+  expect(new Scene(change)).toMatchObject({ ends, events: [] })
+})
+
+test.each<[string, Change, boolean]>([
+  ['no reader skips records', () => {}, false],
+  ['the readers have skipped records', START_LATE, true],
+  ['the topic has no keep', all(START_LATE, (s) => s.withoutKeep(1, 1)), false],
+])('cleaning looks for unclaimed records only where they must stay: %s', (_, change, expected) => {
+  const { clock, live, readers, progress } = new Scene(change)
+  readers.partitions.unshift({ ...progress, partition: 1, nextOffset: 0 })
+  const { mayHaveUnclaimed, findUnfinished } = live.release!
+  expect([mayHaveUnclaimed, clock.run(findUnfinished(0, 80))?.hasUncounted]).toEqual([expected, expected])
+})
+
+const configure =
+  (config: object): Change =>
+  (s) =>
+    Object.assign(s.topic.config, config)
+
+test.each<[string, Change, number[] | null]>([
+  ['a backlog', () => {}, [60, 40, 20, 25]],
+  ['a trimmed backlog', (s) => (s.leader.startOffset = 82), [82, 18, 0, 3]],
+  ['an archived topic', configure({ archive: 'copy' }), [60, 40, 0, 0]],
+  ['a compacted topic', configure({ cleanup: 'compact' }), [60, 40, 10, 15]],
+  ['a topic without readers', (s) => (s.readers.partitions = []), [0, 100, 80, 85]],
+  ['a drained topic', (s) => (s.live.visibleEnd = 60), null],
+  ['a follower', (s) => (s.live.isLeading = false), null],
+  ['a topic without keep', (s) => s.withoutKeep(1, 1), null],
+  ['a leader that is replaced meanwhile', (s) => (s.live.bytesBetween = () => s.live.leaderEpoch++), null],
+])('measures the held, overdue and aging bytes of %s', (_, change, expected) => {
+  const onePerSecond: Change = ({ live, clock }) =>
+    Object.assign(live, {
+      compactedEnd: 10,
+      offsetAtTime: (time: number) => Math.round(100 - (clock.now() - time) / 1_000),
+    })
+  const held = new Scene(all(configure({ retentionMs: 20_000 }), onePerSecond, change)).live.heldWork
+  expect(held && [held.offset, held.bytes, held.overdueBytes, held.agingBytes]).toEqual(expected)
+})
+
+test('held work names its reader, and ends when the partition is emptied', () => {
+  const holder = { kind: 'queue', name: 'q' }
+  const scene = new Scene((s) => Object.assign(s.progress, { holder }))
+  expect(scene.live.heldWork).toMatchObject({ holder })
+  scene.leader.startOffset = 100
+  scene.plan()
+  expect(scene.live.heldWork).toBeNull()
+})
+
+test('a topic without keep is surveyed from its announcement until a queue lacks deleteDone', () => {
+  const scene = new Scene((s) => s.withoutKeep(1, 1))
+  let surveyCount = 0
+  scene.duringSurvey = () => surveyCount++
+  scene.withoutKeep(2, 1)
+  for (scene.isAnswered of [false, true, true]) scene.plan()
+  expect(surveyCount).toBe(2)
+})
+
+test('a topic with keep needs no announcement, and a stalled deletion is not started twice', () => {
+  let count = 0
+  const scene = new Scene((s) => {
+    s.planner.announceDeleting = () => false
+    Object.assign(s.leader, { deleteFinished: () => new Promise(() => count++) })
+  })
+  scene.plan()
+  expect(count).toBe(1)
+})
+
+test('an unexpected error halts the broker', () => {
+  const scene = new Scene((s) => Object.assign(s.leader, { deleteFinished: () => Promise.reject(new Error('bug')) }))
+  expect(scene.events).toEqual(['cleanup cannot be planned'])
+})
+
+const FIRST_LEADER: Change = (s) => (s.live.leaderEpoch = s.partition.leaderEpoch = 0)
+const DEFERS: Change = all(FIRST_LEADER, (s) => Object.assign(s.live, { defersCleanup: true }))
+
+test.each<[string, Change, isForced: boolean, string[]]>([
+  ['a new leader', () => {}, false, ['marked 60']],
+  ['a first leader', FIRST_LEADER, true, []],
+  ['a restored leader', all(FIRST_LEADER, (s) => Object.assign(s.topic, { restoredAt: 0 })), false, ['marked 60']],
+  ['a leader that defers deletions', DEFERS, false, ['marked 60']],
+  ['a leader whose queue is deleted', DEFERS, true, ['marked 60', 'deleted 60 true']],
+  ['a leader without finished jobs', all(DEFERS, (s) => (s.progress.firstOffset = 0)), true, []],
+  ['a leader of another topic', (s) => (s.local.topicId = 'other'), true, []],
+  [
+    'a leader that keeps finished jobs',
+    all(configure({ keep: 'both' }), (s) => (s.readers.deletingCount = 1)),
+    true,
+    [],
+  ],
+  ['a new leader at level 9', (s) => (s.featureLevel = 9), false, ['marked 60']],
+  ['a deferring leader at level 9', all(DEFERS, (s) => (s.featureLevel = 9)), false, []],
+  ['a leader at level 9 whose queue is deleted', (s) => (s.featureLevel = 9), true, []],
+  ['a remote leader', (s) => (s.partition.leader = 2), true, ['complete-cleanup to 2']],
+  [
+    'a remote leader at level 9',
+    all(
+      (s) => (s.partition.leader = 2),
+      (s) => (s.featureLevel = 9),
+    ),
+    false,
+    ['plan-cleanup to 2'],
+  ],
+])('a change of the queues waits for the finished jobs of %s', (_, change, isForced, expected) => {
+  const { clock, planner, leader, live, events } = new Scene(all(change, (s) => (s.planner.start = () => {})))
+  const mark = async (end: number): Promise<void> => {
+    await new Timers(clock).sleep(100)
+    leader.finishedEnd = end
+    events.push(`marked ${end}`)
+  }
+  Object.assign(leader, { deleteFinished: mark })
+  Object.assign(live, { deleteFinished: (...args: unknown[]) => events.push(`deleted ${args.join(' ')}`) })
+  clock.run(planner.complete('t' as never, isForced))
+  expect(events).toEqual(expected)
+})
+
+test.each<[string, Change, number]>([
+  ['has planned', () => {}, 0],
+  ['was empty', (s) => (s.leader.startOffset = 100), 0],
+  ['did not know its archive', (s) => Object.assign(s.leader, { startOffset: 100, archive: { isKnown: false } }), 60],
+  ['got no answer', (s) => (s.isAnswered = false), 60],
+])('a new queue skips only inherited jobs on a leader that %s', (_, change, end) => {
+  const scene = Object.assign(new Scene(change), { deletedEnd: 0, isAnswered: true })
+  scene.leader.startOffset = 0
+  scene.clock.run(scene.planner.complete('t' as never, false))
+  expect(scene.deletedEnd).toBe(end)
+})
+
+test('deleteDone is announced to the other replicas once they understand it', () => {
+  const scene = new Scene()
+  scene.partition.isr.push(2)
+  const results = [0, 10].map((featureLevel) =>
+    Object.assign(scene, { featureLevel }).planner.announceDeleting('t' as never),
+  )
+  expect([results, scene.events]).toEqual([[false, true], ['plan-cleanup to 2']])
 })

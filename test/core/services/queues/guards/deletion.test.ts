@@ -1,6 +1,9 @@
 // Tests the gate for deletion, and where a new queue starts after finished jobs.
 
 import { afterEach, expect, mock, spyOn, test } from 'bun:test'
+import { measureQueueProgress } from '../../../../../src/core/services/queues/cleanup/queue-progress.ts'
+import { withUnclaimed } from '../../../../../src/core/services/queues/cleanup/unclaimed-records.ts'
+import type { UnfinishedRecords } from '../../../../../src/core/storage/log/index.ts'
 import {
   type CleanupHolds,
   computeDeletableEnd,
@@ -160,4 +163,44 @@ test('two queues that start together on a new topic both get its first jobs', ()
   const rig = startArchived().add(4)
   rig.receive(3, { isDone: true })
   expect(backlogOfNewQueue(rig)).toBe(4)
+})
+
+test('cleaning spares the records that no reader has claimed by tag and time, until their retention ends', () => {
+  const rig = GuardRig.with()
+  rig.produce(
+    'jobs',
+    Array.from('abbaa', (value) => ({ value, tags: [value] })),
+  )
+  const { bytes } = rig.run(Promise.resolve(rig.fetch('jobs').next(1 << 20)))!
+  const unfinished: UnfinishedRecords = { offsetCount: 1, hasUncounted: false, has: ({ offset }) => offset === 4 }
+  const listSpared = (tag: string | null, since: number, from = 0): string => {
+    const { has } = withUnclaimed(unfinished, [{ tag, since, createdAt: 0 }], from, { wallMsOf: () => 100 })
+    return [0, 1, 2, 3, 4].filter((offset) => has({ offset } as never, bytes, 0, offset)).join('')
+  }
+  expect([listSpared('a', 100), listSpared('a', 100, 2), listSpared(null, 100)]).toEqual(['124', '24', '4'])
+  expect([listSpared('a', 101), listSpared('c', 0), listSpared(null, 101)]).toEqual(Array(3).fill('01234'))
+})
+
+test('a queue tells cleanup its tags, its oldest dead job and the start of a reservation', () => {
+  const rig = GuardRig.with({ deleteDone: true }).add(3)
+  rig.settle(rig.receive(1))
+  rig.settle(rig.receive(1), REJECT)
+  const machine = { queuesOf: () => [rig.queue], reservations: { of: () => [new Map([[0, 1]])] } }
+  const measure = () => measureQueueProgress(machine as never, rig.broker.image.topicNamed('jobs')!)
+  expect(measure()).toMatchObject({
+    partitions: [{ firstOffset: 1, nextOffset: 2 }],
+    claims: [{ tag: null, since: 0 }],
+    reserved: [{ offset: 1 }],
+    deletingCount: 1,
+  })
+  rig.put({ tags: ['a'] })
+  expect(measure().claims).toMatchObject([{ tag: 'a' }])
+})
+
+test('sparse cleaning removes the finished jobs around a dead one', () => {
+  const rig = GuardRig.with({}, { keep: 'unfinished', segmentMs: 1_000 }).add(9, String)
+  rig.settle(rig.receive(1), REJECT)
+  rig.settle(rig.receive())
+  rig.pass(60_000)
+  expect(rig.values('jobs')).toEqual(['0'])
 })
