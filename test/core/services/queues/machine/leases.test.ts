@@ -1,6 +1,7 @@
 // Tests the decisions about leases and cancellations with commands that a race can make outdated.
 
 import { expect, test } from 'bun:test'
+import { countUnpassedSpans } from '../../../../../src/core/services/queues/machine/cancelling.ts'
 import type { QueueSettings, QueueSettlement } from '../../../../../src/core/services/queues/index.ts'
 import type { LeaseRecordsCommand } from '../../../../../src/core/services/queues/machine/commands.ts'
 import { withLimits } from '../../../../sim/small-limits.ts'
@@ -248,4 +249,171 @@ test('a lease that covers more jobs than fit in one decision expires in steps', 
   expect([reply.kind, timers?.length]).toEqual(['time-taken', 1])
   rig.pass(1_001)
   expect(rig.queue.totals!.failed).toBe(20_000)
+})
+
+test.each<[string, Partial<QueueSettings>, object, room: number, [kept: number, evicted: number, moved: number]]>([
+  ['were copied', { keepDead: false }, {}, 0, [0, 0, 2]],
+  ['were copied and are kept', {}, {}, 0, [2, 0, 0]],
+  ['were copied and exceed the memory', {}, {}, -1, [1, 1, 0]],
+  ['were refused', { keepDead: false }, { wereCopied: false }, 0, [2, 0, 0]],
+  ['were refused and exceed the memory', {}, { wereCopied: false }, -1, [1, 1, 0]],
+  [
+    'have no other copy and exceed the memory',
+    { deadLetter: null, results: 'r' },
+    { wereCopied: false },
+    -1,
+    [1, 1, 0],
+  ],
+  ['are gone', {}, { wereCopied: false, absence: { logStartOffset: 2 } }, 0, [0, 0, 0]],
+  ['have died again since the copy', { keepDead: false }, { receipts: receiptsOf(0, 1, 2) }, 0, [2, 0, 0]],
+])('dead jobs are forgotten only if they are elsewhere or gone: they %s', (_, settings, fields, room, expected) => {
+  const rig = LeaseRig.with({ deadLetter: 'dead', keepDead: true, ...settings })
+  rig.lease(unread(0, null, null, null))
+  rig.nack(receiptsOf(0, 1), { isDead: true })
+  for (const group of ['first', 'second'])
+    rig.ask({ kind: 'group-dead', ...TEST_QUEUE_NAME, partition: 0, offsets: [0, 1, 2], group })
+  const at = rig.queue.partition(0)
+  const receipts = receiptsOf(0, 1).map((one) => ({ ...one, lease: at.at(0)!.lease! }))
+  expect(receipts[0].lease).toContain('first')
+  rig.queue.roomFor = () => room
+  rig.ask({ kind: 'dead-copied', ...TEST_QUEUE_NAME, receipts, wereCopied: true, ...fields })
+  const { deadMoved = 0, deadLost = 0 } = rig.queue.totals!
+  expect([at.offsetsIn('dead', 9).length, at.evicted.count, deadMoved]).toEqual(expected)
+  expect([deadLost, at.at(2)?.lease]).toEqual(['absence' in fields ? 2 : 0, 'lease'])
+})
+
+test('an evicted job cannot be acknowledged, but can be cancelled or trimmed', () => {
+  const rig = LeaseRig.with()
+  const receipts = rig.take(3)
+  rig.queue.roomFor = () => -9
+  rig.nack(receipts, { isDead: true })
+  expect(rig.ack(receipts)).toEqual([0, 1, 2])
+  rig.cancel(1)
+  rig.lease({ gone: [0], logStartOffset: 1 })
+  expect([rig.queue.partition(0).evicted.lowest(9), rig.queue.totals]).toMatchObject([[2], { deadLost: 1, lost: 0 }])
+})
+
+test('a queue without memory stops at the first job that it cannot track, and counts only the gaps before it', () => {
+  const rig = LeaseRig.with()
+  rig.queue.roomFor = (purpose) => (purpose === 'dead' ? 1 : 3)
+  const gaps = [3, 5].map((from) => ({ from, until: from + 1, cause: 'ttl' as const }))
+  const next = { from: 0, nextOffset: 6, offsets: [0, 1, 2, 4], keyHashes: [], gaps, epoch: 7 }
+  expect([rig.lease({ next, expired: [0, 1] }), rig.state()]).toEqual([[2], 'next 4 ready 0 leased 1 waiting 0 dead 1'])
+  expect([rig.queue.totals!.expired, rig.queue.partition(0).epoch === 7]).toEqual([2, false])
+  rig.put({ deadLetter: 'dead' }).lease({ next: { ...unread(4, null, null).next, epoch: 7 }, expired: [4, 5] })
+  rig.put({ deadLetter: null, results: 'r' })
+  expect(rig.queue.partition(0).epoch).toBe(7)
+  rig.lease({ ...unread(6, null, null), expired: [6, 7] })
+  expect(rig.state()).toEndWith('dead 5')
+})
+
+test('an acknowledgement waits for its result, and a result needs a results topic', () => {
+  const rig = LeaseRig.with()
+  const receipts = rig.take(1)
+  const settle = (settlement: QueueSettlement, fields = {}) =>
+    rig.ask({ kind: 'settle', ...TEST_QUEUE_NAME, timer: 't', receipts, settlement, ...fields }).kind
+  expect(settle({ kind: 'ack', values: ['1'] })).toBe('results-off')
+  rig.put({ results: 'r' })
+  expect([settle({ kind: 'ack' }), settle(visibleIn(5)), settle({ kind: 'ack' }, { areResultsStored: true })]).toEqual([
+    'results-due',
+    'settled',
+    'settled',
+  ])
+})
+
+test('a failure is reported for the history once, with its attempt and whether the job has died', () => {
+  const rig = LeaseRig.with({ attemptsMax: 2 })
+  const fail = (fields = {}) =>
+    rig.ask({
+      kind: 'settle',
+      ...TEST_QUEUE_NAME,
+      timer: 't',
+      receipts: rig.take(1, { recordsMax: 1 }),
+      settlement: visibleIn(0),
+      ...fields,
+    })
+  expect([fail(), fail()]).toMatchObject(
+    [1, 2].map((attempt) => ({ failed: { deliveries: [{ attempt, isDead: attempt === 2 }] } })),
+  )
+  for (const fields of [{ isInHistory: true }, { settlement: { kind: 'ack' } }])
+    expect(fail(fields)).not.toHaveProperty('failed')
+})
+
+test('the lease of a cancelled job ends without a retry, and leaves its neighbour alone', () => {
+  const rig = LeaseRig.with({ order: 'key' })
+  rig.lease(unread(0, 1, 2))
+  rig.cancel(0)
+  rig.settle(receiptsOf(0, 1), { kind: 'extend', leaseMs: 5_000 })
+  expect(rig.state()).toContain('leased 2')
+  rig.pass(1_000)
+  expect([rig.state(), rig.queue.totals]).toMatchObject([
+    'next 2 ready 0 leased 1 waiting 0 dead 0',
+    { cancelled: 1, failed: 0 },
+  ])
+  expect(rig.cancel(0)).toMatchObject({ state: 'finished', isCancelled: true })
+  rig.ack(receiptsOf(1))
+  expect(rig.cancel(1)).toMatchObject({ state: 'finished', isCancelled: false })
+})
+
+for (const isRenewed of [false, true])
+  test.each([false, true])(
+    `a failover restarts a ${isRenewed ? 'renewed' : 'new'} lease unless it keeps its deadline: %p`,
+    (keepsDeadline) => {
+      const rig = LeaseRig.with()
+      rig.lease({ ...unread(0, null), keepsDeadline, leaseMs: 60_000 })
+      if (isRenewed) rig.settle(receiptsOf(0), visibleIn(60_000))
+      rig.pass(30_000)
+      rig.reload()
+      rig.pass(29_999)
+      expect(rig.state()).toContain('leased 1')
+      rig.pass(1)
+      expect(rig.state()).toContain(keepsDeadline ? 'ready 1' : 'leased 1')
+    },
+  )
+
+test('a redelivery remembers only the failures that no worker has explained', () => {
+  const rig = LeaseRig.with()
+  rig.take(2)
+  rig.pass(30_000)
+  rig.nack(rig.take(0).slice(1), { reason: 'explained' })
+  rig.pass(30_000)
+  rig.take(0)
+  expect([0, 1].map((offset) => rig.queue.partition(0).at(offset))).toMatchObject([
+    { unexplainedCount: 2, reason: expect.any(String) },
+    { unexplainedCount: 1, reason: null },
+  ])
+})
+
+test('only a fair queue remembers that it has read a key', () => {
+  const rigs = [
+    LeaseRig.with({ fair: true }).readAhead(null, 1),
+    LeaseRig.with({ fair: true }).readAhead(null),
+    LeaseRig.with().readAhead(1),
+  ]
+  expect(rigs.map(({ queue }) => queue.totals!.hadKeys)).toEqual([true, undefined, undefined])
+})
+
+test('among very many timers, retries share one that is never early and at most 1% late', () => {
+  const rig = LeaseRig.with()
+  const receipts = rig.take(2)
+  Object.defineProperty(rig.queue.timers, 'size', { value: 1_000 })
+  for (const [i, receipt] of receipts.entries()) rig.nack([receipt], { delayMs: 100_000 + i })
+  expect(rig.timerCount).toBe(1)
+  rig.pass(100_000)
+  expect(rig.state()).toContain('waiting 2')
+  rig.pass(1_000)
+  expect(rig.state()).toContain('ready 2')
+})
+
+test('a cancelled job of a deferred key is not forgotten to make room for another cancellation', () => {
+  withLimits({ QUEUE_CANCELLED_SPANS_MAX: 1 }, () => {
+    const rig = LeaseRig.with({ order: 'key' }).readAhead(...Array<number>(3_000).fill(1))
+    rig.cancel(1_500, { keyHash: 1 })
+    expect([rig.cancel(5_000).kind, countUnpassedSpans(rig.queue.partition(0))]).toEqual(['too-many-cancelled', 1])
+    const passed = LeaseRig.with()
+    passed.cancel(0)
+    expect(countUnpassedSpans(passed.queue.partition(0))).toBe(1)
+    passed.take(1_100)
+    expect(countUnpassedSpans(passed.queue.partition(0))).toBe(0)
+  })
 })
