@@ -1,8 +1,10 @@
 // Tests which points a run keeps and which files it deletes, with wrong clocks, failures, damage and other runs.
 
-import { describe, expect, test } from 'bun:test'
+import { describe, expect, mock, test } from 'bun:test'
+import { limits } from '../../../../src/core/foundation/base/index.ts'
 import {
   BACKUP_MANIFEST_FILE_NAME as MANIFEST,
+  BackupError,
   describePoints,
   openBackup,
 } from '../../../../src/core/services/backup/index.ts'
@@ -371,4 +373,69 @@ test('a run of another cluster leaves the location as it is', async () => {
   rig.clusterId = 'restored'
   await expect(rig.backUp()).rejects.toThrow('another cluster')
   expect(await rig.expectIntact()).toEqual([id])
+})
+
+describe('a run and its cluster', () => {
+  test('a run renews its lease until it ends, and then reports its completion', async () => {
+    const rig = new LocationRig().write('a', 'a', 'b')
+    const calls: string[] = []
+    rig.cluster.updateLease = async (_, release) => void calls.push(release ? 'release' : 'renew')
+    rig.cluster.reportCompletion = () => Promise.reject(new Error('no controller'))
+    const run = await stopAt('put batches/', (intercept) => rig.backUp(0, intercept))
+    rig.clock.pass(0.6 * limits.BACKUP_LEASE_MS)
+    expect(await run.resume()).toMatchObject({ records: 3 })
+    rig.clock.pass(limits.BACKUP_LEASE_MS)
+    expect([calls, rig.warnings]).toEqual([
+      ['renew', 'renew', 'release'],
+      [expect.stringContaining('not recorded its time')],
+    ])
+  })
+
+  test.each([
+    ['cut-expired', 'source', 20, 'failed'],
+    ['cut-expired', 'other', 1, 'no longer in the cluster'],
+    [undefined, 'source', 1, 'failed'],
+  ] as const)('after the error %s from the cluster "%s", a run tries %d cuts', async (code, clusterId, count, text) => {
+    const rig = new LocationRig().write('a')
+    rig.cluster.read = mock(() => {
+      rig.clusterId = clusterId
+      return Promise.reject(new BackupError('failed', code))
+    })
+    await expect(rig.backUp()).rejects.toThrow(text)
+    expect(rig.cluster.read).toHaveBeenCalledTimes(count)
+  })
+
+  test.each([
+    [9_999, 'source', false],
+    [10_000, 'source', true],
+    [10_000, 'other', false],
+  ])('the files of a run that is killed after %d ms serve the cluster "%s": %p', async (ms, clusterId, isReused) => {
+    const rig = new LocationRig().write('a')
+    rig.clock.pass(60_000)
+    const killed = Promise.withResolvers<void>()
+    const run = await stopAt('put batches/', (intercept) =>
+      rig.backUp(0, (one) => (one.startsWith('put uploads/') ? new Promise(() => killed.resolve()) : intercept(one))),
+    )
+    rig.clock.pass(ms)
+    void run.resume()
+    await killed.promise
+    rig.clusterId = clusterId
+    expect((await rig.backUp()).copiedBytes === 0).toBe(isReused)
+  })
+
+  test('a slow run does not take the location back when it saves its progress', async () => {
+    const rig = new LocationRig().write('a')
+    const slow = await stopAt('put batches/', (intercept) => rig.backUp(0, intercept))
+    const next = await stopAt('put batches/', (intercept) => rig.backUp(0, intercept))
+    rig.clock.pass(10_000)
+    expect(await slow.resume()).toBeInstanceOf(BackupError)
+    expect(await next.resume()).toMatchObject({ points: 1 })
+  })
+
+  test('a run warns if it replaces a corrupt manifest', async () => {
+    const rig = new LocationRig().write('a')
+    rig.store.files.set(MANIFEST, Uint8Array.of(1))
+    await rig.backUp()
+    expect(rig.warnings).toEqual([expect.stringContaining('all records are copied again')])
+  })
 })

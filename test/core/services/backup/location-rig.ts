@@ -36,6 +36,8 @@ export class LocationRig {
   readonly store = new MemoryBackupFiles()
   readonly warnings: string[] = []
   readonly logs = new Map<string, readonly Uint8Array[]>()
+  /** Replaces methods of the model during a backup. */
+  readonly cluster: Partial<BackupCluster> = {}
   clusterId = 'source'
   brokerOffsetMs = 0
   hasConditionalWrites = true
@@ -95,7 +97,7 @@ export class LocationRig {
   }
 
   backUp(keepMs?: number, intercept?: Interceptor): ReturnType<BackupRun['run']> {
-    return new BackupRun(this.pass(1).tool(intercept), this.#connect()).run(keepMs)
+    return new BackupRun(this.pass(1).tool(intercept), { ...this.#connect(), ...this.cluster }).run(keepMs)
   }
 
   /** Restores a point, and compares the batches with those that the source had at its cut. */
