@@ -22,7 +22,7 @@ import {
   withAuditDetails,
   withAuditedSettings,
 } from '../../../src/edge/http/index.ts'
-import { OPERATIONS } from '../../../src/edge/operations/index.ts'
+import { OPERATIONS, Permit, receiveJobs } from '../../../src/edge/operations/index.ts'
 import { AdmissionController } from '../../../src/edge/server/admission/admission-control.ts'
 import { extractTicketParam, removeTicketParam } from '../../../src/edge/server/admission/authorize.ts'
 import { keepEventSourceOpen } from '../../../src/edge/server/admission/event-source.ts'
@@ -517,4 +517,68 @@ test('a permit ends with any operation that it has admitted, but not with one th
     door.putKey({ grants: [{ actions: [action], topics: ['t'] }] }, key)
     expect([hasEnded, permit.denial?.code]).toEqual([true, 'not-allowed'])
   }
+})
+
+test.each([
+  ['never', 'delivery', ['receive']],
+  ['before', 'denied', []],
+  ['during', 'denied', ['receive', 'end', 'release']],
+])('a receive returns no job under a revoked key (revoked: %s)', async (when, kind, expected) => {
+  const door = new Door()
+  const key = door.putKey()
+  const { permit } = await door.send(READ, bearer(key))
+  const revoke = () => door.putKey({ grants: [] }, key)
+  const calls: string[] = []
+  const queues = {
+    receive(_: unknown, { onPark }: { onPark: (end: () => void) => void }) {
+      calls.push('receive')
+      for (let i = 0; i < 2; i++) onPark(() => calls.push('end'))
+      if (when === 'during') revoke()
+      return { kind: 'delivery', parts: [{ partition: 0, lease: 'l', attempts: new Map([[0, 1]]) }] }
+    },
+    settle: ({ settlement }: { settlement: { kind: string } }) => calls.push(settlement.kind),
+  }
+  if (when === 'before') revoke()
+  const reply = await receiveJobs(queues as never, { permit }, {} as never, {} as never)
+  revoke()
+  expect<unknown>([reply.kind, calls]).toEqual([kind, expected])
+})
+
+test.each([
+  ['delayed-record', 'write', ['write t', 'alter t']],
+  ['any-topic', 'write', ['write t', 'write u']],
+  ['group-topics', 'write', ['write t', 'write u']],
+  ['group-offsets', 'consume', ['consume g', 'alter g']],
+  ['group', 'consume', ['consume g']],
+  ['queue', 'work', ['consume q']],
+])('an operation on a %s that needs %s is allowed by %j, and by open access', (resource, action, expected) => {
+  const rig = new AccessRig()
+  const isAllowedBy = (grant: string): boolean => {
+    const [granted, name] = grant.split(' ')
+    const grants = [
+      { actions: [granted], ['tu'.includes(name) ? 'topics' : 'groups']: [name] },
+      { actions: ['write'], topics: [] },
+    ]
+    const permit = new Permit(rig.gate, { caller: rig.caller(rig.putKey({ grants } as never)) })
+    const denied = permit.admit({ needs: [[action, resource]] } as never, { topic: 't', group: 'g', queue: 'q' })
+    expect(permit.isEmpty).toBe(denied !== null)
+    return denied === null
+  }
+  expect(['read t', 'write t', 'write u', 'alter t', 'consume g', 'alter g', 'consume q'].filter(isAllowedBy)).toEqual(
+    expected,
+  )
+  rig.change({ mode: 'open' })
+  expect(isAllowedBy('read u')).toBe(true)
+})
+
+test('a malformed name is left to the handler, but not without a credential', async () => {
+  const door = new Door()
+  const line = 'GET /v1/topics/t/partitions/x/records'
+  const { denied, permit } = await door.send(line, bearer(door.putKey()))
+  expect([denied, permit.isEmpty, await door.answers([line]), door.entries[0].resource]).toEqual([
+    null,
+    true,
+    'token-missing',
+    {},
+  ])
 })

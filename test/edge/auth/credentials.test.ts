@@ -7,6 +7,7 @@ import {
   describePresentedKey,
   generateApiKey,
   parseApiKey,
+  QuotaRegistry,
 } from '../../../src/edge/auth/index.ts'
 import { parseTokenIdentity } from '../../../src/edge/auth/identity.ts'
 import { encodeTicket, parseUnverifiedTicket } from '../../../src/edge/auth/ticket.ts'
@@ -405,4 +406,60 @@ test('only a secret that was created for SQS can sign its requests', () => {
 
 test('a key ends with its CRC-32 in base 62, so keys of earlier versions stay valid', () => {
   expect(generateApiKey(() => {})).toBe(`naru_${'a'.repeat(12)}_${'A'.repeat(43)}1ZDo8w`)
+})
+
+test("a key's plain tickets share its default quota, but not a quota of its own", () => {
+  const rig = new AccessRig()
+  const quotas = new QuotaRegistry({ requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 0, waiting: 2 }, () => 0)
+  const key = rig.putKey()
+  const callers = [rig.caller(key), rig.ticket(rig.caller(key)), rig.ticket(rig.caller(key), SCOPE)]
+  const listQuotas = () => callers.map((caller) => quotas.ofCaller(caller, () => '')!)
+  const areFull = () => listQuotas().map((quota) => quota.waitingRefusal() !== null)
+  const [own, ofTickets] = listQuotas()
+  ofTickets.countLongLived(1)
+  expect(own.isFull).toBe(false)
+  own.countLongLived(1)
+  expect(areFull()).toEqual([true, true, true])
+  rig.putKey({ quota: { waiting: 2 } }, key)
+  expect(areFull()).toEqual([false, false, false])
+  rig.putKey({ quota: { waiting: 1 } }, key)
+  expect(areFull()).toEqual([true, false, true])
+  rig.putKey({ expiresAt: 0 }, key)
+  expect(areFull()[0]).toBe(true)
+})
+
+test('a ticket of an old secret ends with that secret, also while a request waits', () => {
+  const rig = new AccessRig()
+  const key = rig.putKey()
+  rig.putKey(
+    {
+      expiresAt: 9_000,
+      secrets: [
+        { hash: 'new', until: null },
+        { ...parseApiKey(key)!, until: 1_000 },
+      ],
+    },
+    key,
+  )
+  const ended: unknown[] = []
+  for (const caller of [rig.caller(key), rig.ticket(rig.caller(key))])
+    rig.gate.watch(caller, () => ended.push([rig.nowMs(), rightsOf(caller)]))
+  rig.clock.pass(2_000)
+  expect(ended).toEqual(Array(2).fill([1_000, '']))
+})
+
+test('a waiting request learns of lost contact, and of an expiry that happened meanwhile', () => {
+  const rig = new AccessRig()
+  const caller = rig.caller(rig.putKey({ expiresAt: 2_500 }))
+  const codes: unknown[] = []
+  rig.gate.watch(caller, () => codes.push(caller.permissions.ended?.code))
+  for (rig.member.hasLease of [true, false, false, true]) rig.clock.pass(1_000)
+  expect(codes).toEqual(['no-leader', 'token-expired'])
+})
+
+test('a replaced admin key ends at once, with its tickets', () => {
+  const rig = new AccessRig()
+  const callers = [rig.caller(rig.adminKey), rig.ticket(rig.caller(rig.adminKey))]
+  rig.gate.replaceAdminKey(parseApiKey(generateApiKey(randomFillSync))!)
+  expect(callers.map(rightsOf)).toEqual(['', ''])
 })

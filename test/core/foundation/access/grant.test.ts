@@ -2,6 +2,7 @@ import { expect, test } from 'bun:test'
 import {
   type Action,
   ACTIONS,
+  ALL_GRANTS,
   CLUSTER_ACTIONS,
   type Grant,
   validateGrants,
@@ -10,6 +11,9 @@ import {
   isClusterActionAllowed,
   isGroupActionAllowed,
   isTopicActionAllowed,
+  isQuota,
+  KEY_ROLES,
+  QUOTA_MAX,
   TOPIC_ACTIONS,
 } from '../../../../src/core/foundation/access/index.ts'
 import { fc, FUZZ_RUNS } from '../../../fast-check.ts'
@@ -91,4 +95,35 @@ test('grants that are too many or too long to be read back are refused', () => {
     for (const grants of [[grantOf(count)], Array<Grant>(Math.min(count, 130)).fill(grantOf(1))])
       expect(validateGrants(grants).length === 0).toBe(isGrantList(grants))
   expect(isGrantList([grantOf(1_100)])).toBe(false)
+})
+
+test('a quota has only known limits that are positive integers', () => {
+  const valid = [{}, { waiting: 1, requestsPerS: QUOTA_MAX }]
+  const limits = [0, 1.5, '1', QUOTA_MAX + 1].map((waiting) => ({ requestsPerS: 1, waiting }))
+  expect([...valid, ...limits, { other: 1 }, null, 7].filter(isQuota)).toEqual(valid)
+})
+
+test('a role may write only the dead-letter topics of its own queues', () => {
+  const writableWith = (topics: string[], groups: string[]) =>
+    KEY_ROLES.worker
+      .grants({ topics, groups, outputTopics: [], resultsTopics: [] })
+      .filter(({ actions }) => actions.includes('write'))
+      .map((grant) => grant.topics)
+  expect([writableWith(['t', 'u*'], ['q', 'r*']), writableWith(['u*'], ['q'])]).toEqual([[['t.q.dead', 't.r*']], []])
+})
+
+test('valid grants are accepted, and one malformed entry spoils a list', () => {
+  const valid: Grant[] = [
+    ...ALL_GRANTS,
+    { actions: ['alter'], topics: ['a*', '.*'] },
+    { actions: ['alter'], groups: ['__a'] },
+  ]
+  expect(validateGrants(valid)).toEqual([])
+  for (const bad of [
+    undefined,
+    { actions: ['read', 'fly'] },
+    { actions: [], groups: ['a', 1] },
+    { actions: [], topics: 'a' },
+  ])
+    expect(isGrantList([...valid, bad])).toBe(false)
 })
