@@ -417,3 +417,11 @@ test('a cancelled job of a deferred key is not forgotten to make room for anothe
     expect(countUnpassedSpans(passed.queue.partition(0))).toBe(0)
   })
 })
+
+test.each(['ack', 'release'] as const)('a cancelled job frees its key as soon as its worker sends %s', (kind) => {
+  const rig = LeaseRig.with({ order: 'key' })
+  rig.lease(unread(0, 1, 1))
+  rig.cancel(0)
+  rig.settle(receiptsOf(0), { kind })
+  expect(rig.lease({ redeliveries: [0, 1] })).toEqual([1])
+})
