@@ -325,3 +325,20 @@ test('a full index keeps what is in use without building more, and replaces what
   rig.clock.pass(61_000)
   expect(rig.warmValues(ABSENT, 30)).toEqual([])
 })
+
+test('a filter gets no hint if the stored bytes of any of its keys are unknown', () => {
+  expect(byKey('a', 'b\ufffd')).toBeNull()
+})
+
+test('a span that exceeds the whole budget does not keep smaller ones out', () => {
+  const rig = new SkipRig({ limitBytes: 1_000 }).write(Array.from({ length: 500 }, (_, i) => `k${i}`)).fill(20)
+  expect(rig.warmValues(ABSENT)).toHaveLength(500)
+})
+
+test('a slow read does not index a batch again that another read has indexed meanwhile', () => {
+  const rig = new SkipRig().fill(20)
+  const [bytes] = rig.reads(ABSENT)
+  const { usedBytes } = rig.skipIndexes
+  rig.log.segments.list[0].skipIndexOf('key', rig.skipIndexes).add(0, bytes, Infinity, 0)
+  expect(rig.skipIndexes.usedBytes).toBe(usedBytes)
+})
