@@ -146,7 +146,11 @@ export function addKeyCommand(program: Command): void {
     })
 
   sub('rotate <id>', 'replace the secret of an API key and print the new secret')
-    .option('--overlap <duration>', 'how long the old secret remains valid, such as 1h', parseDurationOption)
+    .option(
+      '--overlap <duration>',
+      'how long the old secret remains valid, such as 1h; let it outlast running jobs',
+      parseDurationOption,
+    )
     .option('--sqs', 'let the new secret sign SQS requests; the default if the old one can')
     .option('--no-sqs', 'do not let the new secret sign SQS requests')
     .addHelpText('after', '\nExample:\n  naru key rotate ID --overlap 1h > shop-new.key')
@@ -262,8 +266,8 @@ async function rotateKey(remote: ApiClient, id: string, request: object): Promis
   for (const warning of warnings) warn(warning)
   if (grants.some(({ actions }) => actions.includes('consume') || actions.includes('work')))
     warn(
-      'a job that was received before this rotation can be acknowledged only until the old secret ends, and otherwise ' +
-        'counts as a failed attempt. Give the workers the new secret now. naru work reads its key file only when it starts',
+      'a job that is running now counts as failed unless it finishes before the old secret ends, so choose an ' +
+        '--overlap that outlasts your longest job. Give the workers the new secret within it, and restart naru work',
     )
 }
 
