@@ -17,6 +17,7 @@ const WITHIN_MS = 90_000
 
 /** Requests that an upgraded broker must reject until the cluster is at their feature level. */
 const GATED_REQUESTS = [
+  { level: 11, method: 'PATCH', path: '/v1/topics/jobs', body: { config: { protected: 'on' } } },
   { level: 8, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { fair: true } },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/purge' },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/visibility', body: { receipts: [], leaseMs: 0 } },
@@ -57,6 +58,8 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
   const loads: MixedLoad[] = []
   const levelAt = async (id: number) =>
     (await cluster.broker(id).call<{ featureLevel: number }>('GET', '/v1/cluster')).featureLevel
+  const settingNamesAt = async (id: number) =>
+    Object.keys((await cluster.broker(id).call('GET', '/v1/topics/jobs')).config)
   try {
     await cluster.startBroker(1, [], released)
     await Promise.all([2, 3].map((id) => cluster.startBroker(id, [], released)))
@@ -83,12 +86,15 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
     }
 
     await runRounds()
+    const releasedSettingNames = await settingNamesAt(1)
     for (const [id, binary] of [[3], [2], [3, released], [1], [3]] as [number, string?][]) {
       await cluster.stop(id)
       await cluster.startBroker(id, [], binary)
       await cluster.settled(3)
       await runRounds()
       expect(await levelAt(id)).toBe(featureLevel)
+      // A program may copy a topic's settings through a broker of the release.
+      if (featureLevel >= 10) expect(await settingNamesAt(id)).toEqual(releasedSettingNames)
       if (binary !== undefined || featureLevel >= 7) continue
       // An older coordinator or follower could not read a debounced record.
       const debounce = (): Promise<unknown> =>

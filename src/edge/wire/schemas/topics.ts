@@ -13,6 +13,7 @@ import {
   TOPIC_SETTINGS,
   type TopicConfigKey,
   type TopicImage,
+  hasFeature,
   hasMark,
   resetSettings,
   resolveTopicConfig,
@@ -386,8 +387,10 @@ export function topicView(
 ): TopicView {
   const { resolved } = route
   const sources = { ...resolved.sources, ...(hasMark(topic, 'min-isr-reset') && { minInSyncReplicas: 'broker' }) }
+  // A client may send the settings back through an older broker, which rejects `protected`.
+  const shown = TOPIC_CONFIG_KEYS.filter((key) => key !== 'protected' || hasFeature(cluster, 'protectedTopics'))
   const config = Object.fromEntries(
-    TOPIC_CONFIG_KEYS.map((key) => [key, { value: resolved.config[key], source: sources[key] }]),
+    shown.map((key) => [key, { value: resolved.config[key], source: sources[key] }]),
   ) as TopicView['config']
   const overridden = TOPIC_CONFIG_KEYS.filter((key) => sources[key] === 'topic')
   const reset = resetSettings(topic, overridden, route.defaults)

@@ -25,7 +25,7 @@ export function withDefaultProtection(
   return isProtectedByDefault && hasFeature(image, 'protectedTopics') ? { protected: 'on', ...given } : given
 }
 
-/** Below its feature level, no topic is protected, so "off" is accepted from a client that sends back what it has read. */
+/** Below its feature level, no topic is protected, so "off" is accepted and not stored. */
 export function withoutRedundantProtection(
   image: ClusterImage,
   given: Readonly<Record<string, unknown>> = {},
