@@ -157,9 +157,7 @@ function DeleteTopicDialog({ topic, onClose }: { topic: Topic; onClose: () => vo
         This permanently deletes the topic, its queues and <strong>{formatCountWithNoun(records, 'record')}</strong>.
       </p>
       {topic.config.protected?.value === 'on' && (
-        <p class="notice bad">
-          This topic is protected from deletion. First change its setting <code>protected</code> to <code>off</code>.
-        </p>
+        <p class="notice bad">This topic is protected from deletion. First turn its setting “protected” off.</p>
       )}
       <DeletionEffects path={to} />
     </ConfirmDialog>
