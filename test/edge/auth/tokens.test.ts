@@ -215,3 +215,21 @@ test('stops trusting a verified token if its signing key is removed from the JWK
   await changed
   expect(verified.isStillTrusted()).toBe(false)
 })
+
+test.each(['ES256', 'EdDSA', 'RS256'])(
+  'stops trusting a token if another %s key takes the id of its key',
+  async (alg) => {
+    const [old, next] = await Promise.all([generateKeyPair(alg), generateKeyPair(alg)])
+    const publish = async ({ publicKey }: CryptoKeyPair): Promise<void> =>
+      writeFileSync(
+        join(folder, 'rotated.json'),
+        JSON.stringify({ keys: [{ ...(await exportJWK(publicKey)), kid: 'one' }] }),
+      )
+    await publish(old)
+    writeFileSync(path, buildIssuersFile({ jwks: 'rotated.json' }))
+    tokens = new JwtVerifier(path, events)
+    const verified = await verifyOrThrow(signToken(VALID_CLAIMS, old.privateKey, { alg }))
+    await publish(next)
+    expect([verified.isStillTrusted(), tokens.renew(), verified.isStillTrusted()]).toEqual([true, true, false])
+  },
+)
