@@ -195,3 +195,13 @@ test('a retry is judged by a known earlier job, or by the current time, if its o
   expect(spyOn(host, 'positionIn')).not.toHaveBeenCalled()
   expect([isLate(70_000), isLate(110_000)]).toEqual([false, true])
 })
+
+test('while reads fail, a delayed job is cancelled only once no running job can have its id', () => {
+  const rig = send(GuardRig.with(), 1, 1, 60_000)
+  rig.settle(rig.receive(1))
+  const running = rig.receive(1)
+  rig.fail('reads')
+  expect(cancel(rig, { id: 'j' })).toMatchObject(NOT_FOUND)
+  rig.settle(running)
+  expect(cancel(rig, { id: 'j' })).toHaveProperty('delayed')
+})

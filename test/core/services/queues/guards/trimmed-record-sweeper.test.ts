@@ -203,3 +203,23 @@ test('a closed sweeper visits no queue', () => {
   clock.pass(SWEEP_MS)
   expect(listQueues).not.toHaveBeenCalled()
 })
+
+test('jobs that expire in different sweeps each reach the dead-letter topic once', () => {
+  const rig = GuardRig.with().create('dead').put({ deadLetter: 'dead', deadLetterExpired: true })
+  for (const letter of 'AB') send(rig, letter).pass(FULL_SWEEP_MS)
+  expect(rig.values('dead')).toEqual(['A', 'B'])
+})
+
+test('a sweep tolerates the deletion of its queue during the lookup of the bounds', () => {
+  const rig = GuardRig.with().add(1)
+  const { host } = rig
+  const positionIn = host.positionIn.bind(host)
+  rig.settle(rig.receive(), RELEASE)
+  const lookup = spyOn(host, 'positionIn').mockImplementationOnce(async (...args) => {
+    await rig.broker.queues.delete(JOBS_QUEUE)
+    return positionIn(...args)
+  })
+  rig.pass(SWEEP_MS)
+  expect(lookup).toHaveBeenCalled()
+  expect([rig.halts, offsetsOf(rig.put().receive())]).toEqual([[], [0]])
+})
