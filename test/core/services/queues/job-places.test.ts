@@ -222,6 +222,16 @@ describe.each([10, 11])('at feature level %d, a record with the schedule id of a
     expect(resend(WAIT_MS, { change: (record) => setRecordHeaders(record, [['traceparent', 'x']]) }).drain()).toBe(0)
   })
 
+  test.each(['time', 'remaining delay'])('is rejected if a late retry gives the same %s', (form) => {
+    const rig = start()
+    const deliverAt = Math.floor(rig.broker.nowMs()) + 9 * WAIT_MS
+    rig.send(WAIT_MS, 'named', { deliverAt }).cancel()
+    rig.pass(61_000)
+    // `send` first lets 5 ms pass.
+    rig.send(deliverAt - Math.floor(rig.broker.nowMs()) - 5, 'named', form === 'time' ? { deliverAt } : {})
+    expect(rig.scheduled).toMatchObject({ kind: 'scheduled-ended', isCancelledInQueue: true })
+  })
+
   test.each([0, 61_000])('runs only if its delivery time has moved, by %d ms', (movedMs) => {
     const rig = start()
     const deliverAt = rig.broker.nowMs() + WAIT_MS
