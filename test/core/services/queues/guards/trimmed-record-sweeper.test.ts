@@ -141,7 +141,7 @@ test('a waiting receiver with tags loses nothing when the records of other tags 
   expect(offsetsOf(decodeDelivery(send(rig, 'a').run(receiving)))).toEqual([2])
 })
 
-test('a sweep writes nothing if nothing has changed, and does not repeat a refused write', () => {
+test.each(['no-space', 'taken'])('a sweep does not repeat a write that has removed nothing (%s)', (kind) => {
   const rig = GuardRig.with({}, KEPT).add(2)
   rig.settle(rig.receive(1), RELEASE)
   const submit = rig.coordinator.submit.bind(rig.coordinator)
@@ -149,7 +149,7 @@ test('a sweep writes nothing if nothing has changed, and does not repeat a refus
   spyOn(rig.coordinator, 'submit').mockImplementation((command) => {
     if (command.kind !== 'take') return submit(command)
     writeCount++
-    return Promise.resolve({ kind: 'no-space' } as never)
+    return Promise.resolve({ kind: writeCount === 1 ? kind : 'no-space', records: [] } as never)
   })
   rig.pass(SWEEP_MS)
   trim(rig, 1)
