@@ -13,8 +13,19 @@ const unread = (from: number, ...keyHashes: (number | null)[]) => ({
 })
 const visibleIn = (leaseMs: number): QueueSettlement => ({ kind: 'set-visibility', leaseMs })
 const commandOf = (fields: Partial<LeaseRecordsCommand>): LeaseRecordsCommand => ({
-  ...{ kind: 'take', ...TEST_QUEUE_NAME, partition: 0, lease: 'lease', leaseMs: 1_000, isDone: false, recordsMax: 9 },
-  ...{ redeliveries: [], gone: [], expired: [], logStartOffset: 0, next: null, ...fields },
+  kind: 'take',
+  ...TEST_QUEUE_NAME,
+  partition: 0,
+  lease: 'lease',
+  leaseMs: 1_000,
+  isDone: false,
+  recordsMax: 9,
+  redeliveries: [],
+  gone: [],
+  expired: [],
+  logStartOffset: 0,
+  next: null,
+  ...fields,
 })
 const receiptsOf = (...offsets: number[]) => offsets.map((offset) => ({ partition: 0, offset, lease: 'lease' }))
 
