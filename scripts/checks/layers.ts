@@ -61,9 +61,11 @@ const LAYERS: readonly Layer[] = [
       summary: 'Limits, ids, byte helpers, assertions and data structures',
       imports: [],
     },
+  },
+  {
     'core/foundation/ports': {
       summary: 'Interfaces to the disk, archive storage, clock, randomness, codecs, peers, metrics and logging',
-      imports: [],
+      imports: ['core/foundation/base'],
     },
   },
   {

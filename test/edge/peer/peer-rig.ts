@@ -1,5 +1,6 @@
 // Test rig that runs peer transports over real loopback sockets. Each node has its own server on an ephemeral port.
 
+import { createWebSocketSettings } from '../../../src/edge/frontends/subscriptions/socket/socket-settings.ts'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -61,8 +62,7 @@ export class PeerNode {
       fetch: (request, server) =>
         upgradePeerRequest(request, server) ? undefined : new Response(null, { status: 400 }),
       websocket: {
-        maxPayloadLength: 2 << 20,
-        backpressureLimit: 8 << 20,
+        ...createWebSocketSettings(120),
         open: (raw) => {
           this.raws.push(raw)
           void sockets!.open?.(raw)

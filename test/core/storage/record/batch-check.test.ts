@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import { writeU16, writeU32 } from '../../../../src/core/foundation/base/index.ts'
+import { limits, writeU16, writeU32 } from '../../../../src/core/foundation/base/index.ts'
 import {
   appendedAtOf,
   baseOffsetOf,
@@ -135,7 +135,7 @@ test('frame validation rejects a truncated header, an out-of-range length and a 
   expect(validateBatchFrame(bytes, 10, 10 + batch.length)).toBeNull()
   expect(validateBatchFrame(bytes, 10, 9 + batch.length)?.kind).toBe('cut')
   expect(validateBatchFrame(bytes, 10, 89)?.kind).toBe('cut')
-  for (const size of [0, 79, 2 * 1024 * 1024 + 1, 0xffff_ffff]) {
+  for (const size of [0, 79, limits.LARGE_BATCH_BYTES_MAX + 1, 0xffff_ffff]) {
     writeU32(bytes, 38, size)
     expect(validateBatchFrame(bytes, 10, bytes.length)?.kind).toBe('structure')
   }
