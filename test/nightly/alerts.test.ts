@@ -482,7 +482,7 @@ test(
     await cluster.broker(1).produce('keyed', [{ key: 'k', value: 1 }])
     await client.send('AlterConfigs', {
       resources: [
-        { resourceType: 2, resourceName: 'keyed', configs: [{ name: 'max.message.bytes', value: '10485760' }] },
+        { resourceType: 2, resourceName: 'keyed', configs: [{ name: 'max.message.bytes', value: '20971520' }] },
       ],
     })
     await cluster.stop(3)

@@ -198,11 +198,11 @@ export const HEALTH_FINDING_CATALOGUE = {
     severity: 'notice',
     scope: 'topic',
     means:
-      'A Kafka client has set `max.message.bytes` above the largest record that Naru stores, which is 1 MiB before ' +
-      'compression. A larger record gets `MESSAGE_TOO_LARGE`.',
+      'A Kafka client has set `max.message.bytes` above the limit that the topic enforces. That limit is 10 MiB before ' +
+      'compression, or 1 MiB if the value was set below feature level 11. A larger record gets `MESSAGE_TOO_LARGE`.',
     doNext:
-      'Check that no producer of the topic needs larger records. Then lower `max.message.bytes` to 1048576, or run ' +
-      '`naru topic alter TOPIC --config recordBytesMax=null`.',
+      'Set `max.message.bytes` again, to at most 10485760. A value above 1 MiB needs feature level 11. If 1 MiB is ' +
+      'enough, you can run `naru topic alter TOPIC --config recordBytesMax=null` instead.',
     prevent: 'Put large values in an object store, and send their addresses.',
   },
   'kafka-id-shared': {

@@ -1,6 +1,6 @@
 // Health findings about the Kafka listener.
 
-import { type ClusterImage, KAFKA_MESSAGE_BYTES_MAX } from '../cluster/metadata/index.ts'
+import { type ClusterImage, kafkaRecordBytes } from '../cluster/metadata/index.ts'
 import type { Broker } from '../broker/index.ts'
 import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
 import { limits } from '../foundation/base/index.ts'
@@ -34,8 +34,11 @@ export function recordSizeFindings(image: ClusterImage): HealthFinding[] {
   const findings: HealthFinding[] = []
   for (const { name: topic, kafkaSettings, config } of image.topics()) {
     const declared = Number(kafkaSettings?.['max.message.bytes'] ?? 0)
-    if (declared <= KAFKA_MESSAGE_BYTES_MAX || config.recordBytesMax !== limits.RECORD_BYTES_MAX) continue
-    const what = `Topic ${topic} declares max.message.bytes=${declared}, but the limit is ${limits.RECORD_BYTES_MAX} bytes`
+    const { recordBytesMax } = config
+    // Any other value has been chosen over HTTP since the declaration.
+    const isClamped = recordBytesMax === limits.RECORD_BYTES_MAX || recordBytesMax === limits.LARGE_RECORD_BYTES_MAX
+    if (!isClamped || kafkaRecordBytes(declared) <= recordBytesMax) continue
+    const what = `Topic ${topic} declares max.message.bytes=${declared}, but the limit is ${recordBytesMax} bytes`
     if (findings.push({ code: 'kafka-record-size', subject: { topic }, what }) === FINDINGS_PER_CODE_MAX) break
   }
   return findings

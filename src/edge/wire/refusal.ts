@@ -139,7 +139,7 @@ const rows: Rows = {
   'record-too-large': ({ record, bytes, bytesMax }) => {
     const detail =
       `Record ${record} is ${bytes} bytes (key, value and headers), which exceeds the topic's limit of ${bytesMax} ` +
-      'bytes'
+      `bytes. The topic setting recordBytesMax can be at most ${limits.LARGE_RECORD_BYTES_MAX}.`
     return new Problem('record-too-large', detail, { record, bytes, recordBytesMax: bytesMax })
   },
   'key-required': ({ topic, record }) => {

@@ -231,7 +231,9 @@ forEachTarget((target) => {
     const small = await sendJson(target(), 'PUT', letters, { config: { recordBytesMax: 1_024 } })
     expect(small.status).toBe(201)
     const headers = Object.fromEntries(Array.from({ length: 64 }, (_, n) => [`h${n}`, 'v']))
-    const value = 'x'.repeat(1_048_574)
+    const recordBytesMax = limits.LARGE_RECORD_BYTES_MAX
+    await sendJson(target(), 'PATCH', `/v1/topics/${queue.topic}`, { config: { recordBytesMax } })
+    const value = 'x'.repeat(recordBytesMax - 2)
     await queue.produce(JSON.stringify([{ value }]))
     await queue.produce(JSON.stringify([{ value: 2, headers }]))
     for (let i = 0; i < 2; i++) {
@@ -239,7 +241,9 @@ forEachTarget((target) => {
       await queue.say('nack', [receipt], { dead: true })
     }
     expect((await sendRequest(target(), 'DELETE', `${queue.path}/dead`)).json).toEqual({ count: 2 })
-    const copies = (await sendGet(target(), `${letters}/records?maxBytes=8MiB`)).json['records'] as DeadLetterRecord[]
+    const first = (await sendGet(target(), `${letters}/records?limit=1`)).json
+    const second = (await sendGet(target(), `${letters}/records?cursor=${first['cursor'] as string}`)).json
+    const copies = [first, second].flatMap(({ records }) => records as DeadLetterRecord[])
     const [large, many] = copies.toSorted((a, b) => String(b.value).length - String(a.value).length)
     expect([large.value === value, large.headers['naru-dead-offset']]).toEqual([true, '0'])
     expect(many).toMatchObject({ value: 2, headers: { ...headers, 'naru-dead-offset': '1' } })

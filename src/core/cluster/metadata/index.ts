@@ -129,7 +129,7 @@ export { type Feature, FEATURE_LEVELS, hasFeature, NEWEST_FEATURE_LEVEL } from '
 export { compactsJobs, isCompacted, isKeyed, refusedCopies } from './topics/key-rules.ts'
 export { retentionPeriodMs, retentionSizeBytes } from './topics/keeping.ts'
 export {
-  KAFKA_MESSAGE_BYTES_MAX,
+  kafkaRecordBytes,
   KAFKA_SETTING_CHARS_MAX,
   DIRTY_RATIO_SETTING,
   KAFKA_TOPIC_SCHEMA,
@@ -140,3 +140,4 @@ export {
 export { isReservedName, validateKafkaFieldsLevel } from './topics/kafka-topics.ts'
 export { type PreviewableTopicCommand, previewTopicCommand } from './topics/preview.ts'
 export { hasMark } from './topics/setting-marks.ts'
+export { largestRecordBytes } from './topics/record-size.ts'

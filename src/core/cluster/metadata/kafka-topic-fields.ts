@@ -11,8 +11,7 @@ export const TIMESTAMP_TYPE_CHANGES_MAX = 64
 export const KAFKA_SETTING_CHARS_MAX = 256
 export const PARTITIONER_CHANGES_MAX = 16
 export const KAFKA_SETTINGS_MAX = 64
-/** Kafka's `max.message.bytes` includes the 61 bytes of a batch header, so Naru can provide a value up to this one. */
-export const KAFKA_MESSAGE_BYTES_MAX = limits.RECORD_BYTES_MAX + 61
+const KAFKA_BATCH_HEADER_BYTES = 61
 
 export interface KafkaTopicFields {
   /** Absent if it is `naru`. */
@@ -71,4 +70,13 @@ export function usesAppendTime(topic: KafkaTopicFields | null, appendedAt = Infi
   // Undo each change that came after the append.
   for (const changedAt of topic.timestampTypeChanges) if (appendedAt <= changedAt) isAppendTime = !isAppendTime
   return isAppendTime
+}
+
+/**
+ * Returns the record size that a value of `max.message.bytes` asks for. Kafka includes the batch header, so a value that
+ * exceeds Naru's default or maximum by no more than a header, such as Kafka's default of 1048588, means that limit.
+ */
+export function kafkaRecordBytes(messageBytes: number): number {
+  const isMeant = (limit: number): boolean => messageBytes > limit && messageBytes <= limit + KAFKA_BATCH_HEADER_BYTES
+  return [limits.RECORD_BYTES_MAX, limits.LARGE_RECORD_BYTES_MAX].find(isMeant) ?? messageBytes
 }

@@ -162,7 +162,7 @@ group('topic field validation', () => {
     ['-1 for a setting that cannot be unlimited', { config: { segmentMs: -1 } }, [['/config/segmentMs', 'bounds']]],
     [
       'a value above the maximum',
-      { config: { recordBytesMax: limits.RECORD_BYTES_MAX + 1 } },
+      { config: { recordBytesMax: limits.LARGE_RECORD_BYTES_MAX + 1 } },
       [['/config/recordBytesMax', 'bounds']],
     ],
     [

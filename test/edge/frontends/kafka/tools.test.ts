@@ -47,17 +47,35 @@ test('durability, retention and sizes read back as enforced, and too large a rec
     'min.insync.replicas': '2',
     'unclean.leader.election.enable': 'true',
     'retention.ms': '5',
-    'max.message.bytes': '10485760',
+    'max.message.bytes': '20971520',
   })
   expect(readOwnSettings()).toEqual({
     'min.insync.replicas': '1',
     'unclean.leader.election.enable': 'false',
     'retention.ms': '1000',
-    'max.message.bytes': '1048576',
+    'max.message.bytes': '10485760',
   })
   expect(recordSizeFindings(rig.broker.image)).toMatchObject([{ subject: { topic: 't' } }])
   rig.submit({ kind: 'alter-topic', name: 't', config: { recordBytesMax: null } })
   expect(recordSizeFindings(rig.broker.image)).toEqual([])
+})
+
+test.each([
+  [11, 1_048_588, 1_048_576, false],
+  [11, 5_000_000, 5_000_000, false],
+  [11, 10_485_772, 10_485_760, false],
+  [11, 2_147_483_647, 10_485_760, true],
+  [10, 5_000_000, 1_048_576, true],
+])('at level %d, max.message.bytes=%d allows records of %d bytes', (featureLevel, declared, bytes, isClamped) => {
+  {
+    using _ = override(rig.broker.image, { featureLevel })
+    create({ 'max.message.bytes': String(declared) })
+  }
+  // Neither the new level nor a change of another setting raises the limit.
+  rig.send('IncrementalAlterConfigs', { resources: [{ ...resource, configs: [{ name: 'flush.ms', value: '1' }] }] })
+  expect(readOwnSettings()['max.message.bytes']).toBe(String(isClamped ? bytes : declared))
+  expect(recordSizeFindings(rig.broker.image)).toHaveLength(isClamped ? 1 : 0)
+  expect([bytes + 1, bytes].map((size) => rig.write('t', ['x'.repeat(size)]))).toEqual(['MESSAGE_TOO_LARGE', 0])
 })
 
 test('with LogAppendTime, acknowledgements, fetches and searches have the time of the append', () => {
