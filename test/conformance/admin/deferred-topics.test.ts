@@ -71,10 +71,13 @@ async function sendAll(target: ConformanceTarget, operations: typeof OPERATIONS)
     const { method, operationId } = operation
     const requests = generateRequests(operation, { ...known, scheduled: ['later'], transaction: [transaction] })
     // The variants of the body follow the same path through the broker as the first one.
-    return [...Map.groupBy(requests, ({ url }) => url).values()].map(async ([{ url, body }]) => {
+    const variants = [...Map.groupBy(requests, ({ url }) => url).values()]
+    // Which search exceeds the limit on concurrent searches would depend on their order.
+    return variants.slice(0, operationId === 'search' ? 4 : Infinity).map(async ([{ url, body }]) => {
       const response = await send(target, method, url, body)
       const isRepeatable = method === 'GET' && response.ok && REPEATABLE_OPERATIONS.test(operationId)
-      const text = isRepeatable ? await response.text() : await response.body?.cancel()
+      const isCompared = isRepeatable || response.status >= 500
+      const text = isCompared ? await response.text() : await response.body?.cancel()
       // Concurrent changes can conflict in any order, so only server errors are compared for them.
       const outcome = method === 'GET' || response.status >= 500 ? `${response.status} ${text ?? ''}` : 'handled'
       return [`${method} ${url}`, outcome] as const
@@ -83,14 +86,15 @@ async function sendAll(target: ConformanceTarget, operations: typeof OPERATIONS)
   return Object.fromEntries(await Promise.all(outcomes))
 }
 
-// A backup cut can get a retryable 503 on any broker while other requests make changes, so it runs alone.
-test.each([...Map.groupBy(OPERATIONS, ({ method, path }) => (path === '/v1/backup/cut' ? 'backup cut' : method))])(
-  'responds to %s requests as if the topics had been open',
-  async (_, operations) => {
-    const expected = await withRestartedBroker(false, (target) => sendAll(target, operations))
-    expect(await withRestartedBroker(true, (target) => sendAll(target, operations))).toEqual(expected)
-  },
-)
+/** A backup cut can get a retryable 503 while other requests make changes, and a resize gives one to other requests. */
+const RUNS_ALONE = new Set(['createBackupCut', 'resizeTopic'])
+
+test.each([
+  ...Map.groupBy(OPERATIONS, ({ method, operationId }) => (RUNS_ALONE.has(operationId) ? operationId : method)),
+])('responds to %s requests as if the topics had been open', async (_, operations) => {
+  const expected = await withRestartedBroker(false, (target) => sendAll(target, operations))
+  expect(await withRestartedBroker(true, (target) => sendAll(target, operations))).toEqual(expected)
+})
 
 test.each([
   ['a delay', () => 'own/records?delay=1d'],
