@@ -1,14 +1,8 @@
 export { findRecordFault } from '../../core/data/produce/index.ts'
 export { VALUES_FIELD, parseAckBody, splitAckValues, toAckSettlement } from './ack-values.ts'
 export type { Broker } from './broker.ts'
-export {
-  changeTopic,
-  ensureTopic,
-  submitTopicChange,
-  submitTrim,
-  type TopicChangeReply,
-  trimPartition,
-} from './changes/topic-changes.ts'
+export { changeTopic, ensureTopic, submitTopicChange, type TopicChangeReply } from './changes/topic-changes.ts'
+export { submitTrim, trimPartition } from './changes/trim.ts'
 export { type ChangeRequest, lateRetryWarning, listUses, planFor } from './changes/plans.ts'
 export { changeQueue, declareQueue, setQueuePaused } from './changes/queue-changes.ts'
 export { validateQueueSettings } from './changes/queue-topics.ts'

@@ -21,6 +21,9 @@ export interface ChangeRequest {
   readonly watch?: ChangeWatch
 }
 
+/** A reported plan names no use, because the readers of the health report have different grants. */
+export const REPORTED_PLAN: PlanOptions = { isDryRun: false, maySee: () => false }
+
 function maySee(caller: AuthenticatedCaller, topic: string, use: Use): boolean {
   if (use.kind === 'group' || use.kind === 'retries') return caller.mayOnGroup('describe', use.name!)
   const isDescribed = use.kind === 'webhook' || (use.name === undefined && use.kind !== 'delayed')

@@ -1,4 +1,4 @@
-// The operations that create, change, trim and delete topics.
+// The operations that create, change and delete topics.
 
 import type { Partitioner } from '../../../core/foundation/base/index.ts'
 import type { Broker as CoreBroker } from '../../../core/broker/index.ts'
@@ -8,16 +8,13 @@ import {
   type TopicImage,
   isReservedName,
 } from '../../../core/cluster/metadata/index.ts'
-import type { Effect, PlanOptions } from '../../../core/services/changes/index.ts'
+import type { Effect } from '../../../core/services/changes/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { type Broker, coreOf } from '../broker.ts'
-import { type ChangeRequest, observedEffect, planOptionsOf } from './plans.ts'
+import { type ChangeRequest, observedEffect, planOptionsOf, REPORTED_PLAN } from './plans.ts'
 import { type ChangeWatch, settingsSetBy } from '../rules/audited-changes.ts'
 
 export type TopicChangeReply = Awaited<ReturnType<CoreBroker['submit']>>
-
-/** A reported plan names no use, because the readers of the health report have different grants. */
-const REPORTED_PLAN: PlanOptions = { isDryRun: false, maySee: () => false }
 
 /** Plans a change and, unless the request is a dry run, makes it. */
 export async function changeTopic(
@@ -61,32 +58,6 @@ async function submitPlanned(
 function changedTopicOf(reply: TopicChangeReply): TopicImage | null {
   const { kind } = reply
   return kind === 'created' || kind === 'altered' || kind === 'grown' || kind === 'retiring' ? reply.topic : null
-}
-
-export function trimPartition(
-  broker: Broker,
-  topic: string,
-  partition: number,
-  beforeOffset: number,
-): ReturnType<CoreBroker['trim']> {
-  return coreOf(broker).trim(topic, partition, beforeOffset)
-}
-
-/** Trims a partition for a client whose protocol has no warnings, and reports the effects as `submitTopicChange` does. */
-export async function submitTrim(
-  broker: Broker,
-  topic: string,
-  partition: number,
-  beforeOffset: number,
-): ReturnType<CoreBroker['trim']> {
-  const { changes } = broker
-  const effects = await changes.plan(
-    { kind: 'trim', topic: changes.stateOf(topic), partition, beforeOffset },
-    REPORTED_PLAN,
-  )
-  const trimmed = await trimPartition(broker, topic, partition, beforeOffset)
-  if (!('kind' in trimmed)) changes.report(topic, effects)
-  return trimmed
 }
 
 type AutoCreationRefusal =

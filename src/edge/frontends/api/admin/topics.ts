@@ -3,7 +3,6 @@
 
 import type { TopicRoutingTable } from '../../../../core/data/replicas/index.ts'
 import { hasFeature, REPLICATION_UPGRADE_REQUIRED_MESSAGE } from '../../../../core/cluster/metadata/index.ts'
-import { isInternalName } from '../../../../core/foundation/base/index.ts'
 import {
   RetirePartitionRequestSchema,
   AddPartitionsRequestSchema,
@@ -24,7 +23,6 @@ import {
   ResizeTopicOpenApiSchema,
   omitUndefined,
   planFields,
-  type PlanView,
   TopicUsesSchema,
 } from '../../../wire/index.ts'
 import {
@@ -39,7 +37,7 @@ import {
   type ChangeRequestContext,
   defineChangeHandler,
 } from '../../../http/index.ts'
-import { trimPartition, listUses, planFor, describeChanges } from '../../../operations/index.ts'
+import { trimPartition, listUses } from '../../../operations/index.ts'
 
 export const topicOperations: readonly ControlOperation[] = [
   {
@@ -260,39 +258,12 @@ function deleteTopic(path: ControlPathDeps, call: ChangeRequestContext): Promise
 async function trimTopic(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
   const given = parseJsonWithSchema(TrimTopicRequestSchema, call.body)
   if (given instanceof Problem) return problemResponse(given)
-  const { partition, beforeOffset } = given
-  const plan = planFields(await planFor(path.broker, call, { kind: 'trim', partition, beforeOffset }), call.isDryRun)
-  if (call.isDryRun) return previewTrim(path, call.topic, given, plan)
-  const audited = call.watch && path.broker.image.topicNamed(call.topic)
-  const startOffset = audited && (await path.broker.statuses(audited)).get(partition)?.startOffset
-  const trimmed = await trimPartition(path.broker, call.topic, partition, beforeOffset)
-  if ('kind' in trimmed) return problemResponse(refusalToProblem(trimmed))
-  const response = jsonResponse({ topic: call.topic, partition, logStartOffset: trimmed.logStartOffset, ...plan })
-  return withAuditDetails(
-    response,
-    describeChanges({ logStartOffset: startOffset }, { logStartOffset: trimmed.logStartOffset }),
-  )
-}
-
-/** The offset is checked only if this broker leads the partition. */
-function previewTrim(
-  path: ControlPathDeps,
-  topic: string,
-  { partition, beforeOffset }: { partition: number; beforeOffset: number },
-  plan: PlanView,
-): Response | Promise<Response> {
-  if (isInternalName(topic)) return problemResponse(refusalToProblem({ kind: 'internal-topic', topic }))
-  return withTopicRoute(path, topic, (route) => {
-    if (!route.topic.partitions.some((one) => one.partition === partition))
-      return problemResponse(refusalToProblem(route.missingPartitionRefusal(partition)))
-    const { startOffset = 0, highWatermark = Infinity } = route.replica(partition) ?? {}
-    if (beforeOffset > highWatermark)
-      return problemResponse(
-        refusalToProblem({ kind: 'beyond-end', topic, partition, offset: beforeOffset, highWatermark }),
-      )
-    const logStartOffset = Math.max(beforeOffset, startOffset)
-    return jsonResponse({ topic, partition, logStartOffset, ...plan })
-  })
+  const trimmed = await trimPartition(path.broker, call, given)
+  if (trimmed instanceof Problem) return problemResponse(trimmed)
+  const { logStartOffset, effects, audit } = trimmed
+  const plan = planFields(effects, call.isDryRun)
+  const response = jsonResponse({ topic: call.topic, partition: given.partition, logStartOffset, ...plan })
+  return audit === undefined ? response : withAuditDetails(response, audit)
 }
 
 async function listTopicUses(
