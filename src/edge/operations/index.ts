@@ -3,9 +3,10 @@ export { VALUES_FIELD, parseAckBody, splitAckValues, toAckSettlement } from './a
 export type { Broker } from './broker.ts'
 export { changeTopic, ensureTopic, submitTopicChange, type TopicChangeReply } from './changes/topic-changes.ts'
 export { submitTrim, trimPartition } from './changes/trim.ts'
-export { type ChangeRequest, lateRetryWarning, listUses, planFor } from './changes/plans.ts'
+export { type ChangeRequest, lateRetryWarning, listUses } from './changes/plans.ts'
 export { changeQueue, declareQueue, setQueuePaused } from './changes/queue-changes.ts'
 export { validateQueueSettings } from './changes/queue-topics.ts'
+export { changeWebhook, declareWebhook, webhookProblem } from './changes/webhook-changes.ts'
 export { CoordinatorRouter, FAILOVER_TIMEOUT_MS } from './coordinator/coordinator-router.ts'
 export { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'
 export { HttpGroupClient } from './coordinator/http-group-client.ts'
@@ -29,13 +30,7 @@ export {
   authorizeReplacement,
 } from './rules/derived-permissions.ts'
 export { Permit } from './rules/permit.ts'
-export {
-  type ChangeWatch,
-  describeChanges,
-  describeOffsets,
-  settingsOfWebhook,
-  watchChanges,
-} from './rules/audited-changes.ts'
+export { type ChangeWatch, describeChanges, describeOffsets, watchChanges } from './rules/audited-changes.ts'
 export { type OperationName, type OperationOn, OPERATIONS } from './rules/catalogue.ts'
 export { isDenial, OperationRecorder, type Refusal } from './rules/recorder.ts'
 export {

@@ -15,7 +15,7 @@ import {
 import { type Problem, refusalToProblem } from '../../../wire/index.ts'
 import type { Broker } from '../../../operations/index.ts'
 import { WebhookRejectionListSchema } from './schemas.ts'
-import { refusalResponse } from './webhooks.ts'
+import { webhookProblem } from '../../../operations/index.ts'
 
 const REASON_BYTES_MAX = 400
 const HEADER_BYTES_MAX = 100
@@ -59,9 +59,9 @@ export const webhookRejectionOperation: ControlOperation = {
   ],
   ...defineQueryParamHandler(LIST_REJECTIONS_QUERY, async ({ broker }, { address, query: { limit } }) => {
     const topic = broker.image.topicNamed(address.topic)
-    if (topic === null) return refusalResponse('unknown-topic', address.topic)
+    if (topic === null) return problemResponse(webhookProblem('unknown-topic', address.topic))
     const webhook = broker.image.webhooks.named(topic.id, address.webhook)
-    if (webhook === null) return refusalResponse('unknown-webhook', topic.name)
+    if (webhook === null) return problemResponse(webhookProblem('unknown-webhook', topic.name))
     const page = await broker.attempts.list(['rejections'], webhook, { before: [], limit })
     if ('kind' in page) return problemResponse(refusalToProblem(page))
     // Each broker sends its rejections separately, so the stored order is not quite the order in time.

@@ -2,16 +2,7 @@
 // after the caller's own credential has expired or been revoked. Creating or changing a webhook therefore requires both
 // the `alter` and the `write` permission.
 
-import { isValidResourceName, limits } from '../../../../core/foundation/base/index.ts'
-import {
-  FEATURE_LEVELS,
-  findLevel7WebhookSetting,
-  hasFeature,
-  type Webhook,
-  type WebhookCommand,
-  type WebhookRefusalReason,
-  type WebhookSettings,
-} from '../../../../core/cluster/metadata/index.ts'
+import type { Webhook, WebhookSettings } from '../../../../core/cluster/metadata/index.ts'
 import {
   type ControlOperation,
   type ControlPathDeps,
@@ -19,15 +10,7 @@ import {
   jsonResponse,
   problemResponse,
 } from '../../../http/index.ts'
-import {
-  omitUndefined,
-  accessRefusalToProblem,
-  parseJsonPointer,
-  parseJsonWithSchema,
-  Problem,
-  refusalToProblem,
-  planFields,
-} from '../../../wire/index.ts'
+import { omitUndefined, parseJsonPointer, parseJsonWithSchema, Problem, planFields } from '../../../wire/index.ts'
 import { awaitAccessPropagation } from '../admin/index.ts'
 import { mayCarryCredential } from './delivery-record.ts'
 import {
@@ -41,7 +24,7 @@ import {
 } from './schemas.ts'
 import { decodeStandardWebhooksSecret } from './signatures.ts'
 import { generateUrlSecret, hashUrlSecret, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
-import { settingsOfWebhook, planFor } from '../../../operations/index.ts'
+import { changeWebhook, declareWebhook, webhookProblem } from '../../../operations/index.ts'
 
 const PATH = '/v1/topics/{topic}/webhooks/{webhook}'
 const CHANGE_PROBLEMS = ['invalid', 'unknown-topic', 'operation-conflict', 'outcome-unknown'] as const
@@ -58,7 +41,7 @@ export const webhookOperations: readonly ControlOperation[] = [
     problems: ['unknown-topic'],
     run: ({ broker }, { address }) => {
       const topic = broker.image.topicNamed(address.topic)
-      if (topic === null) return refusalResponse('unknown-topic', address.topic)
+      if (topic === null) return problemResponse(webhookProblem('unknown-topic', address.topic))
       const webhooks = broker.image.webhooks.ofTopic(topic.id)
       return jsonResponse({ webhooks: webhooks.map((webhook) => toView(topic.name, webhook, broker.nowMs())) })
     },
@@ -89,9 +72,9 @@ export const webhookOperations: readonly ControlOperation[] = [
     problems: ['unknown-topic', 'unknown-webhook'],
     run: ({ broker }, { address }) => {
       const topic = broker.image.topicNamed(address.topic)
-      if (topic === null) return refusalResponse('unknown-topic', address.topic)
+      if (topic === null) return problemResponse(webhookProblem('unknown-topic', address.topic))
       const webhook = broker.image.webhooks.named(topic.id, address.webhook)
-      if (webhook === null) return refusalResponse('unknown-webhook', topic.name)
+      if (webhook === null) return problemResponse(webhookProblem('unknown-webhook', topic.name))
       return jsonResponse(toView(topic.name, webhook, broker.nowMs()))
     },
   },
@@ -119,8 +102,8 @@ export const webhookOperations: readonly ControlOperation[] = [
     },
     problems: [...CHANGE_PROBLEMS, 'unknown-webhook'],
     run: async (path, { address: { topic, webhook: name }, caller }) => {
-      const removed = await submit(path, { kind: 'remove-webhook', topic, name })
-      if (removed instanceof Response) return removed
+      const removed = await changeWebhook(path.broker, { kind: 'remove-webhook', topic, name })
+      if (removed instanceof Problem) return problemResponse(removed)
       return (await awaitAccessPropagation(path, caller)) ?? jsonResponse({ topic, name })
     },
   },
@@ -133,16 +116,12 @@ async function putWebhook(
   const given = body.length === 0 ? {} : parseJsonWithSchema(PutWebhookRequestSchema, body)
   const settings = given instanceof Problem ? given : parseWebhookSettings(given)
   if (settings instanceof Problem) return problemResponse(settings)
-  const gated = findLevel7WebhookSetting(settings)
-  const tooLow = gated === null ? null : await requireLevel7(path, gated)
-  if (tooLow !== null) return problemResponse(tooLow)
   const { topic, webhook: name } = address
   const secret = generateUrlSecret()
   const hash = hashUrlSecret(secret)
-  const webhook = await submit(path, { kind: 'put-webhook', topic, name, by: caller.principal, hash, settings })
-  if (webhook instanceof Response) return webhook
-  watch?.claim(settingsOfWebhook(webhook.settings))
-  const effects = await planFor(path.broker, { caller, topic, isDryRun: false }, { kind: 'webhook', settings })
+  const put = await declareWebhook(path.broker, { caller, topic, ...(watch && { watch }) }, { name, hash, settings })
+  if (put instanceof Problem) return problemResponse(put)
+  const { webhook, effects } = put
   const view = { ...toView(topic, webhook, path.broker.nowMs()), ...planFields(effects, false) }
   if (webhook.urls[0].hash === hash) return jsonResponse({ ...view, url: WEBHOOK_PATH_PREFIX + secret }, 201)
   return (await awaitAccessPropagation(path, caller)) ?? jsonResponse(view)
@@ -157,7 +136,7 @@ async function rotateWebhook(
   const { topic, webhook: name } = address
   const { overlapMs = 0 } = given
   const secret = generateUrlSecret()
-  const webhook = await submit(path, {
+  const webhook = await changeWebhook(path.broker, {
     kind: 'rotate-webhook',
     topic,
     name,
@@ -165,24 +144,11 @@ async function rotateWebhook(
     hash: hashUrlSecret(secret),
     overlapMs,
   })
-  if (webhook instanceof Response) return webhook
+  if (webhook instanceof Problem) return problemResponse(webhook)
   // Return the new URL even if some broker does not confirm the change, because the URL cannot be retrieved later. Such
   // a broker rejects all webhook deliveries once its lease has expired.
   await awaitAccessPropagation(path, caller)
   return jsonResponse({ ...toView(topic, webhook, path.broker.nowMs()), url: WEBHOOK_PATH_PREFIX + secret })
-}
-
-/** Returns an error if the cluster's feature level is too low for a setting of level 7, otherwise null. */
-async function requireLevel7({ broker }: ControlPathDeps, setting: string): Promise<Problem | null> {
-  const needed = FEATURE_LEVELS.webhookOptions
-  const behind = broker.image.featureLevel < needed ? await broker.member.catchUp() : null
-  if (behind !== null) return refusalToProblem(behind)
-  const { featureLevel } = broker.image
-  if (featureLevel >= needed) return null
-  const detail =
-    `The webhook setting "${setting}" requires feature level ${needed}, but the cluster is at level ${featureLevel}. ` +
-    'Run `naru cluster upgrade`.'
-  return new Problem('unsupported', detail, { featureLevel, needed })
 }
 
 /** Applies the rules that the schema cannot express, and converts header and host names to lower case. */
@@ -210,43 +176,6 @@ export function parseWebhookSettings(given: PutWebhookRequest): Partial<WebhookS
     ratePerS,
     cloudEvents: cloudEvents && { origins: [...new Set(cloudEvents.origins.map((name) => name.toLowerCase()))] },
   })
-}
-
-/** Submits a command to the controller. Returns the affected webhook, or the error response. */
-async function submit({ broker }: ControlPathDeps, command: WebhookCommand): Promise<Webhook | Response> {
-  if (!isValidResourceName(command.topic)) return refusalResponse('unknown-topic', command.topic)
-  if (!isValidResourceName(command.name)) {
-    const detail = 'A webhook name must have 1 to 249 characters from A-Z a-z 0-9 . _ -'
-    return problemResponse(new Problem('invalid', detail, { name: command.name.slice(0, 256) }))
-  }
-  // An older controller does not respond to a command that it does not know.
-  const behind = hasFeature(broker.image, 'webhooks') ? null : await broker.member.catchUp()
-  if (behind !== null) return problemResponse(refusalToProblem(behind))
-  if (!hasFeature(broker.image, 'webhooks')) return refusalResponse('level-too-low', command.topic)
-  const reply = await broker.member.changeWebhook(command)
-  if (reply.kind === 'webhook') return reply.webhook
-  return reply.kind === 'webhook-refused'
-    ? refusalResponse(reply.why, command.topic)
-    : problemResponse(refusalToProblem(reply))
-}
-
-export function refusalResponse(why: WebhookRefusalReason, topic: string): Response {
-  switch (why) {
-    case 'level-too-low':
-      return problemResponse(accessRefusalToProblem({ kind: 'access-refused', why }))
-    case 'unknown-topic':
-      return problemResponse(refusalToProblem({ kind: why, name: topic }))
-    case 'internal-topic':
-      return problemResponse(refusalToProblem({ kind: why, topic }))
-    case 'unknown-webhook':
-      return problemResponse(new Problem(why, `Topic "${topic}" has no webhook with this name`, { topic }))
-    case 'too-many-webhooks': {
-      const detail =
-        `A topic can have at most ${limits.WEBHOOKS_PER_TOPIC_MAX} webhooks, and a cluster at most ` +
-        `${limits.WEBHOOKS_MAX}. Delete webhooks that are no longer used.`
-      return problemResponse(new Problem('limit-reached', detail))
-    }
-  }
 }
 
 function toView(

@@ -1,0 +1,86 @@
+// The operations that create, change and delete inbound webhooks.
+
+import {
+  FEATURE_LEVELS,
+  findLevel7WebhookSetting,
+  hasFeature,
+  type Webhook,
+  type WebhookCommand,
+  type WebhookRefusalReason,
+} from '../../../core/cluster/metadata/index.ts'
+import { isValidResourceName, limits } from '../../../core/foundation/base/index.ts'
+import type { Effect } from '../../../core/services/changes/index.ts'
+import { accessRefusalToProblem, Problem, refusalToProblem } from '../../wire/index.ts'
+import type { Broker } from '../broker.ts'
+import { settingsOfWebhook } from '../rules/audited-changes.ts'
+import { type ChangeRequest, planFor } from './plans.ts'
+
+/** Creates or updates a webhook. The change has no dry run, so it is planned afterwards. */
+export async function declareWebhook(
+  broker: Broker,
+  { caller, topic, watch }: Omit<ChangeRequest, 'isDryRun'>,
+  { name, hash, settings }: Pick<Extract<WebhookCommand, { kind: 'put-webhook' }>, 'name' | 'hash' | 'settings'>,
+): Promise<{ webhook: Webhook; effects: Effect[] } | Problem> {
+  const gated = findLevel7WebhookSetting(settings)
+  const tooLow = gated === null ? null : await requireLevel7(broker, gated)
+  if (tooLow !== null) return tooLow
+  const webhook = await changeWebhook(broker, {
+    kind: 'put-webhook',
+    topic,
+    name,
+    by: caller.principal,
+    hash,
+    settings,
+  })
+  if (webhook instanceof Problem) return webhook
+  watch?.claim(settingsOfWebhook(webhook.settings))
+  return { webhook, effects: await planFor(broker, { caller, topic, isDryRun: false }, { kind: 'webhook', settings }) }
+}
+
+/** Returns an error if the cluster's feature level is too low for a setting of level 7, otherwise null. */
+async function requireLevel7(broker: Broker, setting: string): Promise<Problem | null> {
+  const needed = FEATURE_LEVELS.webhookOptions
+  const behind = broker.image.featureLevel < needed ? await broker.member.catchUp() : null
+  if (behind !== null) return refusalToProblem(behind)
+  const { featureLevel } = broker.image
+  if (featureLevel >= needed) return null
+  const detail =
+    `The webhook setting "${setting}" requires feature level ${needed}, but the cluster is at level ${featureLevel}. ` +
+    'Run `naru cluster upgrade`.'
+  return new Problem('unsupported', detail, { featureLevel, needed })
+}
+
+/** Submits a command to the controller. Returns the affected webhook. */
+export async function changeWebhook(broker: Broker, command: WebhookCommand): Promise<Webhook | Problem> {
+  if (!isValidResourceName(command.topic)) return webhookProblem('unknown-topic', command.topic)
+  if (!isValidResourceName(command.name)) {
+    const detail = 'A webhook name must have 1 to 249 characters from A-Z a-z 0-9 . _ -'
+    return new Problem('invalid', detail, { name: command.name.slice(0, 256) })
+  }
+  // An older controller does not respond to a command that it does not know.
+  const behind = hasFeature(broker.image, 'webhooks') ? null : await broker.member.catchUp()
+  if (behind !== null) return refusalToProblem(behind)
+  if (!hasFeature(broker.image, 'webhooks')) return webhookProblem('level-too-low', command.topic)
+  const reply = await broker.member.changeWebhook(command)
+  if (reply.kind === 'webhook') return reply.webhook
+  return reply.kind === 'webhook-refused' ? webhookProblem(reply.why, command.topic) : refusalToProblem(reply)
+}
+
+export function webhookProblem(why: WebhookRefusalReason, topic: string): Problem {
+  switch (why) {
+    case 'level-too-low':
+      return accessRefusalToProblem({ kind: 'access-refused', why })
+    case 'unknown-topic':
+      return refusalToProblem({ kind: why, name: topic })
+    case 'internal-topic':
+      return refusalToProblem({ kind: why, topic })
+    case 'unknown-webhook':
+      return new Problem(why, `Topic "${topic}" has no webhook with this name`, { topic })
+    case 'too-many-webhooks': {
+      const detail =
+        `A topic can have at most ${limits.WEBHOOKS_PER_TOPIC_MAX} webhooks, and a cluster at most ` +
+        `${limits.WEBHOOKS_MAX}. Delete webhooks that are no longer used.`
+      return new Problem('limit-reached', detail)
+    }
+  }
+}
