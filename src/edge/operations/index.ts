@@ -5,7 +5,7 @@ export { changeTopic, ensureTopic, submitTopicChange, type TopicChangeReply } fr
 export { submitTrim, trimPartition } from './changes/trim.ts'
 export { type ChangeRequest, lateRetryWarning, listUses } from './changes/plans.ts'
 export { changeQueue, declareQueue, setQueuePaused } from './changes/queue-changes.ts'
-export { validateQueueSettings } from './changes/queue-topics.ts'
+export { parsePushTarget } from './changes/push-settings.ts'
 export { changeWebhook, declareWebhook, webhookProblem } from './changes/webhook-changes.ts'
 export { CoordinatorRouter, FAILOVER_TIMEOUT_MS } from './coordinator/coordinator-router.ts'
 export { GroupCoordinatorClient } from './coordinator/group-coordinator-client.ts'

@@ -14,6 +14,7 @@ import { omitUndefined, Problem, queueRefusalToProblem, queueView } from '../../
 import type { Broker } from '../broker.ts'
 import { PLACEHOLDER_TOPIC_ID } from '../delayed/dry-run-session.ts'
 import { type ChangeRequest, observedEffect, planFor } from './plans.ts'
+import { parsePushUpdate } from './push-settings.ts'
 import {
   chooseDefaultDeadLetter,
   createTopicOfQueue,
@@ -22,6 +23,7 @@ import {
   missingDeadLetterEffect,
   prepareResultsTopic,
   type QueueRequest,
+  validateQueueSettings,
 } from './queue-topics.ts'
 
 type PutRequest = Parameters<Broker['queues']['put']>[0]
@@ -79,16 +81,20 @@ export async function changeQueue(
 }
 
 /**
- * Creates or updates a queue, and creates the topics that it needs. `given` must have passed `validateQueueSettings`.
+ * Creates or updates a queue, and creates the topics that it needs. `pushSecret` is set for a new push queue.
  * The coordinator depends on the topic's id, so a request can turn out to belong to another broker only here.
  */
 export async function declareQueue(
   broker: Broker,
   request: QueueRequest & { readonly mayForward: boolean },
-  given: Omit<GivenSettings, 'from' | 'push'>,
-  { from, push }: Pick<PutRequest, 'from' | 'push'>,
-): Promise<Changed | Problem | { readonly forwardTo: string }> {
+  { from: _, push: givenPush, ...given }: GivenSettings,
+  from: PutRequest['from'],
+): Promise<(Changed & { readonly pushSecret: string | undefined }) | Problem | { readonly forwardTo: string }> {
   const { caller, topic, queue } = request
+  const denied = await validateQueueSettings(broker, request, given)
+  if (denied !== null) return denied
+  const push = await parsePushUpdate(broker, caller, topic, givenPush)
+  if (push instanceof Problem) return push
   const deadLetterIfNew = await chooseDefaultDeadLetter(broker, request, given)
   if (deadLetterIfNew instanceof Problem) return deadLetterIfNew
   const { results = null, deadLetter = defaultDeadLetterOf(request) } = given
@@ -113,7 +119,8 @@ export async function declareQueue(
   }
   if (put.isNew === true && given.deadLetter === undefined && put.queue!.settings.deadLetter === null)
     effects.unshift(missingDeadLetterEffect(request))
-  return { ...put, effects: [...effects, ...put.effects] }
+  const pushSecret = put.isPushNew === true ? push?.secretIfNew : undefined
+  return { ...put, pushSecret, effects: [...effects, ...put.effects] }
 }
 
 /** A pause has no dry run. It is planned afterwards, from the age of the oldest job that it holds back. */

@@ -1,4 +1,3 @@
-export { parsePushTarget } from './push.ts'
 export { peekQueue, receiveFromQueue } from './queue-records.ts'
 export { queueStatsOperation } from './queue-stats.ts'
 export { queueOperations } from './queues.ts'

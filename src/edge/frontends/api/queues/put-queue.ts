@@ -10,7 +10,7 @@ import {
   problemResponse,
   withAuditedSettings,
 } from '../../../http/index.ts'
-import { declareQueue, validateQueueSettings } from '../../../operations/index.ts'
+import { declareQueue } from '../../../operations/index.ts'
 import {
   parseJsonWithSchema,
   parseStartParameter,
@@ -18,7 +18,6 @@ import {
   Problem,
   QueuePutRequestSchema,
 } from '../../../wire/index.ts'
-import { parsePushUpdate } from './push.ts'
 import { buildQueueView } from './queue-view.ts'
 
 export async function putQueue(path: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
@@ -27,19 +26,15 @@ export async function putQueue(path: ControlPathDeps, call: ChangeRequestContext
   const { topic, queue } = address
   const given = body.length === 0 ? {} : parseJsonWithSchema(QueuePutRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const { from: text = 'earliest', push: givenPush, paused, ...settings } = given
+  const { from: text = 'earliest', push, paused: _, ...settings } = given
   const from = parseStartParameter(text, broker.nowMs(), false, 'from')
   if (from instanceof Problem) return problemResponse(from)
-  const denied = await validateQueueSettings(broker, call, given)
-  if (denied !== null) return problemResponse(denied)
-  const push = await parsePushUpdate(path, caller, topic, givenPush)
-  if (push instanceof Problem) return problemResponse(push)
   const request = { ...call, queue, mayForward: !isForwardedRequest(call) }
-  const put = await declareQueue(broker, request, { ...settings, paused }, { from, push })
+  const put = await declareQueue(broker, request, given, from)
   if (put instanceof Problem) return problemResponse(put)
   if ('forwardTo' in put) return forwardControlRequest(path, call, put.forwardTo)
   const described = put.queue!
-  const view = buildQueueView(broker, caller, topic, described, put.isPushNew === true ? push?.secretIfNew : undefined)
+  const view = buildQueueView(broker, caller, topic, described, put.pushSecret)
   const plan = planFields(put.effects, call.isDryRun)
   if (call.isDryRun) return jsonResponse({ ...view, ...plan })
   const current = described.settings.push
