@@ -3,7 +3,7 @@
 import { limits } from '../../../core/foundation/base/index.ts'
 import { FEATURE_LEVELS, hasFeature, type TopicCommand, type TopicImage } from '../../../core/cluster/metadata/index.ts'
 import { refusalToProblem, scheduleRefusalToProblem } from '../../wire/index.ts'
-import { describeChanges, submitTopicChange } from '../../operations/index.ts'
+import { changeTopic, describeChanges, submitTopicChange } from '../../operations/index.ts'
 import { invalidParameter, missingParameter, SqsError } from './errors.ts'
 import { fifoDelayMsOf, separateDelayed } from './fifo-delay.ts'
 import { isSqsText } from './message-attributes.ts'
@@ -219,7 +219,11 @@ function allQueues(call: SqsCall): SqsQueue[] {
 export async function deleteQueue(call: SqsCall, parameters: Parameters): Promise<null> {
   const { name } = await call.openQueue(parameters, true)
   // A refused deletion must leave the redrive policies of other queues in effect.
-  const plan = await call.broker.changes.planCommand({ kind: 'delete-topic', name }, { isDryRun: false })
+  const plan = await changeTopic(
+    call.broker,
+    { caller: call.caller, topic: name, isDryRun: true },
+    { kind: 'delete-topic', name },
+  )
   if (plan.reply.kind === 'topic-protected') throw SqsError.of(refusalToProblem(plan.reply))
   // A dead-letter copy would otherwise recreate the topic as an ordinary one.
   for (const source of await findSourcesInEffect(call, name, sourcesOf(call, name))) await configure(call, source, null)

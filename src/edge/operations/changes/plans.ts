@@ -11,7 +11,7 @@ import {
   type WebhookChange,
 } from '../../../core/services/changes/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
-import type { Broker } from '../broker.ts'
+import { type Broker, coreOf } from '../broker.ts'
 import type { ChangeWatch } from '../rules/audited-changes.ts'
 
 export interface ChangeRequest {
@@ -35,18 +35,16 @@ export function planOptionsOf({ caller, topic, isDryRun }: ChangeRequest): PlanO
 }
 
 export function planFor(
-  { changes }: Broker,
+  broker: Broker,
   request: ChangeRequest,
   change: PartitionChange | QueueChange | WebhookChange,
 ): Promise<Effect[]> {
+  const { changes } = coreOf(broker)
   return changes.plan({ ...change, topic: changes.stateOf(request.topic) }, planOptionsOf(request))
 }
 
-export async function listUses(
-  { changes, queueKeep }: Broker,
-  caller: AuthenticatedCaller,
-  topic: string,
-): Promise<Usage> {
+export async function listUses(broker: Broker, caller: AuthenticatedCaller, topic: string): Promise<Usage> {
+  const { changes, queueKeep } = coreOf(broker)
   const usage = await changes.survey.collect(topic)
   const hide = ({ kind, count, deletesDone, isKeyless }: Use): Use => ({
     kind,

@@ -6,12 +6,13 @@ import type {
   DescribedQueue,
   PutQueueResult,
   QueuePreview,
+  QueueService,
   QueueServiceRefusal,
   QueueSettings,
 } from '../../../core/services/queues/index.ts'
 import type { AuditDetails } from '../../auth/index.ts'
 import { omitUndefined, Problem, queueRefusalToProblem, queueView } from '../../wire/index.ts'
-import type { Broker } from '../broker.ts'
+import { type Broker, coreOf } from '../broker.ts'
 import { PLACEHOLDER_TOPIC_ID } from '../delayed/dry-run-session.ts'
 import { type ChangeRequest, observedEffect, planFor } from './plans.ts'
 import { parsePushUpdate } from './push-settings.ts'
@@ -26,7 +27,7 @@ import {
   validateQueueSettings,
 } from './queue-topics.ts'
 
-type PutRequest = Parameters<Broker['queues']['put']>[0]
+type PutRequest = Parameters<QueueService['put']>[0]
 
 type Command =
   | { readonly kind: 'put'; readonly request: PutRequest }
@@ -45,7 +46,7 @@ export async function changeQueue(
   queue: string,
   command: Command,
 ): Promise<Changed | QueueServiceRefusal> {
-  const { queues } = broker
+  const { queues } = coreOf(broker)
   const address = { topic: request.topic, queue }
   const preview = await (command.kind === 'put'
     ? queues.previewPut(command.request, PLACEHOLDER_TOPIC_ID)
@@ -87,7 +88,7 @@ export async function changeQueue(
 export async function declareQueue(
   broker: Broker,
   request: QueueRequest & { readonly mayForward: boolean },
-  { from: _, push: givenPush, ...given }: GivenSettings,
+  { push: givenPush, ...given }: Omit<GivenSettings, 'from'>,
   from: PutRequest['from'],
 ): Promise<(Changed & { readonly pushSecret: string | undefined }) | Problem | { readonly forwardTo: string }> {
   const { caller, topic, queue } = request
@@ -130,7 +131,7 @@ export async function setQueuePaused(
   paused: boolean,
   until?: number,
 ): Promise<Changed | QueueServiceRefusal> {
-  const described = await broker.queues.setPaused({ topic, queue }, paused, until)
+  const described = await coreOf(broker).queues.setPaused({ topic, queue }, paused, until)
   if ('kind' in described) return described
   const ageMs = (until ?? Infinity) - (described.oldestAt ?? broker.nowMs())
   const request = { caller, topic, isDryRun: false }

@@ -22,7 +22,7 @@ export async function changeTopic(
   request: ChangeRequest,
   command: PreviewableTopicCommand,
 ): Promise<{ reply: TopicChangeReply; effects: Effect[] }> {
-  const plan = await broker.changes.planCommand(command, planOptionsOf(request))
+  const plan = await coreOf(broker).changes.planCommand(command, planOptionsOf(request))
   if (request.isDryRun) return plan
   const reply = await submitPlanned(broker, command, plan, request.watch)
   const isIndexed = reply.kind === 'altered' && command.kind === 'alter-topic' && command.config['keyIndex'] === 'on'
@@ -36,9 +36,9 @@ export async function submitTopicChange(
   command: PreviewableTopicCommand,
   watch?: ChangeWatch | null,
 ): Promise<TopicChangeReply> {
-  const plan = await broker.changes.planCommand(command, REPORTED_PLAN)
+  const plan = await coreOf(broker).changes.planCommand(command, REPORTED_PLAN)
   const reply = await submitPlanned(broker, command, plan, watch)
-  if (reply.kind === plan.reply.kind) broker.changes.report(command.name, plan.effects)
+  if (reply.kind === plan.reply.kind) coreOf(broker).changes.report(command.name, plan.effects)
   return reply
 }
 

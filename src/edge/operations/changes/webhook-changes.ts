@@ -7,6 +7,7 @@ import {
   type Webhook,
   type WebhookCommand,
   type WebhookRefusalReason,
+  type WebhookSettings,
 } from '../../../core/cluster/metadata/index.ts'
 import { isValidResourceName, limits } from '../../../core/foundation/base/index.ts'
 import type { Effect } from '../../../core/services/changes/index.ts'
@@ -19,7 +20,7 @@ import { type ChangeRequest, planFor } from './plans.ts'
 export async function declareWebhook(
   broker: Broker,
   { caller, topic, watch }: Omit<ChangeRequest, 'isDryRun'>,
-  { name, hash, settings }: Pick<Extract<WebhookCommand, { kind: 'put-webhook' }>, 'name' | 'hash' | 'settings'>,
+  { name, hash, settings }: { name: string; hash: string; settings: Partial<WebhookSettings> },
 ): Promise<{ webhook: Webhook; effects: Effect[] } | Problem> {
   const gated = findLevel7WebhookSetting(settings)
   const tooLow = gated === null ? null : await requireLevel7(broker, gated)

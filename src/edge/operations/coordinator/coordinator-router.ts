@@ -7,7 +7,7 @@ import { GROUPS_TOPIC, hasFeature } from '../../../core/cluster/metadata/index.t
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../../core/data/contracts/index.ts'
 import type { Clock, PeerNetwork } from '../../../core/foundation/ports/index.ts'
 import { omitUndefined } from '../../wire/index.ts'
-import type { Broker } from '../broker.ts'
+import { type Broker, coreOf } from '../broker.ts'
 import { CoordinatorCallChannel, type CancelCallbackRegistrar } from './call-channel.ts'
 import {
   type CoordinatorCall,
@@ -153,7 +153,7 @@ export class CoordinatorRouter {
   }
 
   #runLocally(call: CoordinatorCall, onPark: CancelCallbackRegistrar): Promise<object> {
-    const { groups, queues } = this.#broker
+    const { groups, queues } = coreOf(this.#broker)
     const waitMs = 'waitMs' in call ? call.waitMs : 0
     const parking = { deadlineMs: this.#broker.monotonicMs() + waitMs, onPark }
     switch (call.kind) {

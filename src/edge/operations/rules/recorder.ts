@@ -3,7 +3,7 @@
 
 import type { Counter, EventLogger, Histogram, Meter } from '../../../core/foundation/ports/index.ts'
 import type { AuditEntry, AuditLog } from '../../auth/index.ts'
-import type { Broker } from '../broker.ts'
+import { type Broker, coreOf } from '../broker.ts'
 import type { OperationRule, RouteLabel } from './rule.ts'
 import { describeCreation } from './audited-changes.ts'
 
@@ -118,7 +118,7 @@ export class OperationRecorder {
     const topic = broker.image.topicNamed(name)
     const nowMs = broker.monotonicMs()
     if (topic !== null && SETTING_REFUSALS.has(code))
-      broker.changes.troubles.note('writes-refused', topic, `${code} over ${transport}`, nowMs)
+      coreOf(broker).changes.troubles.note('writes-refused', topic, `${code} over ${transport}`, nowMs)
     if (nowMs - known.loggedAtMs < LOG_INTERVAL_MS) return
     known.loggedAtMs = nowMs
     events.info('write-refused', { transport, topic: topic?.name ?? null, code })

@@ -26,11 +26,11 @@ export async function putQueue(path: ControlPathDeps, call: ChangeRequestContext
   const { topic, queue } = address
   const given = body.length === 0 ? {} : parseJsonWithSchema(QueuePutRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const { from: text = 'earliest', push, paused: _, ...settings } = given
+  const { from: text = 'earliest', push, paused, ...settings } = given
   const from = parseStartParameter(text, broker.nowMs(), false, 'from')
   if (from instanceof Problem) return problemResponse(from)
   const request = { ...call, queue, mayForward: !isForwardedRequest(call) }
-  const put = await declareQueue(broker, request, given, from)
+  const put = await declareQueue(broker, request, { ...settings, push, paused }, from)
   if (put instanceof Problem) return problemResponse(put)
   if ('forwardTo' in put) return forwardControlRequest(path, call, put.forwardTo)
   const described = put.queue!
