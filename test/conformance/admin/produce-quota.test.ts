@@ -92,7 +92,10 @@ async function prepareRequests(operation: Operation, key: string): Promise<Reque
   }
   const names = { topic: TOPICS, topics: TOPICS, queue: ['own'], group: ['own'], schedule: ['own'] }
   const known = { ...names, receipt, receipts: receipt, delay: ['1d'], partition: ['0'] }
-  return generateRequests(operation, known).filter((request) => !/other|own-new/.test(JSON.stringify(request)))
+  // A rejected offset commit leaves aborted records, and their marker follows the response. It has its own test.
+  return generateRequests(operation, known).filter(
+    (request) => !/other|own-new|"offsets":\{/.test(JSON.stringify(request)),
+  )
 }
 
 function send({ method, requestBody }: Operation, { url, body }: RequestVariant, key: string): Promise<TestResponse> {
@@ -147,6 +150,20 @@ test('every request that stores records uses up the produce quota, and stores no
   }
   expect([...violations]).toEqual([])
   expect([...writers].sort()).toEqual(WRITERS)
+})
+
+test('records that are aborted because their offset commit is rejected use up the produce quota', async () => {
+  await admin('PUT', '/v1/topics/own-aborted', { partitions: 1 })
+  const key = await createKey()
+  const offsets = [{ topic: 'own-aborted', partition: 0, nextOffset: 0 }]
+  const body = {
+    records: [{ topic: 'own-aborted', value: 1 }],
+    offsets: { group: 'own-absent', member: 'absent', generation: 1, offsets },
+  }
+  expect((await keyed.as(key, 'POST', '/v1/records', body)).json).toMatchObject({ code: 'unknown-group' })
+  expect((await keyed.as(key, 'POST', '/v1/records', body)).status).toBe(429)
+  expect((await admin('GET', '/v1/topics/own-aborted/partitions/0')).logEndOffset).toBeGreaterThan(0)
+  expect((await admin('GET', '/v1/topics/own-aborted/records?from=earliest')).records).toEqual([])
 })
 
 test.each([

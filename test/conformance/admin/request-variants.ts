@@ -8,6 +8,7 @@ interface Schema {
   $ref?: string
   type?: string | string[]
   enum?: unknown[]
+  allOf?: Schema[]
   anyOf?: Schema[]
   oneOf?: Schema[]
   properties?: Record<string, Schema>
@@ -60,6 +61,8 @@ function sampleValues(schema: Schema, name: string, base: unknown, known: KnownV
   if (depth > 5) return []
   if ($ref !== undefined)
     return sampleValues(document.components.schemas[$ref.split('/').at(-1)!], name, base, known, depth)
+  // The document uses `allOf` to add a description to a reference.
+  if (schema.allOf !== undefined) return sampleValues(schema.allOf[0], name, base, known, depth)
   if (anyOf !== undefined) return anyOf.flatMap((option) => sampleValues(option, name, base, known, depth))
   if (schema.enum !== undefined) return schema.enum
   return [schema.type ?? 'string'].flat().flatMap((type): unknown[] => {
