@@ -10,7 +10,7 @@ import { JOBS_QUEUE, QueueRig } from '../queue-rig.ts'
 
 const DELAYS_MS = { send: 0, short: 300, long: 4_000 }
 const STEPS = ['send', 'short', 'long', 'run', 'cancel', 'pass'] as const
-type Step = (typeof STEPS)[number]
+type Step = (typeof STEPS)[number] | 'crash'
 
 interface Job {
   readonly value: string
@@ -62,6 +62,7 @@ class Sequence {
     for (const step of steps) {
       if (step === 'run') this.run(1)
       else if (step === 'pass') this.rig.pass(600)
+      else if (step === 'crash') this.rig.crash()
       else if (step === 'cancel') faults.push(...this.#checkCancellation())
       else this.send(DELAYS_MS[step])
     }
@@ -108,6 +109,11 @@ for (const first of ['send', 'short', 'long'] as const)
     const sequences = [...extend([first, second], repetitions([5, 6]).at(-1)!)]
     expect(sequences.flatMap((steps) => new Sequence(rig).check(steps))).toEqual([])
   })
+
+test.each(['send', 'short', 'long'] as const)('a crash after a cancellation changes no later choice: %s', (first) => {
+  const sequences = Array.from(extend([first], 3), (steps) => [...extend([...steps, 'crash'], steps.length + 3)]).flat()
+  expect(sequences.flatMap((steps) => new Sequence().check(steps))).toEqual([])
+})
 
 test('the order of a cancellation survives a restart, and is deleted with its queue', () => {
   const sequence = new Sequence().send(0)
