@@ -90,7 +90,7 @@ test.each([
 
 test('"queue describe" names redeliverAlone while it isolates a job', async () => {
   const { queue } = await receiveJob('isolated', { attemptsMax: 2, leaseMs: 1_000 })
-  await pollUntilTrue(Date.now() + 60_000, async () => (await broker.call('GET', queue)).leased === 0)
+  await pollUntilTrue(Date.now() + 60_000, async () => (await broker.call('GET', queue)).ready === 1)
   expect((await naru('queue describe isolated q')).err).toContain('redeliverAlone')
   await broker.call('PUT', queue, { attemptsMax: 5 })
   expect((await naru('queue describe isolated q')).err).toBe('')

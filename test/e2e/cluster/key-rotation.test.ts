@@ -138,13 +138,19 @@ test('after the overlap of a rotation, the old secret receives nothing and the n
     expect(list()).toEqual([])
   }
 
+  // A reader ends at its first error, and a broker waits only briefly for a key that it does not know yet.
+  const waitForKey = (key: string) =>
+    Promise.all(IDS.map((id) => waitUntil(async () => (await request({ broker: cluster.broker(id), key }, 'GET', '/v1/whoami')).ok)))
+
+  await waitForKey(created.key)
   const old = connect(created.key)
   await write('early')
   await expectNone(() => old.filter(({ values }) => values().length === 0).map(({ name }) => name))
   const rotated = await call(admin, 'POST', `/keys/${created.id}/rotate`, { overlapMs: OVERLAP_MS })
-  const renewed = connect(rotated.key)
   // The writes pause before the overlap ends, so that each long poll is waiting at that moment.
   const pauseAt = Date.now() + OVERLAP_MS / 2
+  await waitForKey(rotated.key)
+  const renewed = connect(rotated.key)
   await waitUntil(async () => {
     if (Date.now() < pauseAt) await write('early')
     const responses = await Promise.all(

@@ -139,6 +139,8 @@ test('a record keeps its timestamp after a change to LogAppendTime and a restore
   await waitUntil(async () => (await write()).errorCode === 0)
   const configs = [{ name: 'message.timestamp.type', value: 'LogAppendTime' }]
   await client.send('IncrementalAlterConfigs', { resources: [{ resourceType: 2, resourceName: name, configs }] })
+  const alteredAt = Date.now()
+  await waitUntil(() => Date.now() > alteredAt)
   const { logAppendTimeMs } = await write()
   const backup = join(cluster.folder, 'timed-backup')
   expect(await broker.cli('backup', 'create', backup)).toMatchObject({ code: 0 })
