@@ -140,7 +140,11 @@ test('after the overlap of a rotation, the old secret receives nothing and the n
 
   // A reader ends at its first error, and a broker waits only briefly for a key that it does not know yet.
   const waitForKey = (key: string) =>
-    Promise.all(IDS.map((id) => waitUntil(async () => (await request({ broker: cluster.broker(id), key }, 'GET', '/v1/whoami')).ok)))
+    Promise.all(
+      IDS.map((id) =>
+        waitUntil(async () => (await request({ broker: cluster.broker(id), key }, 'GET', '/v1/whoami')).ok),
+      ),
+    )
 
   await waitForKey(created.key)
   const old = connect(created.key)

@@ -137,7 +137,7 @@ export class SqsApi {
         share,
       )
       if (body instanceof Problem) throw SqsError.of(body)
-      http.caller = this.#authenticate(http, signature, body)
+      http.caller = await this.#authenticate(http, signature, body)
       response = await this.#run(exchange, decodeRequest(exchange, body))
     } catch (thrown) {
       const error = asSqsError(thrown)
@@ -186,15 +186,26 @@ export class SqsApi {
     )
   }
 
-  #authenticate(http: HttpRequestContext, signature: RequestSignature | null, body: Uint8Array): AuthenticatedCaller {
-    const { authenticator } = this.#deps.data
+  async #authenticate(
+    http: HttpRequestContext,
+    signature: RequestSignature | null,
+    body: Uint8Array,
+  ): Promise<AuthenticatedCaller> {
+    const { authenticator, broker } = this.#deps.data
     if (signature === null) return authenticator.authenticate(undefined) as AuthenticatedCaller
     const bodyHash = hash('sha256', body)
-    const secret = authenticator
-      .signingSecretsOf(signature.keyId)
-      .find(({ signingHash }) =>
-        clientPathsOf(http).some((path) => isSignedBy(signingHash, signature, { ...http, path }, bodyHash)),
-      )
+    const findSecret = (): { readonly hash: string } | undefined =>
+      authenticator
+        .signingSecretsOf(signature.keyId)
+        .find(({ signingHash }) =>
+          clientPathsOf(http).some((path) => isSignedBy(signingHash, signature, { ...http, path }, bodyHash)),
+        )
+    let secret = findSecret()
+    if (secret === undefined && !broker.isStandalone) {
+      // The key may have just been rotated through another broker.
+      await authenticator.awaitLatestAccess()
+      secret = findSecret()
+    }
     if (secret === undefined) {
       // Every request has another signature, so count by key id. A client with an old secret then counts only once.
       throwIfProblem(this.#admission.throttleFailure(http, signature.keyId))
