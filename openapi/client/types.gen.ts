@@ -4926,6 +4926,10 @@ export type RestoreStepResult = {
          */
         hasArchive: boolean;
         /**
+         * Whether any broker accepts Kafka clients.
+         */
+        hasKafkaListener: boolean;
+        /**
          * Number of brokers in the cluster.
          */
         brokerCount: number;

@@ -113,3 +113,15 @@ test('a record that the broker has taken above the limits on headers returns, an
 test('the error for an invalid --keep suggests days', async () => {
   expect((await runBackup('create', location, '--keep', '1M')).stderr).toContain('30d for a month')
 })
+
+test('a restore warns Kafka consumers of topics that were written over HTTP, only if the target has a listener', async () => {
+  await using cleanup = new AsyncDisposableStack()
+  const start = async (name, flags = []) =>
+    cleanup.adopt(await BrokerProcess.start({ data: join(scratch.folder, name), flags }), (one) => one.kill())
+  const [source, ...targets] = [await start('http'), await start('plain'), await start('kafka', ['--kafka-port', '0'])]
+  const folder = join(scratch.folder, 'http-backup')
+  await source.call('POST', '/v1/topics/orders/records', { value: 1 })
+  await backupJson('create', folder, '--server', source.url)
+  const runs = await Promise.all(targets.map(({ url }) => runBackup('restore', folder, '--server', url, '--dry-run')))
+  expect(runs.map(({ stderr }) => stderr.includes('restart the Kafka consumers'))).toEqual([false, true])
+})

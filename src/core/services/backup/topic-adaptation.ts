@@ -5,6 +5,7 @@ import { isArchived, TOPIC_SETTINGS, type TopicConfig, type TopicConfigPatch } f
 export interface TargetCluster {
   readonly hasArchive: boolean
   readonly brokerCount: number
+  readonly hasKafkaListener?: boolean
 }
 
 export interface Adaptation {

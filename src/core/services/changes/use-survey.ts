@@ -107,9 +107,13 @@ export class UseSurvey {
     if (topic?.sqs !== undefined) uses.push({ kind: 'sqs', isKeyless: !name.endsWith('.fifo') })
     for (const webhook of topic === null ? [] : image.webhooks.ofTopic(topic.id))
       uses.push({ kind: 'webhook', name: webhook.name, isKeyless: isKeylessWebhook(webhook.settings) })
-    const hasKafkaListener =
-      this.hasLocalKafkaListener || [...image.brokers()].some(({ kafkaAddress }) => kafkaAddress !== undefined)
-    return { uses, isComplete: true, hasKafkaListener }
+    return { uses, isComplete: true, hasKafkaListener: this.hasKafkaListener }
+  }
+
+  /** Whether any broker accepts Kafka clients. */
+  get hasKafkaListener(): boolean {
+    const brokers = [...this.#context.image().brokers()]
+    return this.hasLocalKafkaListener || brokers.some(({ kafkaAddress }) => kafkaAddress !== undefined)
   }
 
   /** `only` restricts the counts to one partition, or to its records before an offset. */

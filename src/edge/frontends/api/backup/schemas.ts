@@ -171,6 +171,7 @@ export const RestoreStepResultSchema = z
     target: z
       .object({
         hasArchive: z.boolean().describe('Whether the brokers have archive storage.'),
+        hasKafkaListener: z.boolean().describe('Whether any broker accepts Kafka clients.'),
         brokerCount: z.int().describe('Number of brokers in the cluster.'),
       })
       .optional()
