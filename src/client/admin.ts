@@ -119,8 +119,11 @@ export class Admin {
     })
   }
 
-  /** Deletes a topic or, with `dryRun`, plans its deletion. The result lists the effects. */
-  deleteTopic(topic: string, options: ChangeOptions): Promise<api.DeleteTopicResponse>
+  /**
+   * Deletes a topic or, with `dryRun`, plans its deletion. The result lists the effects. Its type includes `void` only
+   * so that an override may return nothing.
+   */
+  deleteTopic(topic: string, options: ChangeOptions): Promise<api.DeleteTopicResponse | void>
   /** Deletes a topic with its records and queues. */
   deleteTopic(topic: string): Promise<void>
   async deleteTopic(topic: string, options?: ChangeOptions): Promise<unknown> {
@@ -327,8 +330,11 @@ export class Admin {
     )
   }
 
-  /** Deletes a queue or, with `dryRun`, plans its deletion. The result lists the effects. */
-  deleteQueue(topic: string, queue: string, options: ChangeOptions): Promise<api.DeleteQueueResponse>
+  /**
+   * Deletes a queue or, with `dryRun`, plans its deletion. The result lists the effects. Its type includes `void` only
+   * so that an override may return nothing.
+   */
+  deleteQueue(topic: string, queue: string, options: ChangeOptions): Promise<api.DeleteQueueResponse | void>
   /** Deletes a queue. Other readers still get its records. */
   deleteQueue(topic: string, queue: string): Promise<void>
   async deleteQueue(topic: string, queue: string, options?: ChangeOptions): Promise<unknown> {
