@@ -299,3 +299,12 @@ test('serves the schema with the ranges of the topic and queue settings', async 
   const schema = JSON.stringify(await broker.call('GET', '/manifest.schema.json'))
   expect(schema).toMatch(/"segmentBytes":\{[^}]*"minimum":65536.*"leaseMs":\{[^}]*"minimum"/)
 })
+
+test('--strict allows a push queue without tags only if the file also declares the tagged queues', async () => {
+  const push = `paused: true, push: {url: "${endpoint.url}/"}`
+  const [tagged, catchAll] = [`a: {tags: [a], ${push}}`, `all: {${push}}`]
+  const codes = []
+  for (const queues of [tagged, catchAll, `${tagged}, ${catchAll}`])
+    codes.push((await apply(`topics: {fanned: {queues: {${queues}}}}`, ['--strict'])).code)
+  expect(codes).toEqual([0, 1, 0])
+})
