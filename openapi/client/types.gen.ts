@@ -4757,6 +4757,10 @@ export type BackupCut = {
             [key: string]: number | string;
         };
         /**
+         * Whether the setting `protected` is on. `config` omits that setting.
+         */
+        isProtected?: boolean;
+        /**
          * Creation time of the topic, in Unix milliseconds.
          */
         createdAt: number;

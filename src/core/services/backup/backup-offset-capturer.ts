@@ -173,9 +173,7 @@ function describeCoordinators(image: ClusterImage): string {
 
 function defineTopic(topic: TopicImage): TopicDefinition {
   const { id, name, nextPartition: partitionCount, replicationFactor, createdAt, partitions } = topic
-  // Older versions of the tool cannot read a backup with this setting, and "off" is its default.
-  const { protected: protection, ...unprotected } = topic.config
-  const config = protection === 'on' ? topic.config : unprotected
+  const { protected: protection, ...config } = topic.config
   const existing = new Set(partitions.map(({ partition }) => partition))
   const removed = Array.from({ length: partitionCount }, (_, partition) => partition).filter(
     (one) => !existing.has(one),
@@ -194,6 +192,7 @@ function defineTopic(topic: TopicImage): TopicDefinition {
     retiring,
     ...(topic.resizes && { resizes: topic.resizes }),
     ...(topic.finalOffsets && { ends: partitionEndsOf(topic) }),
+    ...(protection === 'on' && { isProtected: true }),
     ...(topic.sqs && { sqs: topic.sqs }),
     ...kafkaFieldsOf(topic),
   }

@@ -53,6 +53,8 @@ export const TOPIC_DEFINITION_SCHEMA = {
   partitionCount: integerBetween(1, schema.PARTITION_NUMBER_MAX),
   replicationFactor: integerBetween(1, 64),
   config: isStoredTopicConfig,
+  /** The setting `protected`. Older versions of the tool reject an unknown setting, but preserve an unknown field. */
+  isProtected: optional(schema.isBoolean),
   createdAt: isCount,
   sqs: optional(isSqsQueueMetadata),
   ...KAFKA_TOPIC_SCHEMA,

@@ -199,7 +199,7 @@ export class RestoreTarget {
    * Adapts a topic's settings to this cluster. As far as possible, the topic then behaves as it did in the original
    * cluster. From version 0.7.0, the tool has already made the changes that need a warning.
    */
-  #adaptConfig({ name, config, defaults }: RestoredTopic, warnings: string[]): TopicConfigPatch {
+  #adaptConfig({ name, config, defaults, isProtected }: RestoredTopic, warnings: string[]): TopicConfigPatch {
     const { topicDefaults } = this.#context
     const original = resolveTopicConfig(config, defaults).config
     const local = resolveTopicConfig(config, topicDefaults).config
@@ -215,7 +215,7 @@ export class RestoreTarget {
             'To keep those jobs, restore with version 0.7.0 or later of the naru command',
         )
     }
-    return adapted
+    return isProtected ? { ...adapted, protected: 'on' } : adapted
   }
 
   async #submit(command: TopicCommand): Promise<BackupRefusal | null> {

@@ -155,8 +155,8 @@ test('a restore rejects an inconsistent topic definition or a broker metadata re
   expect([...rig.broker.image.topics()]).toEqual([])
 })
 
-test('a cut has the setting protected only for a protected topic', () => {
+test('a cut marks a protected topic outside its settings, which older tools validate', () => {
   const rig = new BrokerRig().start().create('a', 1, { protected: 'on' }).create('b', 1, { protected: 'off' })
-  const configs = Object.fromEntries(takeCut(rig).topics.map(({ name, config }) => [name, config]))
-  expect(configs).toEqual({ a: { protected: 'on' }, b: {} })
+  const topics = takeCut(rig).topics.map(({ name, config, isProtected }) => [name, { config, isProtected }])
+  expect(Object.fromEntries(topics)).toEqual({ a: { config: {}, isProtected: true }, b: { config: {} } })
 })

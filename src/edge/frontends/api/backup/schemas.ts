@@ -53,6 +53,7 @@ const TopicCutSchema = z.object({
   partitionCount: z.int().describe('Number of partitions, including removed ones.'),
   replicationFactor: z.int().describe('Requested number of replicas.'),
   config: settings.describe('Settings that are explicitly configured for the topic.'),
+  isProtected: z.boolean().optional().describe('Whether the setting `protected` is on. `config` omits that setting.'),
   createdAt: z.int().describe('Creation time of the topic, in Unix milliseconds.'),
   partitioner: z.string().optional().describe('The partitioner, unless it is `naru`.'),
   partitionerChanges: z
