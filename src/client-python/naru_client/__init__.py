@@ -1,0 +1,38 @@
+"""The Python client for Naru. Each blocking class has a twin for asyncio, whose name starts with `Async`."""
+
+from ._admin import Admin, AsyncAdmin, Ticket
+from ._consumer import AsyncConsumer, Consumer
+from ._errors import JobAbortedError, NaruError, NonRetryableError, PostponeError, RetryAfterError, StopWorkerError
+from ._job import AbortSignal, Job
+from ._key_store import AsyncKeyStore, JobResult, KeyEntry, KeyStore
+from ._producer import AsyncProducer, Producer, ScheduledRecord
+from ._records import ConsumedRecord, ProducerRecord, Sent
+from ._worker import AsyncWorker, Worker
+
+__all__ = [
+    "AbortSignal",
+    "Admin",
+    "AsyncAdmin",
+    "AsyncConsumer",
+    "AsyncKeyStore",
+    "AsyncProducer",
+    "AsyncWorker",
+    "ConsumedRecord",
+    "Consumer",
+    "Job",
+    "JobAbortedError",
+    "JobResult",
+    "KeyEntry",
+    "KeyStore",
+    "NaruError",
+    "NonRetryableError",
+    "PostponeError",
+    "Producer",
+    "ProducerRecord",
+    "RetryAfterError",
+    "ScheduledRecord",
+    "Sent",
+    "StopWorkerError",
+    "Ticket",
+    "Worker",
+]

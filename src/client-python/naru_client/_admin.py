@@ -1,0 +1,120 @@
+"""Finds and cancels jobs, creates tickets, and sends any other request."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from ssl import SSLContext
+from typing import Any
+
+from ._arguments import api_path, check_integer, to_filter, to_list
+from ._brokers import Brokers, BrokerUrls, KeySource, Request
+from ._errors import warn
+from ._records import ConsumedRecord, Sent, without_none
+from ._runtime import await_write, awaitable, blocking, spawn
+
+
+@dataclass(frozen=True)
+class Ticket:
+    """A short-lived credential. `url` is the relative URL of an event stream, and includes the ticket."""
+
+    ticket: str = field(repr=False)
+    url: str = field(repr=False)
+    expires_at: int
+
+
+class _Admin:
+    def __init__(
+        self,
+        *,
+        brokers: BrokerUrls = None,
+        key: KeySource = None,
+        ssl: SSLContext | None = None,
+        timeout_ms: int = 30_000,
+    ) -> None:
+        check_integer("timeout_ms", timeout_ms)
+        self._brokers = Brokers(brokers, key, ssl)
+        self._timeout_ms = timeout_ms
+
+    async def _request(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        *,
+        query: Mapping[str, Any] | None = None,
+        headers: Mapping[str, str] | None = None,
+        idempotent: bool = False,
+    ) -> Any:
+        """Sends any request of the HTTP API, and returns the parsed JSON or else the bytes of the response.
+
+        A POST or PATCH that may have taken effect is retried only if `idempotent` is true.
+        """
+        if not path.startswith("/"):
+            raise ValueError(f'path must start with "/", got {path!r}')
+        method = method.upper()
+        if isinstance(body, bytes):
+            headers = {"content-type": "application/octet-stream", **(headers or {})}
+        is_idempotent = idempotent or method not in ("POST", "PATCH")
+        request = Request(method, path, body, query or {}, headers or {}, self._timeout_ms, is_idempotent)
+        sending = self._brokers.call(request, self._timeout_ms / 1000)
+        return await (sending if method == "GET" else await_write(spawn(sending)))
+
+    async def _find_job(self, topic: str, queue: str, id: str) -> dict[str, Any]:
+        """Returns the API's description of the newest job with an id: `job`, `result`, `history` and more."""
+        return dict(await self._request("GET", api_path("topics", topic, "queues", queue, "job"), query={"id": id}))
+
+    async def _cancel_job(self, topic: str, queue: str, job: str | Sent | ConsumedRecord, *, all: bool = False) -> bool:
+        """Cancels a job, given its id or position. Returns False if it was not found or had already finished.
+
+        An id selects the newest job with that id or, with `all`, every one.
+        """
+        path = api_path("topics", topic, "queues", queue, "cancel")
+        body = {"id": job, "all": all} if isinstance(job, str) else {"partition": job.partition, "offset": job.offset}
+        is_cancelled = False
+        while True:
+            response = await self._request("POST", path, body, idempotent=True)
+            is_cancelled |= bool(response["isCancelled"])
+            if response.get("leavesDelayed"):
+                warn("leaves-delayed", f"A delayed job with the id {job!r} will still run. To cancel it, pass all=True")
+            if "before" not in response:
+                return is_cancelled
+            body["before"] = response["before"]
+
+    async def _create_ticket(
+        self,
+        topics: str | Sequence[str],
+        *,
+        actions: Sequence[str] | None = None,
+        keys: Sequence[str] | None = None,
+        tags: Sequence[str] | None = None,
+        subject: str | None = None,
+        ttl_ms: int | None = None,
+    ) -> Ticket:
+        """Creates a ticket for the topics, which `keys` or `tags` can limit to some records."""
+        body = {
+            "topics": to_list(topics),
+            "actions": to_filter("actions", actions),
+            "keys": to_filter("keys", keys),
+            "tags": to_filter("tags", tags),
+            "subject": subject,
+            "ttlMs": ttl_ms,
+        }
+        created = await self._request("POST", "/v1/tickets", without_none(body), idempotent=True)
+        return Ticket(created["ticket"], created["url"], created["expiresAt"])
+
+
+class Admin(_Admin):
+    """Sends single requests, and retries each for up to `timeout_ms`. It needs no closing."""
+
+    request = blocking(_Admin._request)
+    find_job = blocking(_Admin._find_job)
+    cancel_job = blocking(_Admin._cancel_job)
+    create_ticket = blocking(_Admin._create_ticket)
+
+
+class AsyncAdmin(_Admin):
+    """The `Admin` for asyncio."""
+
+    request = awaitable(_Admin._request)
+    find_job = awaitable(_Admin._find_job)
+    cancel_job = awaitable(_Admin._cancel_job)
+    create_ticket = awaitable(_Admin._create_ticket)

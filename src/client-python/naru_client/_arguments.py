@@ -1,0 +1,30 @@
+"""Validates the arguments that several classes share."""
+
+from collections.abc import Sequence
+from urllib.parse import quote
+
+
+def check_integer(name: str, value: int | None, least: int = 1, most: int = 2**53) -> None:
+    if value is not None and not (isinstance(value, int) and least <= value <= most):
+        raise ValueError(f"{name} must be an integer from {least} to {most}, got {value!r}")
+
+
+def to_list(values: str | Sequence[str]) -> list[str]:
+    """Treats a string as one item, and not as a sequence of characters."""
+    return [values] if isinstance(values, str) else list(values)
+
+
+def to_filter(name: str, values: str | Sequence[str] | None) -> list[str] | None:
+    """Rejects an empty filter, which a query cannot tell from no filter."""
+    if values is None:
+        return None
+    if not (items := to_list(values)):
+        raise ValueError(f"{name} must not be empty")
+    return items
+
+
+def api_path(*segments: str) -> str:
+    for segment in segments:
+        if not isinstance(segment, str) or segment in ("", ".", ".."):
+            raise ValueError(f"{segment!r} is not a valid name")
+    return "/v1/" + "/".join(quote(segment, safe="") for segment in segments)

@@ -1,0 +1,246 @@
+"""Sends requests and retries them. Any broker accepts any request, so a retry goes to the next broker in the list."""
+
+import asyncio
+import io
+import json
+import math
+import os
+import random
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from ssl import SSLContext, create_default_context
+from time import monotonic
+from typing import Any
+from urllib.parse import urlencode, urlsplit
+
+import aiohttp
+
+from ._errors import NaruError, error_of, warn
+from ._records import encode_json, without_none
+from ._runtime import get_runtime, spawn
+
+BrokerUrls = str | Sequence[str] | None
+KeySource = str | Callable[[], str] | None
+
+CONNECT_TIMEOUT_S = 10
+# This limits the broker's silence and not the whole response, so that a large record can cross a slow link.
+SILENCE_TIMEOUT_S = 30
+# Aborting a write makes its outcome unknown, so an attempt that starts just before the deadline still gets this long.
+ATTEMPT_TIMEOUT_S_MIN = 2
+PROBE_AFTER_S = 2
+PROBE_TIMEOUT_S = 3
+RETRY_AFTER_S_MAX = 30
+OUTAGE_WARNING_S = 2
+KEY_RENEWAL_WAIT_S = 1
+LARGE_BODY_BYTES = 256 * 1024
+# The length of a long poll. It is below the idle timeout of common proxies.
+LONG_POLL_MS = 20_000
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    # Bytes are sent as they are, and any other body as JSON.
+    body: Any = None
+    query: Mapping[str, Any] = field(default_factory=dict)
+    headers: Mapping[str, str] = field(default_factory=dict)
+    # How long the broker may hold the request.
+    wait_ms: int = 0
+    is_idempotent: bool = True
+
+
+@dataclass
+class Response:
+    status: int
+    headers: Mapping[str, str]
+    # Parsed JSON, or the bytes of any other media type.
+    body: Any
+
+
+def backoff_delays() -> Iterator[float]:
+    longest = 0.05
+    while True:
+        yield random.uniform(longest / 2, longest)
+        longest = min(longest * 2, 2)
+
+
+class Brokers:
+    def __init__(self, urls: BrokerUrls, key: KeySource, ssl: SSLContext | None) -> None:
+        if not (key is None or isinstance(key, str) or callable(key)):
+            raise TypeError("key must be a string, or a function that returns one")
+        self._urls = _parse_urls(urls)
+        self._index = 0
+        self._key: KeySource | Path = key
+        if key is None and (key_file := os.environ.get("NARU_KEY_FILE")):
+            self._key = Path(key_file).absolute()
+            self._key.read_text()  # A wrong path must fail now, because a later failure is retried.
+        self._ssl = ssl or _load_tls_files() or True
+        self._failing_since: float | None = None
+        self._is_outage_reported = False
+
+    async def call(self, request: Request, timeout_s: float = math.inf) -> Any:
+        return (await self.send(request, timeout_s)).body
+
+    async def send(
+        self, request: Request, timeout_s: float = math.inf, should_retry: Callable[[], bool] = lambda: True
+    ) -> Response:
+        """Sends a request until it succeeds. Otherwise raises the last error, whose `outcome` covers all attempts."""
+        body = request.body if isinstance(request.body, bytes | None) else encode_json(request.body)
+        deadline = monotonic() + timeout_s
+        delays = backoff_delays()
+        is_uncertain = False
+        may_renew_key = not isinstance(self._key, str | None)
+        untrusted: set[int] = set()
+        while True:
+            index = self._index
+            delay_s = next(delays)
+            try:
+                # A large upload can delay the health check too, which must not abort every attempt.
+                detects_hang = len(self._urls) > 1 and not (is_uncertain and len(body or b"") > LARGE_BODY_BYTES)
+                response = await self._attempt(self._urls[index], request, body, deadline, detects_hang)
+                if response.status < 300 or response.status == 304:
+                    self._failing_since, self._is_outage_reported = None, False
+                    return response
+                error = _error_of_response(self._urls[index], response)
+                retry_after = response.headers.get("Retry-After", "")
+                # A resize usually ends much sooner than the shortest Retry-After.
+                if retry_after.isdecimal() and error.code != "topic-resizing":
+                    delay_s = max(delay_s, min(int(retry_after), RETRY_AFTER_S_MAX))
+            except NaruError as unreachable:
+                error = unreachable
+
+            if is_uncertain:  # A rejected retry does not prove that an earlier attempt had no effect.
+                error.outcome = "unknown"
+            is_uncertain = error.outcome != "none"
+            if error.problem.get("status") == 401 and may_renew_key:
+                may_renew_key, delay_s = False, KEY_RENEWAL_WAIT_S
+            elif error.retryable:
+                self._record_failure(index, error)
+            else:
+                raise error
+            if isinstance(error.__cause__, aiohttp.ClientConnectorCertificateError):
+                untrusted.add(index)
+            # A caller that waits gets this configuration error at once. Consumers and workers keep trying.
+            if len(untrusted) == len(self._urls) and timeout_s < math.inf:
+                error.retryable = False
+                raise error
+            if (is_uncertain and not request.is_idempotent) or not should_retry():
+                raise error
+            await asyncio.sleep(min(delay_s, deadline - monotonic()))
+            if monotonic() >= deadline or not should_retry():
+                raise error
+
+    def _record_failure(self, index: int, error: NaruError) -> None:
+        if index == self._index:
+            self._index = (index + 1) % len(self._urls)
+        self._failing_since = self._failing_since or monotonic()
+        if not self._is_outage_reported and monotonic() - self._failing_since >= OUTAGE_WARNING_S:
+            self._is_outage_reported = True
+            warn(error.code, f"Requests are failing, and the client is retrying. {error}")
+
+    async def _attempt(
+        self, url: str, request: Request, body: bytes | None, deadline: float, detects_hang: bool
+    ) -> Response:
+        deadline = max(deadline, monotonic() + ATTEMPT_TIMEOUT_S_MIN)
+        exchange = spawn(self._exchange(url, request, body))
+        try:
+            while not exchange.done():
+                if monotonic() >= deadline:
+                    raise _unreachable(url, "the request timed out")
+                await asyncio.wait([exchange], timeout=min(PROBE_AFTER_S, deadline - monotonic()))
+                if detects_hang and not exchange.done() and await self._is_hung(url, exchange):
+                    raise _unreachable(url, "the broker stopped responding to health checks")
+            return exchange.result()
+        finally:
+            exchange.cancel()
+
+    async def _is_hung(self, url: str, exchange: asyncio.Task[Response]) -> bool:
+        """Tells a hung broker, which keeps its connections open, from one that is slow or holds a long poll."""
+        probe = spawn(self._exchange(url, Request("GET", "/healthz"), None))
+        try:
+            done, _ = await asyncio.wait([exchange, probe], timeout=PROBE_TIMEOUT_S, return_when="FIRST_COMPLETED")
+            return not done
+        finally:
+            probe.cancel()
+
+    async def _exchange(self, url: str, request: Request, body: bytes | None) -> Response:
+        headers = {} if body is None else {"content-type": "application/json"}
+        if self._key is not None:
+            headers["authorization"] = f"Bearer {await _read_key(self._key)}"
+        headers.update((name.lower(), value) for name, value in request.headers.items())
+        silence_s = SILENCE_TIMEOUT_S + request.wait_ms / 1000
+        try:
+            async with get_runtime().session.request(
+                request.method,
+                url + _format_target(request),
+                data=io.BytesIO(body) if body and len(body) > LARGE_BODY_BYTES else body,
+                headers=headers,
+                ssl=self._ssl,
+                allow_redirects=False,
+                timeout=aiohttp.ClientTimeout(connect=CONNECT_TIMEOUT_S, sock_read=silence_s),
+            ) as response:
+                content = await response.read()
+                is_json = content and response.content_type.endswith(("/json", "+json"))
+                return Response(response.status, response.headers, json.loads(content) if is_json else content)
+        except (aiohttp.ClientError, OSError, asyncio.TimeoutError, json.JSONDecodeError) as cause:
+            error = _unreachable(url, str(cause) or type(cause).__name__)
+            if isinstance(cause, aiohttp.ClientConnectorCertificateError):
+                error.message += " To trust a private certificate authority, set NARU_CA to its file."
+            # aiohttp repeats a PUT or DELETE by itself, so its failure to connect may follow an attempt that was sent.
+            is_unsent = isinstance(cause, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError)
+            if is_unsent and request.method not in ("PUT", "DELETE"):
+                error.outcome = "none"
+            raise error from cause
+
+
+def _format_target(request: Request) -> str:
+    query = {name: str(value).lower() if isinstance(value, bool) else value for name, value in request.query.items()}
+    text = urlencode(without_none(query), doseq=True)
+    separator = "&" if "?" in request.path else "?"
+    return request.path + separator + text if text else request.path
+
+
+async def _read_key(source: str | Path | Callable[[], str]) -> str:
+    try:
+        if callable(source):
+            return (await asyncio.to_thread(source)).strip()
+        return (source.read_text() if isinstance(source, Path) else source).strip()
+    except Exception as cause:
+        raise NaruError("unreachable", f"The API key could not be read: {cause}", retryable=True) from cause
+
+
+def _unreachable(url: str, cause: str) -> NaruError:
+    return NaruError("unreachable", f"No response from {url}: {cause}.", "unknown", retryable=True)
+
+
+def _error_of_response(url: str, response: Response) -> NaruError:
+    if isinstance(response.body, dict) and {"code", "outcome", "retryable"} <= response.body.keys():
+        return error_of(response.body)
+    if response.status == 413:
+        message = f"The request is too large for {url}. Check the body size limit of the broker and of its proxy"
+        return NaruError("body-too-large", message, problem={"status": 413})
+    return _unreachable(url, f"received status {response.status} from a server that is not a Naru broker")
+
+
+def _parse_urls(given: BrokerUrls) -> list[str]:
+    if given is None:
+        given = os.environ.get("NARU_SERVER") or "http://localhost:7070"
+    urls = [url.strip().rstrip("/") for url in (given.split(",") if isinstance(given, str) else given)]
+    if not urls or not all(url.scheme in ("http", "https") and url.hostname for url in map(urlsplit, urls)):
+        raise ValueError(f"brokers must be one or more http:// or https:// URLs, got {given!r}")
+    return urls
+
+
+def _load_tls_files() -> SSLContext | None:
+    authority, certificate = os.environ.get("NARU_CA"), os.environ.get("NARU_CLIENT_CERT")
+    if not authority and not certificate:
+        return None
+    try:
+        context = create_default_context(cafile=authority or None)
+        if certificate:
+            context.load_cert_chain(certificate, os.environ.get("NARU_CLIENT_KEY") or None)
+    except OSError as cause:
+        raise ValueError(f"Cannot load the file in NARU_CA, NARU_CLIENT_CERT or NARU_CLIENT_KEY: {cause}") from cause
+    return context

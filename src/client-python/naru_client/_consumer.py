@@ -1,0 +1,195 @@
+"""Delivers the records of topics to a loop, and tracks which of them the loop has finished."""
+
+import asyncio
+import inspect
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from ssl import SSLContext
+from typing import Any
+
+from ._arguments import api_path, check_integer, to_filter, to_list
+from ._brokers import LONG_POLL_MS, Brokers, BrokerUrls, KeySource
+from ._errors import warn
+from ._feed import CursorFeed
+from ._group_feed import GroupFeed
+from ._records import ConsumedRecord, ValueFormat, check_value_format, decode_record, without_none
+from ._runtime import Runtime, awaitable, blocking, call, call_async, get_runtime, run_until, spawn
+
+
+def _log_reset(reset: dict[str, Any]) -> None:
+    warn(reset["reason"], f"The consumer's position was reset, so records were skipped or will repeat: {reset}")
+
+
+class _Consumer:
+    def __init__(
+        self,
+        topics: str | Sequence[str],
+        *,
+        brokers: BrokerUrls = None,
+        key: KeySource = None,
+        ssl: SSLContext | None = None,
+        group: str | None = None,
+        from_: str = "earliest",
+        cursor: str | None = None,
+        record_keys: Sequence[str] | None = None,
+        tags: Sequence[str] | None = None,
+        follow: bool = True,
+        prefetch_records: int = 1_000,
+        value_format: ValueFormat = "auto",
+        session_ms: int = 45_000,
+        poll_ms: int | None = None,
+        rebalance_ms: int | None = None,
+        on_reset: Callable[[dict[str, Any]], object] = _log_reset,
+    ) -> None:
+        check_integer("prefetch_records", prefetch_records)
+        if inspect.iscoroutinefunction(on_reset):
+            raise TypeError("on_reset must be a plain function")
+        names, tags = to_list(topics), to_filter("tags", tags)
+        if not names:
+            raise ValueError("topics must not be empty")
+        connection = Brokers(brokers, key, ssl)
+        self._feed: CursorFeed | GroupFeed
+        if group is None:
+            path = api_path("topics", names[0], "records")
+            query: dict[str, Any] = {
+                "key": to_filter("record_keys", record_keys),
+                "tag": tags,
+                "limit": prefetch_records,
+            }
+            if len(names) > 1:
+                path, query["topics"] = api_path("records"), ",".join(names)
+            self._feed = CursorFeed(connection, path, query, from_, cursor)
+        elif cursor is not None or record_keys is not None or not follow:
+            raise ValueError("cursor, record_keys and follow=False cannot be used with group")
+        else:
+            timeouts = {"sessionMs": session_ms, "pollMs": poll_ms, "rebalanceMs": rebalance_ms}
+            settings = without_none({"topics": names, "from": from_, "tags": tags, **timeouts})
+            self._feed = GroupFeed(connection, group, settings, prefetch_records)
+        self._topic = names[0]
+        self._follows = follow
+        self._value_format = check_value_format(value_format)
+        self._on_reset = on_reset
+        self._cursor_before_page = cursor
+        # Set by the first request. It differs from the current runtime in a forked child.
+        self._runtime: Runtime | None = None
+        self._advancing = asyncio.Lock()
+        # Any thread may set the flag. The event follows it on the I/O thread.
+        self._is_stopped = False
+        self._stopped = asyncio.Event()
+        self._closing: asyncio.Task[None] | None = None
+        # The latest loop over this consumer. Only that loop may mark records as processed.
+        self._loop_token: object = None
+
+    @property
+    def cursor(self) -> str | None:
+        """The position after the last batch that was processed completely. Pass it as `cursor` to resume."""
+        page = self._feed.page
+        return page.cursor if page.is_finished else self._cursor_before_page
+
+    def stop(self) -> None:
+        """Ends the loop after its current record. It returns at once, and any thread or signal handler can call it."""
+        self._is_stopped = True
+        if self._runtime is not None:
+            self._runtime.loop.call_soon_threadsafe(self._stopped.set)
+
+    async def _open(self) -> None:
+        """Resolves the start position, or joins the group."""
+        try:
+            if self._runtime is None:
+                await self._advance()
+        except BaseException:
+            await self._close()
+            raise
+
+    async def _advance(self) -> bool:
+        """Fetches a page, unless the current one has more to deliver. Returns False when the consumer has ended."""
+        wait_ms = LONG_POLL_MS if self._follows and self._runtime is not None else 0
+        self._runtime = self._runtime or get_runtime()
+        if self._runtime is not get_runtime():
+            raise RuntimeError("This consumer belongs to the parent process. Create a new one after the fork")
+        async with self._advancing:
+            page = self._feed.page
+            if page.is_finished and page.is_caught_up and not self._follows:
+                self.stop()
+            if not (self._is_stopped or page.has_next or page.resets):
+                self._cursor_before_page = self.cursor
+                await run_until(self._stopped, self._feed.advance(wait_ms))
+        if self._is_stopped:
+            await self._close()
+            return False
+        return True
+
+    def _deliver(self, token: object, is_batched: bool) -> Iterator[list[ConsumedRecord]]:
+        """Yields the rest of the page on the application's thread. A record is processed when the loop resumes."""
+        page = self._feed.page
+        self._check_loop(token)
+        while page.resets:
+            self._on_reset(page.resets[0])
+            del page.resets[0]
+        while page.has_next and not self._is_stopped:
+            end = len(page.records) if is_batched else page.processed + 1
+            yield [decode_record(wire, self._topic, self._value_format) for wire in page.records[page.processed : end]]
+            self._check_loop(token)
+            page.processed = end
+
+    def _check_loop(self, token: object) -> None:
+        if token is not self._loop_token:
+            raise RuntimeError("Another loop is reading this consumer. Create one consumer for each thread or task")
+
+    async def _close(self) -> None:
+        """Commits the processed records and leaves the group. A record that is in progress will be delivered again."""
+        self.stop()
+        if self._runtime is get_runtime():
+            async with self._advancing:
+                self._closing = self._closing or spawn(self._feed.close())
+            await asyncio.shield(self._closing)
+
+
+class Consumer(_Consumer):
+    """Reads topics from a cursor, or as a member of a group. Use it in a `with` block, and iterate over it."""
+
+    close = blocking(_Consumer._close)
+
+    def __iter__(self) -> Iterator[ConsumedRecord]:
+        token = self._loop_token = object()
+        while call(self._advance()):
+            for (record,) in self._deliver(token, is_batched=False):
+                yield record
+
+    def batches(self) -> Iterator[list[ConsumedRecord]]:
+        """Yields lists of up to `prefetch_records` records."""
+        token = self._loop_token = object()
+        while call(self._advance()):
+            yield from self._deliver(token, is_batched=True)
+
+    def __enter__(self) -> "Consumer":
+        call(self._open())
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncConsumer(_Consumer):
+    """The `Consumer` for asyncio. Use it with `async with` and `async for`."""
+
+    close = awaitable(_Consumer._close)
+
+    async def __aiter__(self) -> AsyncIterator[ConsumedRecord]:
+        token = self._loop_token = object()
+        while await call_async(self._advance()):
+            for (record,) in self._deliver(token, is_batched=False):
+                yield record
+
+    async def batches(self) -> AsyncIterator[list[ConsumedRecord]]:
+        """Yields lists of up to `prefetch_records` records."""
+        token = self._loop_token = object()
+        while await call_async(self._advance()):
+            for batch in self._deliver(token, is_batched=True):
+                yield batch
+
+    async def __aenter__(self) -> "AsyncConsumer":
+        await call_async(self._open())
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

@@ -1,0 +1,45 @@
+"""What a handler receives: the job, and the signal that tells the handler to stop."""
+
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from ._errors import AbortReason, JobAbortedError
+from ._records import ConsumedRecord
+
+
+class AbortSignal:
+    """Aborts if the job is cancelled, loses its lease, exceeds `timeout_ms` or outlasts the deadline of `close`."""
+
+    def __init__(self) -> None:
+        self.reason: AbortReason | None = None
+        self._event = threading.Event()
+        self._on_abort: Callable[[], object] | None = None
+
+    @property
+    def aborted(self) -> bool:
+        return self.reason is not None
+
+    def raise_if_aborted(self) -> None:
+        if self.reason is not None:
+            raise JobAbortedError(self.reason)
+
+    def wait(self, seconds: float | None = None) -> bool:
+        """Blocks like `time.sleep`, but returns True as soon as the signal aborts."""
+        return self._event.wait(seconds)
+
+    def _abort(self, reason: AbortReason) -> None:
+        if self.reason is None:
+            self.reason = reason
+            self._event.set()
+            if self._on_abort is not None:
+                self._on_abort()
+
+
+@dataclass
+class Job(ConsumedRecord):
+    """A record that a queue has delivered. `attempt` starts at 1."""
+
+    queue: str
+    attempt: int
+    signal: AbortSignal

@@ -1,0 +1,242 @@
+"""Sends records, at once or after a delay."""
+
+import asyncio
+import os
+import secrets
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from ssl import SSLContext
+from time import monotonic
+from typing import Any, TypeVar
+
+from ._arguments import api_path, check_integer
+from ._brokers import Brokers, BrokerUrls, KeySource, Request
+from ._errors import NaruError
+from ._records import ProducerRecord, Sent, encode_record
+from ._runtime import Operation, await_write, awaitable, blocking, spawn
+from ._send_queue import REQUEST_RECORDS_MAX, SendQueue, count_fitting
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class ScheduledRecord:
+    """A delayed record. `deliver_at` is None if it has already been delivered or replaced."""
+
+    topic: str
+    id: str
+    deliver_at: int | None
+
+
+@dataclass
+class _Writes:
+    """The writes in progress in one process."""
+
+    queues: dict[str, SendQueue] = field(default_factory=dict)
+    # The latest write for each topic and schedule id or debounce id.
+    delayed: dict[tuple[str, str], asyncio.Task[Any]] = field(default_factory=dict)
+    tasks: set[asyncio.Task[Any]] = field(default_factory=set)
+
+    def start(self, operation: Operation[T]) -> asyncio.Task[T]:
+        task = spawn(operation)
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+        return task
+
+
+class _Producer:
+    def __init__(
+        self,
+        *,
+        brokers: BrokerUrls = None,
+        key: KeySource = None,
+        ssl: SSLContext | None = None,
+        delivery_timeout_ms: int = 120_000,
+    ) -> None:
+        check_integer("delivery_timeout_ms", delivery_timeout_ms)
+        self._brokers = Brokers(brokers, key, ssl)
+        self._timeout_s = delivery_timeout_ms / 1000
+        self._writes_by_process: dict[int, _Writes] = {}
+        self._is_closed = False
+
+    @property
+    def _writes(self) -> _Writes:
+        """A forked child must neither repeat nor wait for the writes of its parent."""
+        return self._writes_by_process.setdefault(os.getpid(), _Writes())
+
+    def _send(
+        self,
+        topic: str,
+        value: Any = None,
+        *,
+        key: str | bytes | None = None,
+        headers: Mapping[str, str] | None = None,
+        tags: Sequence[str] | None = None,
+        timestamp: int | None = None,
+        ttl_ms: int | None = None,
+        tombstone: bool = False,
+        idempotency_key: str | None = None,
+    ) -> Operation[Sent]:
+        """Stores a record once, and returns its position. Bytes are stored exactly, and any other value as JSON."""
+        record = ProducerRecord(
+            value,
+            key=key,
+            headers=headers,
+            tags=tags,
+            timestamp=timestamp,
+            ttl_ms=ttl_ms,
+            tombstone=tombstone,
+            idempotency_key=idempotency_key,
+        )
+        encoded = _encode(record)
+
+        async def store() -> Sent:
+            return (await self._store(topic, [record], [encoded]))[0]
+
+        return store()
+
+    def _send_batch(self, topic: str, records: Iterable[ProducerRecord]) -> Operation[list[Sent]]:
+        """Stores records in order, and returns their positions. A failure can leave some of them stored."""
+        # This runs on the caller's thread, because the iterable may block.
+        encoded = [(record, _encode(record)) for record in records]
+        return self._store(topic, [record for record, _ in encoded], [text for _, text in encoded])
+
+    async def _store(self, topic: str, records: list[ProducerRecord], encoded: list[bytes]) -> list[Sent]:
+        self._check_open()
+        positions = await self._writes.start(self._enqueue(api_path("topics", topic, "records"), encoded))
+        return [
+            Sent(topic, at["partition"], at["offset"], at["appendedAt"], at["duplicate"] and bool(one.idempotency_key))
+            for one, at in zip(records, positions, strict=True)
+        ]
+
+    async def _enqueue(self, path: str, encoded: list[bytes]) -> list[Any]:
+        writes = self._writes
+        positions: list[Any] = []
+        while rest := encoded[len(positions) : len(positions) + REQUEST_RECORDS_MAX]:
+            if path not in writes.queues:
+                writes.queues[path] = SendQueue(self._brokers, path)
+                writes.start(self._drain(path))
+            try:
+                positions += await writes.queues[path].send(
+                    rest[: count_fitting([one] for one in rest)], self._timeout_s
+                )
+            except NaruError as error:
+                if positions and error.outcome == "none":
+                    error.outcome = "partial"
+                raise
+        return positions
+
+    async def _drain(self, path: str) -> None:
+        await self._writes.queues[path].drain()
+        del self._writes.queues[path]
+
+    async def _schedule(
+        self,
+        topic: str,
+        value: Any = None,
+        *,
+        delay_ms: int | None = None,
+        deliver_at: int | None = None,
+        schedule_id: str | None = None,
+        debounce: str | None = None,
+        delay_max_ms: int | None = None,
+        key: str | bytes | None = None,
+        headers: Mapping[str, str] | None = None,
+        tags: Sequence[str] | None = None,
+        ttl_ms: int | None = None,
+    ) -> ScheduledRecord:
+        """Delivers a record after `delay_ms`, or at `deliver_at` in milliseconds since the Unix epoch.
+
+        The record replaces a pending one that has the same `schedule_id` or `debounce`.
+        """
+        if (delay_ms is None) == (deliver_at is None):
+            raise ValueError("Set exactly one of delay_ms and deliver_at")
+        if schedule_id is None:
+            schedule_id = secrets.token_hex(16)
+        timing = {"delayMs": delay_ms, "deliverAt": deliver_at, "debounce": debounce, "delayMaxMs": delay_max_ms}
+        record = ProducerRecord(value, key=key, headers=headers, tags=tags, ttl_ms=ttl_ms)
+        body = encode_record(record, {"scheduleId": schedule_id, **timing})
+        names = {(topic, name) for name in (schedule_id, debounce) if name is not None}
+        try:
+            produced = await self._write_in_order(names, Request("POST", api_path("topics", topic, "records"), body))
+        except NaruError as error:
+            is_gone = error.code == "already-delivered" or (error.code == "already-cancelled" and debounce is not None)
+            if is_gone and error.outcome == "unknown":  # An earlier attempt succeeded, but its response was lost.
+                return ScheduledRecord(topic, schedule_id, None)
+            raise
+        scheduled = produced.get("scheduled")
+        return ScheduledRecord(topic, schedule_id, scheduled[0]["deliverAt"] if scheduled else None)
+
+    async def _cancel(self, topic: str, schedule_id: str) -> None:
+        """Cancels a delayed record. Once this call has returned, the record will not be delivered."""
+        request = Request("DELETE", api_path("topics", topic, "scheduled", schedule_id))
+        await self._write_in_order({(topic, schedule_id)}, request)
+
+    async def _write_in_order(self, names: set[tuple[str, str]], request: Request) -> Any:
+        self._check_open()
+        latest = self._writes.delayed
+        earlier = [latest[name] for name in names if name in latest]
+        deadline = monotonic() + self._timeout_s
+
+        async def write() -> Any:
+            try:
+                if earlier:
+                    await asyncio.wait(earlier)
+                return await self._brokers.call(request, deadline - monotonic())
+            finally:
+                for name in names:
+                    if latest[name] is task:
+                        del latest[name]
+
+        task = self._writes.start(write())
+        latest.update(dict.fromkeys(names, task))
+        return await await_write(task)
+
+    async def _close(self, *, timeout_ms: int | None = None) -> None:
+        """Rejects further writes, and waits up to `timeout_ms` for those in progress."""
+        self._is_closed = True
+        if self._writes.tasks:
+            await asyncio.wait(self._writes.tasks, timeout=None if timeout_ms is None else timeout_ms / 1000)
+
+    async def _exit(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        # Ctrl-C or a cancellation must not wait for an unreachable broker.
+        await self._close(timeout_ms=None if isinstance(error, Exception | None) else 0)
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise NaruError("closed", "The producer is closed")
+
+
+def _encode(record: ProducerRecord) -> bytes:
+    if not isinstance(record, ProducerRecord):
+        raise TypeError(f"send_batch takes ProducerRecord objects, got {type(record).__name__}")
+    key = secrets.token_hex(16) if record.idempotency_key is None else record.idempotency_key
+    return encode_record(record, {"idempotencyKey": key})
+
+
+class Producer(_Producer):
+    """Sends records, and retries without storing any twice. Threads and forked processes can share a producer."""
+
+    send = blocking(_Producer._send)
+    send_batch = blocking(_Producer._send_batch)
+    schedule = blocking(_Producer._schedule)
+    cancel = blocking(_Producer._cancel)
+    close = blocking(_Producer._close)
+    __exit__ = blocking(_Producer._exit)
+
+    def __enter__(self) -> "Producer":
+        return self
+
+
+class AsyncProducer(_Producer):
+    """The `Producer` for asyncio. Concurrent sends to a topic share requests, and keep their order."""
+
+    send = awaitable(_Producer._send)
+    send_batch = awaitable(_Producer._send_batch)
+    schedule = awaitable(_Producer._schedule)
+    cancel = awaitable(_Producer._cancel)
+    close = awaitable(_Producer._close)
+    __aexit__ = awaitable(_Producer._exit)
+
+    async def __aenter__(self) -> "AsyncProducer":
+        return self

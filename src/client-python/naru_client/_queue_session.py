@@ -1,0 +1,280 @@
+"""A worker's requests to its queue: it receives jobs, extends their leases and settles them."""
+
+import asyncio
+import contextlib
+import math
+import os
+import socket
+import traceback
+from dataclasses import dataclass, field
+from time import monotonic
+from typing import Any
+
+from ._brokers import Brokers, Request
+from ._errors import (
+    JobAbortedError,
+    NaruError,
+    NonRetryableError,
+    PostponeError,
+    RetryAfterError,
+    is_content_rejected,
+    warn,
+)
+from ._job import AbortSignal
+from ._records import encode_json
+from ._runtime import run_until, spawn
+from ._send_queue import count_fitting
+
+DELAY_MS_MAX = 30 * 86_400_000
+REASON_CHARS_MAX = 200
+DETAIL_BYTES_MAX = 8_000
+SETTINGS_CACHE_S = 30
+# How long a stopping worker keeps retrying a request that settles a job.
+SETTLE_RETRY_S = 30
+
+
+class Lease:
+    """The worker's view of one lease. It is lost if the broker says so, or if it is not extended in time."""
+
+    def __init__(self, record: dict[str, Any], delivery: dict[str, Any], lease_ms: int) -> None:
+        self.record = record
+        self.receipt: str = record["receipt"]
+        self.stores_result: bool = delivery.get("storesResults", False)
+        # Set if the job may have crashed an earlier worker, and must therefore run alone.
+        self.is_exclusive: bool = delivery.get("alone", False)
+        self.signal = AbortSignal()
+        self.expiry = self.expire_after(lease_ms / 1000)
+
+    def expire_after(self, seconds: float) -> asyncio.TimerHandle:
+        return asyncio.get_running_loop().call_later(seconds, self.signal._abort, "lease-lost")
+
+    def find_loss(self, response: dict[str, Any]) -> JobAbortedError | None:
+        if self.receipt not in response.get("lost", ()):
+            return None
+        return JobAbortedError("cancelled" if self.receipt in response.get("cancelled", ()) else "lease-lost")
+
+
+@dataclass
+class _Ack:
+    lease: Lease
+    result: bytes | None
+    failure: asyncio.Future[Exception | None] = field(default_factory=asyncio.Future)
+
+
+class QueueSession:
+    def __init__(
+        self, brokers: Brokers, path: str, name: str | None, lease_ms: int | None, extend_interval_ms: int | None
+    ) -> None:
+        self._brokers = brokers
+        self._path = path
+        self._name = name
+        self._lease_ms = lease_ms or 0
+        self._settings_expire_at = math.inf if lease_ms else -math.inf
+        self._extend_interval_ms = extend_interval_ms or math.inf
+        self._extending: asyncio.Task[None] | None = None
+        self._acknowledging: asyncio.Task[None] | None = None
+        self._acks: list[_Ack] = []
+        # While the queue has a backlog, acknowledgements wait for the next receive request, and travel with it.
+        self._has_backlog = False
+        self._warnings: set[str] = set()
+        # The jobs that were received and are not yet settled.
+        self.leases: set[Lease] = set()
+        self.stopping = asyncio.Event()
+        # Set when another receive request may have become possible.
+        self.changed = asyncio.Event()
+
+    @property
+    def has_waiting_acks(self) -> bool:
+        return self._has_backlog and bool(self._acks)
+
+    async def receive(self, free_slots: int, wait_ms: int) -> list[Lease]:
+        """Receives a job for each free slot, and for each acknowledgement that the request carries."""
+        if monotonic() > self._settings_expire_at:
+            await run_until(self.stopping, self._load_settings())
+            return []
+        self._extending = self._extending or spawn(self._extend_leases())
+        self._name = self._name or f"{socket.gethostname()}:{os.getpid()}"
+        acks = self._take_acks() if self._has_backlog else []
+        is_refill = self._has_backlog
+        limit = free_slots + len(acks)
+        query = {"limit": limit, "lease": f"{self._lease_ms}ms", "wait": f"{0 if is_refill else wait_ms}ms"}
+        body = _encode_acks(acks) if acks else None
+        request = Request("POST", f"{self._path}/receive", body, query, {"naru-receiver": self._name}, wait_ms)
+        try:
+            response = await self._brokers.send(request, should_retry=lambda: not (is_refill or self.stopping.is_set()))
+        except NaruError as error:
+            self._acks[:0] = acks
+            self.flush_acks()
+            if is_refill or error.retryable:
+                return []
+            raise
+        delivery = response.body
+        for ack in acks:
+            self._finish(ack, ack.lease.find_loss(delivery))
+        leases = [Lease(record, delivery, self._lease_ms) for record in delivery["records"]]
+        self.leases.update(leases)
+        self._has_backlog = len(leases) == limit
+        if not self._has_backlog:
+            self.flush_acks()
+        return leases
+
+    async def _load_settings(self) -> None:
+        lease_ms = (await self._brokers.call(Request("GET", self._path)))["leaseMs"]
+        self._settings_expire_at = monotonic() + SETTINGS_CACHE_S
+        if lease_ms != self._lease_ms:
+            self._lease_ms = lease_ms
+            if self._extending is not None:
+                self._extending.cancel()
+            self._extending = spawn(self._extend_leases())
+
+    async def _extend_leases(self) -> None:
+        while True:
+            sent_at, lease_ms, leases = monotonic(), self._lease_ms, list(self.leases)
+            if leases:
+                body = {"receipts": [lease.receipt for lease in leases], "leaseMs": lease_ms}
+                # After a failure, each lease is lost when its own timer expires.
+                with contextlib.suppress(NaruError):
+                    response = await self._post("extend", body, timeout_s=lease_ms / 3000)
+                    for lease in self.leases.intersection(leases):
+                        lease.expiry.cancel()
+                        if loss := lease.find_loss(response):
+                            lease.signal._abort(loss.reason)
+                        else:
+                            lease.expiry = lease.expire_after(sent_at + lease_ms / 1000 - monotonic())
+            await asyncio.sleep(sent_at + min(lease_ms / 3, self._extend_interval_ms) / 1000 - monotonic())
+
+    async def ack(self, lease: Lease, result: bytes | None) -> Exception | None:
+        """Acknowledges a job. Returns the reason if the acknowledgement failed."""
+        ack = _Ack(lease, result)
+        self._acks.append(ack)
+        if self._has_backlog:
+            self.changed.set()
+        else:
+            self.flush_acks()
+        return await ack.failure
+
+    def flush_acks(self) -> None:
+        """Sends acknowledgements in requests of their own, until a receive request finds a backlog again."""
+        self._has_backlog = False
+        if self._acks and (self._acknowledging is None or self._acknowledging.done()):
+            self._acknowledging = spawn(self._send_all_acks())
+
+    def _take_acks(self) -> list[_Ack]:
+        count = count_fitting([ack.result or b""] for ack in self._acks)
+        taken, self._acks = self._acks[:count], self._acks[count:]
+        return taken
+
+    async def _send_all_acks(self) -> None:
+        while self._acks and not self._has_backlog:
+            await self._send_acks(self._take_acks())
+        self.changed.set()
+
+    async def _send_acks(self, acks: list[_Ack]) -> None:
+        try:
+            response = await self._post("ack", _encode_acks(acks))
+        except NaruError as error:
+            has_results = any(ack.result for ack in acks)
+            if has_results and error.code == "queue-differs":  # The queue no longer stores results.
+                await self._send_acks([_Ack(ack.lease, None, ack.failure) for ack in acks])
+            elif not (has_results and is_content_rejected(error)):
+                for ack in acks:
+                    self._finish(ack, error)
+            elif len(acks) > 1:
+                for ack in acks:
+                    await self._send_acks([ack])
+            else:
+                failure = unstorable_result_error(error)
+                await self.nack(acks[0].lease, failure)
+                self._finish(acks[0], failure)
+        else:
+            for ack in acks:
+                self._finish(ack, ack.lease.find_loss(response))
+
+    def _finish(self, ack: _Ack, failure: Exception | None) -> None:
+        self.forget(ack.lease)
+        if not ack.failure.cancelled():
+            ack.failure.set_result(failure)
+
+    async def nack(self, lease: Lease, error: BaseException) -> None:
+        """Reports a failed attempt. If the request fails, the lease expires, which counts as a failed attempt too."""
+        detail = "".join(traceback.format_exception(error)).encode(errors="replace")[-DETAIL_BYTES_MAX:]
+        fields: dict[str, Any] = {"reason": _describe(error), "detail": detail.decode(errors="ignore")}
+        if isinstance(error, NonRetryableError):
+            fields["dead"] = True
+        elif isinstance(error, RetryAfterError):
+            fields["delayMs"] = self._limit_delay(error.delay_ms)
+        await self._settle("nack", [lease], fields)
+
+    async def postpone(self, lease: Lease, error: PostponeError) -> NaruError | None:
+        return await self._settle("postpone", [lease], {"delayMs": self._limit_delay(error.delay_ms)})
+
+    async def release(self, leases: list[Lease]) -> None:
+        """Returns jobs without counting an attempt. For a cancelled job, it lets the next job of the key start."""
+        if leases and (error := await self._settle("release", leases, {})):
+            warn(error.code, f"Jobs could not be released, so their leases will expire. {error}")
+
+    async def _settle(self, operation: str, leases: list[Lease], fields: dict[str, Any]) -> NaruError | None:
+        try:
+            response = await self._post(operation, {"receipts": [lease.receipt for lease in leases], **fields})
+        except NaruError as error:
+            return error
+        finally:
+            for lease in leases:
+                self.forget(lease)
+        for message in response.get("warnings", ()):
+            self._warn_once("job-at-risk", message)
+        return None
+
+    async def _post(self, operation: str, body: object, timeout_s: float = math.inf) -> dict[str, Any]:
+        give_up_at = monotonic() + SETTLE_RETRY_S
+        request = Request("POST", f"{self._path}/{operation}", body)
+        try:
+            response = await self._brokers.send(
+                request, timeout_s, lambda: not self.stopping.is_set() or monotonic() < give_up_at
+            )
+        except NaruError as error:
+            if error.code == "lease-lost":
+                return error.problem
+            raise
+        return dict(response.body)
+
+    def _limit_delay(self, delay_ms: float) -> int:
+        if delay_ms > DELAY_MS_MAX:
+            self._warn_once("delay-shortened", f"The handler's delay of {delay_ms} ms was shortened to 30 days")
+        return math.ceil(min(delay_ms, DELAY_MS_MAX))
+
+    def _warn_once(self, code: str, message: str) -> None:
+        if code not in self._warnings:
+            self._warnings.add(code)
+            warn(code, message)
+
+    def forget(self, lease: Lease) -> None:
+        lease.expiry.cancel()
+        self.leases.discard(lease)
+
+    def close(self) -> None:
+        for task in (self._extending, self._acknowledging):
+            if task is not None:
+                task.cancel()
+
+
+def unstorable_result_error(cause: Exception) -> NonRetryableError:
+    """The job is not retried, because it would repeat its effects and return the same result."""
+    return NonRetryableError(f"the result cannot be stored: {cause}")
+
+
+def _encode_acks(acks: list[_Ack]) -> bytes:
+    receipts = encode_json([ack.lease.receipt for ack in acks])
+    if not any(ack.result for ack in acks):
+        return b'{"receipts":%b}' % receipts
+    return b'{"receipts":%b,"values":[%b]}' % (receipts, b",".join(ack.result or b"null" for ack in acks))
+
+
+def _describe(error: BaseException) -> str:
+    """The message of a `KeyError`, for example, means little without its type."""
+    text = type(error).__name__
+    with contextlib.suppress(Exception):
+        is_own = isinstance(error, NonRetryableError | RetryAfterError | JobAbortedError)
+        if message := str(error):
+            text = message if is_own else f"{text}: {message}"
+    return text[:REASON_CHARS_MAX].encode(errors="replace").decode()

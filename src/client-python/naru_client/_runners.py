@@ -1,0 +1,103 @@
+"""Runs the application's handlers and callbacks away from the I/O thread: in threads, or on the application's loop."""
+
+import asyncio
+import contextlib
+import contextvars
+import inspect
+import queue
+import threading
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from ._errors import StopWorkerError
+from ._job import AbortSignal
+
+
+class Returned(NamedTuple):
+    """How a function ended. The error is a value, because raising `SystemExit` on the I/O thread would end it."""
+
+    value: Any = None
+    error: BaseException | None = None
+
+
+class ThreadRunner:
+    """A pool of daemon threads. Unlike those of an executor, a thread that hangs cannot keep the process alive."""
+
+    def __init__(self) -> None:
+        self._calls: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
+        self._thread_count = 0
+        self._busy_count = 0
+
+    def start(self, function: Callable[[], Any], signal: AbortSignal | None = None) -> asyncio.Future[Returned]:
+        ended: asyncio.Future[Returned] = asyncio.Future()
+        context = contextvars.copy_context()
+
+        def run() -> None:
+            try:
+                returned = Returned(context.run(function))
+                if inspect.iscoroutine(returned.value):
+                    returned.value.close()
+                    raise StopWorkerError("Worker cannot run an async function. Use AsyncWorker")
+            except BaseException as error:
+                returned = Returned(error=error)
+            ended.get_loop().call_soon_threadsafe(finish, returned)
+
+        def finish(returned: Returned) -> None:
+            self._busy_count -= 1
+            ended.set_result(returned)
+
+        if self._busy_count == self._thread_count:
+            threading.Thread(target=self._serve, name="naru-handler", daemon=True).start()
+            self._thread_count += 1
+        self._busy_count += 1
+        self._calls.put(run)
+        return ended
+
+    def _serve(self) -> None:
+        for run in iter(self._calls.get, None):
+            run()
+            del run  # An idle thread must not keep its last job in memory.
+
+    def close(self) -> None:
+        for _ in range(self._thread_count):
+            self._calls.put(None)
+
+
+class TaskRunner:
+    """Runs each function in a task, and cancels the task when its signal aborts."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        # Belongs to the application's thread.
+        self._tasks: dict[asyncio.Future[Returned], asyncio.Task[Returned]] = {}
+
+    def start(self, function: Callable[[], Any], signal: AbortSignal | None = None) -> asyncio.Future[Returned]:
+        ended: asyncio.Future[Returned] = asyncio.Future()
+
+        async def run() -> Returned:
+            try:
+                value = function()
+                return Returned(await value if inspect.isawaitable(value) else value)
+            except BaseException as error:
+                return Returned(error=error)
+
+        def begin() -> None:
+            self._tasks[ended] = self._loop.create_task(run())
+            self._tasks[ended].add_done_callback(finish)
+
+        def finish(task: asyncio.Task[Returned]) -> None:
+            del self._tasks[ended]
+            returned = Returned(error=asyncio.CancelledError()) if task.cancelled() else task.result()
+            ended.get_loop().call_soon_threadsafe(ended.set_result, returned)
+
+        def cancel() -> None:
+            with contextlib.suppress(RuntimeError):  # The application has closed its loop.
+                self._loop.call_soon_threadsafe(lambda: ended in self._tasks and self._tasks[ended].cancel())
+
+        self._loop.call_soon_threadsafe(begin)
+        if signal is not None:
+            signal._on_abort = cancel
+        return ended
+
+    def close(self) -> None:
+        """The application owns the loop."""

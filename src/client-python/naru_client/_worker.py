@@ -1,0 +1,313 @@
+"""The queue worker. It runs up to `concurrency` handlers at a time, and settles each job by the way its handler ends.
+
+One receive request is in flight at a time. Stopping does not abort it, because the broker may already have leased jobs
+to it, whose leases would expire and count as failed attempts. The worker releases those jobs instead.
+"""
+
+import asyncio
+import contextlib
+import inspect
+import logging
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future
+from contextvars import ContextVar
+from ssl import SSLContext
+from typing import Any
+
+from ._arguments import api_path, check_integer
+from ._brokers import Brokers, BrokerUrls, KeySource
+from ._errors import AbortReason, JobAbortedError, PostponeError, StopWorkerError, logger, warn
+from ._job import Job
+from ._queue_session import Lease, QueueSession, unstorable_result_error
+from ._records import ValueFormat, check_value_format, decode_record, encode_json
+from ._runners import Returned, TaskRunner, ThreadRunner
+from ._runtime import Runtime, awaitable, block_on, blocking, get_runtime, job_writes, run_until, spawn, submit
+from ._sigterm import on_sigterm
+
+# Stopping an idle worker takes up to this long.
+POLL_WAIT_MS = 1_000
+# How often a busy worker checks whether a job that must run alone is still in the queue.
+DRAIN_CHECK_S = 1
+# How long an interrupted handler may take to stop. After that, its job is settled although the handler still runs.
+INTERRUPT_GRACE_S = 2
+# How long the worker then keeps trying to settle its jobs.
+FINAL_SETTLE_S = 3
+RESULT_BYTES_MAX = 1024 * 1024 - 1024
+
+_current_worker: ContextVar[object] = ContextVar("naru_worker", default=None)
+
+
+class _Run:
+    """One job, from its delivery until it is settled and reported."""
+
+    def __init__(self, lease: Lease, job: Job) -> None:
+        self.lease = lease
+        self.job = job
+        # Resolves when the worker stops waiting for the handler.
+        self.abandoned: asyncio.Future[Any] = asyncio.Future()
+
+    def interrupt(self, reason: AbortReason) -> None:
+        self.job.signal._abort(reason)
+        asyncio.get_running_loop().call_later(INTERRUPT_GRACE_S, self.abandoned.cancel)
+
+    async def wait_for(self, future: asyncio.Future[Any]) -> None:
+        await asyncio.wait([future, self.abandoned], return_when=asyncio.FIRST_COMPLETED)
+
+
+class _Worker:
+    _handler: Callable[[Job], Any]
+    _runner: ThreadRunner | TaskRunner
+
+    def __init__(
+        self,
+        topic: str,
+        queue: str,
+        *,
+        brokers: BrokerUrls = None,
+        key: KeySource = None,
+        ssl: SSLContext | None = None,
+        concurrency: int = 1,
+        lease_ms: int | None = None,
+        extend_interval_ms: int | None = None,
+        timeout_ms: int | None = None,
+        name: str | None = None,
+        value_format: ValueFormat = "auto",
+        on_completed: Callable[[Any, Job], object] | None = None,
+        on_failed: Callable[[BaseException, Job], object] | None = None,
+    ) -> None:
+        check_integer("concurrency", concurrency, most=1_000)
+        check_integer("lease_ms", lease_ms, least=1_000, most=43_200_000)
+        check_integer("extend_interval_ms", extend_interval_ms, least=100)
+        check_integer("timeout_ms", timeout_ms)
+        path = api_path("topics", topic, "queues", queue)
+        self._session = QueueSession(Brokers(brokers, key, ssl), path, name, lease_ms, extend_interval_ms)
+        self._topic = topic
+        self._queue = queue
+        self._concurrency = concurrency
+        self._timeout_ms = timeout_ms
+        self._value_format = check_value_format(value_format)
+        self._on_completed = on_completed
+        self._on_failed = on_failed or _log_failure
+        self._runs: dict[_Run, asyncio.Task[None]] = {}
+        # Set by `run`. It differs from the current runtime in a forked child.
+        self._runtime: Runtime | None = None
+        self._abandoning = asyncio.Event()
+        self._ended = asyncio.Event()
+        # The first error that stopped the worker.
+        self._failure: BaseException | None = None
+
+    def stop(self, *, timeout_ms: int | None = None) -> None:
+        """Stops receiving jobs. It returns at once, and any thread or signal handler can call it.
+
+        After `timeout_ms`, the running jobs are aborted, and return to the queue without a counted attempt.
+        """
+        check_integer("timeout_ms", timeout_ms, least=0)
+        (self._runtime or get_runtime()).loop.call_soon_threadsafe(self._stop, timeout_ms)
+
+    async def _close(self, *, timeout_ms: int | None = None) -> None:
+        """Calls `stop`, and waits until the running jobs are settled. A call from a handler does not wait."""
+        self.stop(timeout_ms=timeout_ms)
+        if self._runtime is get_runtime() and _current_worker.get() is not self:
+            await self._ended.wait()
+
+    def _stop(self, timeout_ms: int | None = None) -> None:
+        self._session.stopping.set()
+        self._session.changed.set()
+        loop = asyncio.get_running_loop()
+        if timeout_ms == 0:
+            for run in self._runs:
+                run.interrupt("closed")
+            loop.call_later(INTERRUPT_GRACE_S + FINAL_SETTLE_S, self._abandoning.set)
+        elif timeout_ms is not None:
+            loop.call_later(timeout_ms / 1000, self._stop, 0)
+
+    def _fail(self, error: BaseException) -> None:
+        self._failure = self._failure or error
+        self._stop()
+
+    def _start(self, handler: Callable[[Job], Any], runner: ThreadRunner | TaskRunner) -> Future[None]:
+        if self._runtime is not None:
+            raise RuntimeError("run() can be called only once for each worker")
+        # Calling a generator function runs none of its code, so its jobs would be acknowledged without any work.
+        if not callable(handler) or inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+            raise TypeError("The handler must be a function that takes a job, and cannot be a generator")
+        with contextlib.suppress(ValueError):  # Some built-in functions have no signature.
+            inspect.signature(handler, follow_wrapped=False).bind("job")
+        self._runtime, self._handler, self._runner = get_runtime(), handler, runner
+        return submit(self._serve())
+
+    async def _serve(self) -> None:
+        _current_worker.set(self)
+        try:
+            await run_until(self._abandoning, self._work())
+            if count := len(self._session.leases):
+                warn("close-incomplete", f"The worker could not settle {count} jobs, so they may be delivered again")
+        finally:
+            for task in self._runs.values():
+                task.cancel()
+            self._session.close()
+            self._runner.close()
+            self._ended.set()
+
+    async def _work(self) -> None:
+        try:
+            await self._receive_jobs()
+        except Exception as error:
+            self._fail(error)
+        await self._wait_until_idle()
+
+    async def _receive_jobs(self) -> None:
+        session = self._session
+        while not session.stopping.is_set():
+            free_slots = self._concurrency - len(self._runs)
+            if free_slots < 0 or (free_slots == 0 and not session.has_waiting_acks):
+                session.changed.clear()
+                await session.changed.wait()
+                continue
+            leases = await session.receive(free_slots, POLL_WAIT_MS)
+            is_exclusive = any(lease.is_exclusive for lease in leases)
+            if session.stopping.is_set():
+                await session.release(leases)
+            elif is_exclusive and len(session.leases) > 1:
+                # An idle worker can run the job. Until one does, the queue offers it first, so this worker drains.
+                await session.release(leases)
+                await self._wait_until_idle(DRAIN_CHECK_S)
+            else:
+                for lease in leases:
+                    self._start_job(lease)
+                if is_exclusive:
+                    await self._wait_until_idle()
+
+    async def _wait_until_idle(self, timeout_s: float | None = None) -> None:
+        self._session.flush_acks()
+        if self._runs:
+            await asyncio.wait(self._runs.values(), timeout=timeout_s)
+
+    def _start_job(self, lease: Lease) -> None:
+        record = decode_record(lease.record, self._topic, self._value_format)
+        run = _Run(lease, Job(**vars(record), queue=self._queue, attempt=lease.record["attempt"], signal=lease.signal))
+        self._runs[run] = spawn(self._process(run))
+
+    async def _process(self, run: _Run) -> None:
+        try:
+            await self._settle(run, await self._run_handler(run))
+        except Exception as error:
+            self._fail(error)
+        finally:
+            self._session.forget(run.lease)
+            del self._runs[run]
+            self._session.changed.set()
+
+    async def _run_handler(self, run: _Run) -> Returned:
+        """Waits for the handler and its writes, so that the next job of the key cannot overtake either."""
+        writes: set[asyncio.Future[Any]] = set()
+        job_writes.set(writes)
+        signal = run.job.signal
+
+        def handle() -> Any:
+            signal.raise_if_aborted()
+            return self._handler(run.job)
+
+        ended = self._runner.start(handle, signal)
+        timer = None
+        if self._timeout_ms is not None:
+            timer = asyncio.get_running_loop().call_later(self._timeout_ms / 1000, run.interrupt, "timeout")
+        await run.wait_for(ended)
+        while writes and not run.abandoned.done():
+            await run.wait_for(writes.pop())
+        if timer is not None:
+            timer.cancel()
+        # An aborted handler may return without having finished its work.
+        return ended.result() if signal.reason is None else Returned(error=JobAbortedError(signal.reason))
+
+    async def _settle(self, run: _Run, returned: Returned) -> None:
+        session, lease, error = self._session, run.lease, returned.error
+        reason = run.job.signal.reason
+        if error is None:
+            error = await self._acknowledge(lease, returned.value)
+            if error is None and self._on_completed is not None:
+                await self._report(self._on_completed, returned.value, run.job)
+        elif isinstance(error, PostponeError):
+            error = await session.postpone(lease, error)
+        elif isinstance(error, StopWorkerError | KeyboardInterrupt):
+            self._fail(error)
+            return await session.release([lease])
+        elif reason == "closed":
+            return await session.release([lease])
+        elif reason in ("cancelled", "lease-lost"):
+            # A handler that is still running keeps its key until the lease ends.
+            if not run.abandoned.done():
+                await session.release([lease])
+        else:
+            await session.nack(lease, error)
+        if error is not None:
+            await self._report(self._on_failed, error, run.job)
+
+    async def _acknowledge(self, lease: Lease, value: Any) -> Exception | None:
+        try:
+            result = encode_json(value) if lease.stores_result and value is not None else None
+            if len(result or b"") > RESULT_BYTES_MAX:
+                raise ValueError(f"its JSON is larger than {RESULT_BYTES_MAX} bytes")
+        except (TypeError, ValueError, RecursionError) as cause:
+            error = unstorable_result_error(cause)
+            await self._session.nack(lease, error)
+            return error
+        return await self._session.ack(lease, result)
+
+    async def _report(self, callback: Callable[[Any, Job], object], subject: Any, job: Job) -> None:
+        returned = await asyncio.shield(self._runner.start(lambda: callback(subject, job)))
+        if returned.error is not None:
+            self._fail(returned.error)
+
+
+def _log_failure(error: BaseException, job: Job) -> None:
+    subject = f"Attempt {job.attempt} of the job at {job.topic}/{job.partition}:{job.offset}"
+    if isinstance(error, JobAbortedError):
+        level = logging.INFO if error.reason == "cancelled" else logging.WARNING
+        logger.log(level, "%s ended: %s", subject, error, extra={"code": error.reason})
+    else:
+        logger.error("%s failed", subject, exc_info=error, extra={"code": "job-failed"})
+
+
+class Worker(_Worker):
+    """Processes the jobs of a queue at least once, each in a thread."""
+
+    close = blocking(_Worker._close)
+
+    def run(self, handler: Callable[[Job], Any]) -> None:
+        """Calls `handler` for each job, until the worker is stopped or meets a permanent error.
+
+        SIGTERM lets the running jobs finish. Ctrl-C aborts them and returns them to the queue.
+        """
+        with on_sigterm(self.stop):
+            serving = self._start(handler, ThreadRunner())
+            try:
+                block_on(serving)
+            except BaseException:
+                self.stop(timeout_ms=0)
+                block_on(serving)
+                raise
+        if self._failure is not None:
+            raise self._failure
+
+
+class AsyncWorker(_Worker):
+    """The `Worker` for asyncio. Each job has a task, which is cancelled when the job's signal aborts."""
+
+    close = awaitable(_Worker._close)
+
+    async def run(self, handler: Callable[[Job], Awaitable[Any]]) -> None:
+        """Awaits `handler` for each job, until the worker is stopped or meets a permanent error.
+
+        SIGTERM lets the running jobs finish. Cancelling this call aborts them and returns them to the queue.
+        """
+        with on_sigterm(self.stop):
+            serving = asyncio.wrap_future(self._start(handler, TaskRunner()))
+            try:
+                await asyncio.shield(serving)
+            except asyncio.CancelledError:
+                self.stop(timeout_ms=0)
+                await asyncio.shield(serving)
+                raise
+        if self._failure is not None:
+            raise self._failure
