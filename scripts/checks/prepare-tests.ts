@@ -3,6 +3,7 @@
 
 import { S3Server } from '../../test/e2e/archive/s3-server.ts'
 import { isAvailable } from '../../test/support/host.ts'
+import { PYTHON } from '../../test/support/python.ts'
 import { releasedBinary } from '../../test/support/released.ts'
 import { RELEASES } from '../../test/support/releases.ts'
 
@@ -11,7 +12,7 @@ async function buildReleases(): Promise<void> {
   for (const { commit } of [...RELEASES.slice(0, 2), ...RELEASES.slice(-1)]) await releasedBinary(commit)
 }
 
-const tasks: Promise<void>[] = []
+const tasks: Promise<unknown>[] = []
 if (isAvailable('git history')) tasks.push(buildReleases())
-if (isAvailable('python venv')) tasks.push(S3Server.install())
+if (isAvailable('python venv')) tasks.push(S3Server.install(), Bun.$`${PYTHON} --version`)
 await Promise.all(tasks)

@@ -69,7 +69,7 @@ export function usesVirtualHost(file: string): boolean {
 }
 
 export function needsExecutable(file: string): boolean {
-  return /^test\/(client|compat|conformance|e2e)\//.test(file)
+  return /^test\/(client|client-python|compat|conformance|e2e)\//.test(file)
 }
 
 /**

@@ -85,6 +85,11 @@ const STATIC: readonly Step[] = [
   ...TYPES,
   { name: 'lint', command: [tool('oxlint'), '--type-aware'] },
   { name: 'format', command: [join(ROOT, 'scripts/format'), '--check'] },
+  {
+    name: 'lint, format and types of the Python client',
+    command: [join(ROOT, 'scripts/python'), '--check'],
+    requires: ['python venv'],
+  },
   { name: 'layers', command: script('checks/layers.ts') },
   { name: 'unused code', command: [tool('knip')] },
   { name: 'OpenAPI and AsyncAPI documents are up to date', command: script('generators/openapi.ts', '--check') },

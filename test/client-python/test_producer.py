@@ -1,0 +1,220 @@
+"""The promises of the guide for the producer, and for the retries that all classes share."""
+
+import asyncio
+import pickle
+import socket
+import time
+
+import pytest
+from naru_client import Admin, AsyncProducer, Consumer, NaruError, Producer, ProducerRecord, Worker
+from stage import WAIT_S, in_thread, until
+
+
+def failure_of(function, *args, **kwargs):
+    with pytest.raises(NaruError) as raised:
+        function(*args, **kwargs)
+    return raised.value.code, raised.value.outcome
+
+
+async def queue_behind_held_send(stage, proxy, values):
+    """Holds the send of the first value at the proxy, and returns once the others wait behind it."""
+    producer = stage.producer(AsyncProducer, brokers=proxy.url)
+    arrived, resume = proxy.hold("/records")
+    sends = [asyncio.create_task(producer.send(stage.topic, values[0]))]
+    await asyncio.to_thread(arrived.wait, WAIT_S)
+    sends += [asyncio.create_task(producer.send(stage.topic, value)) for value in values[1:]]
+    await asyncio.sleep(0)
+    assert stage.stored() == []
+    return producer, sends, resume
+
+
+def test_send_batch_returns_the_position_of_each_record(stage):
+    stage.create_topic(partitions=3)
+    sent = stage.produce(range(5_500))
+    values = {(one.partition, one.offset): one.value for one in stage.reader(follow=False)}
+    assert [values[at.partition, at.offset] for at in sent] == list(range(5_500))
+
+
+def test_concurrent_sends_share_a_request_and_close_stores_them_in_order(stage, proxy):
+    async def main():
+        producer, sends, resume = await queue_behind_held_send(stage, proxy, range(200))
+        resume.set()
+        await producer.close()
+        assert stage.stored() == list(range(200))
+        assert [sent.offset for sent in await asyncio.gather(*sends)] == list(range(200))
+        with pytest.raises(NaruError, match="closed"):
+            await producer.send(stage.topic, 1)
+
+    stage.create_topic()
+    asyncio.run(main())
+    assert len(proxy.paths) < 20
+
+
+def test_a_record_that_the_broker_rejects_fails_alone(stage, proxy):
+    async def main():
+        _, sends, resume = await queue_behind_held_send(stage, proxy, [0, 1, "x" * 5_000, 2, 3])
+        resume.set()
+        return await asyncio.gather(*sends, return_exceptions=True)
+
+    stage.create_topic(recordBytesMax=2_000)
+    assert [getattr(one, "code", None) for one in asyncio.run(main())] == [None, None, "record-too-large", None, None]
+    assert stage.stored() == [0, 1, 2, 3]
+
+
+def test_a_cancelled_send_is_dropped_unless_it_is_in_flight_and_spares_the_others(stage, proxy):
+    async def main():
+        _, sends, resume = await queue_behind_held_send(stage, proxy, range(3))
+        sends[0].cancel()
+        sends[1].cancel()
+        await asyncio.wait(sends[:2])
+        assert stage.stored() == []
+        resume.set()
+        await asyncio.wait_for(sends[2], WAIT_S)
+
+    stage.create_topic()
+    asyncio.run(main())
+    assert stage.stored() == [0, 2]
+
+
+@pytest.mark.parametrize("value", [{1}, float("nan"), "\ud800", {"nested": b""}], ids=ascii)
+def test_a_value_without_a_json_form_fails_its_batch_before_anything_is_sent(stage, proxy, value):
+    records = [ProducerRecord(1), ProducerRecord(value)]
+    assert failure_of(Producer(brokers=proxy.url).send_batch, stage.topic, records) == ("invalid-record", "none")
+    assert proxy.paths == []
+
+
+def test_a_batch_stops_at_its_first_failure_and_reports_a_partial_outcome(stage):
+    stage.create_topic()
+    assert failure_of(stage.produce, [0, "x" * 2**21, 2], key="k") == ("record-too-large", "partial")
+    assert stage.stored() == [0]
+
+
+def test_records_are_stored_once_although_a_response_is_lost(stage, proxy):
+    stage.create_topic(partitions=3)
+    producer = stage.producer(brokers=proxy.url)
+    proxy.once("/records", lambda: "lose")
+    assert not any(sent.duplicate for sent in producer.send_batch(stage.topic, map(ProducerRecord, range(9))))
+    first, again = (producer.send(stage.topic, 9, idempotency_key="nine") for _ in range(2))
+    assert (again.duplicate, again.offset) == (True, first.offset)
+    assert sorted(stage.stored()) == list(range(10))
+
+
+def test_a_rejected_retry_has_an_unknown_outcome(stage, proxy):
+    proxy.once("/records", lambda: "lose")
+    assert failure_of(Producer(brokers=proxy.url, key=stage.key("read")).send, stage.topic) == (
+        "not-allowed",
+        "unknown",
+    )
+
+
+def test_a_delayed_record_is_delivered_once_unless_it_is_cancelled(stage, proxy):
+    stage.create_topic()
+    producer = stage.producer(brokers=proxy.url)
+    proxy.once("/records", lambda: "lose")
+    producer.cancel(stage.topic, producer.schedule(stage.topic, "cancelled", delay_ms=600_000).id)
+    assert stage.admin.request("GET", f"/v1/topics/{stage.topic}/scheduled")["scheduled"] == []
+    proxy.once("/records", lambda: proxy.once("/records", lambda: until(stage.stored)) or "lose")
+    producer.schedule(stage.topic, b"\xff", delay_ms=1)
+    assert stage.stored() == [b"\xff"]
+
+
+def test_a_cancellation_does_not_overtake_the_delayed_record(stage, proxy):
+    stage.create_topic()
+    producer = stage.producer(brokers=proxy.url)
+    arrived, resume = proxy.hold("/records")
+    in_thread(lambda: producer.schedule(stage.topic, 1, delay_ms=600_000, schedule_id="one"))
+    arrived.wait(WAIT_S)
+    cancelling = in_thread(producer.cancel, stage.topic, "one")
+    time.sleep(0.3)
+    assert proxy.count("/scheduled") == 0
+    resume.set()
+    cancelling.result(WAIT_S)
+
+
+def test_a_send_fails_over_to_the_next_broker(stage, proxy, closed_url):
+    stage.create_topic()
+    assert stage.producer(brokers=[closed_url, proxy.url]).send(stage.topic).offset == 0
+
+
+@pytest.mark.nightly
+def test_a_send_abandons_a_hung_broker(stage, proxy):
+    stage.create_topic()
+    with socket.create_server(("127.0.0.1", 0)) as hung:
+        brokers = [f"http://127.0.0.1:{hung.getsockname()[1]}", proxy.url]
+        assert stage.producer(brokers=brokers, delivery_timeout_ms=15_000).send(stage.topic).offset == 0
+
+
+@pytest.mark.nightly
+def test_an_outage_causes_one_warning_and_each_send_waits_for_its_own_deadline(stage, closed_url):
+    producer = Producer(brokers=closed_url, delivery_timeout_ms=5_000)
+
+    def send_after(seconds):
+        time.sleep(seconds)
+        started = time.monotonic()
+        return failure_of(producer.send, stage.topic), time.monotonic() - started >= 5
+
+    for send in [in_thread(send_after, seconds) for seconds in range(3)]:
+        assert send.result(WAIT_S) == (("delivery-timeout", "none"), True)
+    assert sum(closed_url in message for message in stage.warnings("unreachable")) == 1
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("unit", [b"\xff\x00", b"\x01\x02", "é"])
+def test_a_record_of_10_mib_reaches_every_kind_of_reader(stage, unit):
+    stage.create_topic(recordBytesMax=10 * 2**20)
+    stage.admin.request("PUT", stage.queue_path, {})
+    values = [unit * (5 * 2**20 - 100)] * 2
+    stage.produce(values, key="k")
+    options = {"value_format": "bytes" if isinstance(unit, bytes) else "auto"}
+    stored = [record.value for record in stage.reader(follow=False, **options)]
+    ann = stage.work(concurrency=2, **options)
+    until(lambda: len(ann.values) == 2)
+    with stage.member(**options) as member:
+        assert all([stored == values, ann.values == values, next(iter(member)).value == values[0]])
+
+
+def test_a_generic_post_is_not_repeated_after_a_lost_response(stage, proxy):
+    stage.create_topic()
+    proxy.once("/records", lambda: "lose")
+    request = ("POST", f"/v1/topics/{stage.topic}/records", b"\xff")
+    assert failure_of(Admin(brokers=proxy.url).request, *request) == ("unreachable", "unknown")
+    until(lambda: stage.stored() == [b"\xff"])
+
+
+def test_a_replaced_key_is_used_without_a_restart(stage, monkeypatch, tmp_path):
+    stage.create_topic()
+    keys = ["naru_wrong"]
+    Producer(key=lambda: keys.pop() if keys else stage.key("write")).send(stage.topic)
+    file = tmp_path / "key"
+    file.write_text("naru_wrong\n")
+    monkeypatch.setenv("NARU_KEY_FILE", str(file))
+    producer = Producer()
+    assert failure_of(producer.send, stage.topic) == ("token-invalid", "none")
+    file.write_text(stage.key("write") + "\n")
+    assert producer.send(stage.topic).offset == 1
+
+
+def test_an_error_can_cross_to_another_process():
+    error = NaruError("busy", "Busy", "unknown", True, {"status": 503})
+    assert vars(pickle.loads(pickle.dumps(error))) == vars(error)
+
+
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        (lambda: Producer(brokers="localhost:7070"), "brokers"),
+        (lambda: Producer().send(".."), "name"),
+        (lambda: Producer().schedule("t"), "delay_ms"),
+        (lambda: Producer().send_batch("t", [1]), "ProducerRecord"),
+        (lambda: Consumer("t", record_keys=[]), "record_keys"),
+        (lambda: Consumer("t", group="g", record_keys=["k"]), "record_keys"),
+        (lambda: Admin().create_ticket("t", keys=[]), "keys"),
+        (lambda: Admin().request("GET", "v1/topics"), "path"),
+        (lambda: Worker("t", "q", lease_ms=30), "lease_ms"),
+        (lambda: Worker("t", "q").run(lambda job: (yield)), "generator"),
+        (lambda: Worker("t", "q").run(lambda job, signal: None), "signal"),
+    ],
+)
+def test_an_invalid_argument_is_named(call, message):
+    with pytest.raises((TypeError, ValueError), match=message):
+        call()

@@ -1,0 +1,316 @@
+"""The promises of the guide for both kinds of worker."""
+
+import asyncio
+import threading
+import time
+
+import pytest
+from naru_client import (
+    AsyncProducer,
+    AsyncWorker,
+    JobResult,
+    KeyStore,
+    NonRetryableError,
+    PostponeError,
+    RetryAfterError,
+    StopWorkerError,
+    Worker,
+)
+from stage import WAIT_S, in_thread, until
+
+HOUR_MS = 3_600_000
+each_kind = pytest.mark.parametrize("kind", [Worker, AsyncWorker])
+
+
+def fail(error):
+    raise error
+
+
+def lease_one(stage):
+    """Leases a job. The returned function lets the lease expire, as if its worker had crashed."""
+    (record,) = stage.admin.request("POST", f"{stage.queue_path}/receive?wait=30s")["records"]
+
+    def expire():
+        stage.admin.request("POST", f"{stage.queue_path}/extend", {"receipts": [record["receipt"]], "leaseMs": 1_000})
+        until(lambda: stage.counts("failed") == [1])
+
+    return expire
+
+
+def test_workers_share_a_queue_and_stay_within_their_concurrency(stage):
+    stage.create_queue(200, partitions=3)
+    running, sizes, is_full = set(), [], threading.Event()
+
+    def handle(job):
+        running.add(job.value)
+        sizes.append(len(running))
+        is_full.wait(WAIT_S)
+        time.sleep(job.value % 5 / 500)
+        running.remove(job.value)
+
+    ann = stage.work(handle, concurrency=4)
+    until(lambda: len(sizes) >= 4)
+    is_full.set()
+    bob = stage.work(lambda job: asyncio.sleep(0), AsyncWorker)
+    until(lambda: len(ann.values + bob.values) >= 200)
+    assert (sorted(ann.values + bob.values), max(sizes), ann.failures + bob.failures) == (list(range(200)), 4, [])
+
+
+@each_kind
+def test_the_end_of_the_handler_decides_how_a_job_is_settled(stage, kind):
+    stage.create_queue(7, attemptsMax=2)
+    errors = {
+        1: NonRetryableError("no such user"),
+        2: RetryAfterError("throttled", 100 * HOUR_MS),
+        3: ValueError("half \ud800"),
+        4: PostponeError(float("inf")),
+        5: SystemExit(3),
+        6: asyncio.CancelledError(),
+    }
+    ann = stage.work(lambda job: job.value and fail(errors[job.value]), kind, concurrency=4)
+    until(lambda: len(ann.failures) == 8)
+    ann.close()
+    dead = [(job["attempts"], job["reason"]) for job in stage.jobs("dead")]
+    assert dead == [(1, "no such user"), (2, "ValueError: half ?"), (2, "SystemExit: 3"), (2, "CancelledError")]
+    waiting = [(job["attempts"], round((job["until"] - time.time() * 1000) / HOUR_MS)) for job in stage.jobs("waiting")]
+    assert (ann.values, waiting) == ([0], [(1, 100), (0, 720)])
+
+
+@pytest.mark.parametrize("handler", [lambda job: fail(StopWorkerError()), lambda job: asyncio.sleep(0)])
+def test_a_broken_worker_stops_and_returns_its_job_without_a_counted_attempt(stage, handler):
+    stage.create_queue(3, attemptsMax=1)
+    assert isinstance(stage.work(handler).done.exception(WAIT_S), StopWorkerError)
+    assert stage.counts("completed", "failed", "leased") == [0, 0, 0]
+
+
+def test_a_result_is_stored_and_one_that_cannot_be_kills_only_its_own_job(stage):
+    stage.create_topic(topic=stage.output, keyIndex="on", recordBytesMax=2_000)
+    stage.create_queue(results=stage.output)
+    values = [{"width": 640}, None, {1}, "x" * 5_000, "x" * 2**21]
+    stage.produce([0], headers={"job-id": "a/b"})
+    jobs = ["a/b", *stage.produce(range(1, 5))]
+    store = KeyStore(stage.output, key=stage.key("read"))
+    assert store.wait_for_result(stage.topic, stage.group, "a/b", wait_ms=10) is None
+    stage.work(lambda job: values[job.value], AsyncWorker, concurrency=5)
+    results = [store.wait_for_result(stage.topic, stage.group, job) for job in jobs]
+    assert results[:2] == [JobResult("completed", value) for value in values[:2]]
+    assert {(one.attempts, one.reason.split(":")[0]) for one in results[2:]} == {(1, "the result cannot be stored")}
+    assert stage.admin.find_job(stage.topic, stage.group, "a/b")["result"]["value"] == values[0]
+
+
+def test_a_job_is_acknowledged_although_its_queue_has_stopped_storing_results(stage):
+    stage.create_queue(1, results=stage.output)
+    ann = stage.work(lambda job: stage.admin.request("PUT", stage.queue_path, {"results": None}))
+    until(lambda: ann.values or ann.failures)
+    assert ann.values == [0]
+
+
+@pytest.mark.parametrize("fault", ["lose", "refuse"])
+def test_a_failed_acknowledgement_is_repeated(stage, proxy, fault):
+    stage.create_queue(1)
+    ann = stage.work(lambda job: proxy.once("/receive", lambda: fault), brokers=proxy.url)
+    until(lambda: ann.values or ann.failures)
+    assert (ann.values, stage.counts("completed")) == ([0], [1])
+
+
+def test_a_job_that_exceeds_its_timeout_fails_whether_its_handler_returns_or_hangs(stage):
+    stage.create_queue(2, attemptsMax=1)
+    ann = stage.work(lambda job: job.signal.wait() if job.value else threading.Event().wait(), timeout_ms=50)
+    until(lambda: len(ann.failures) == 2)
+    assert (ann.values, [error.reason for error in ann.failures], stage.counts("dead")) == ([], ["timeout"] * 2, [2])
+
+
+@each_kind
+def test_a_lease_is_extended_while_the_handler_blocks(stage, proxy, kind):
+    stage.create_queue(1)
+    ann = stage.work(
+        lambda _: until(lambda: proxy.count("/extend") > 1), kind, brokers=proxy.url, extend_interval_ms=100
+    )
+    until(lambda: ann.values)
+
+
+@pytest.mark.nightly
+def test_a_job_that_outlasts_its_lease_runs_once_beside_many_long_polls(stage):
+    stage.create_queue(1, leaseMs=3_000, results=stage.output)
+    store = KeyStore(stage.output)
+
+    def handle(job):
+        for wait in [in_thread(lambda: store.get("absent", wait_ms=7_000)) for _ in range(120)]:
+            wait.result()
+
+    ann = stage.work(handle)
+    until(lambda: ann.values or ann.failures)
+    assert (ann.values, ann.failures) == ([0], [])
+
+
+@pytest.mark.nightly
+def test_a_job_is_aborted_if_its_lease_cannot_be_extended(stage, proxy):
+    stage.create_queue(1, leaseMs=1_000)
+    proxy.fault = lambda path: "refuse" if "/extend" in path else None
+    ann = stage.work(lambda job: job.signal.wait(), brokers=proxy.url)
+    until(lambda: ann.failures)
+    assert (ann.values, ann.failures[0].reason) == ([], "lease-lost")
+
+
+@each_kind
+def test_a_cancelled_handler_ends_before_the_next_job_of_its_key_starts(stage, kind):
+    stage.create_queue(order="key")
+    stage.produce(["first"], key="k", headers={"job-id": "one"})
+    stage.produce(["second"], key="k")
+    events = []
+
+    def handle(job):
+        events.append(job.value)
+        if job.value == "first":
+            job.signal.wait()
+            time.sleep(2.5)
+            events.append(job.signal.reason)
+
+    async def handle_async(job):
+        events.append(job.value)
+        if job.value == "first":
+            try:
+                await asyncio.Future()
+            finally:
+                await asyncio.sleep(0.5)
+                events.append(job.signal.reason)
+
+    ann = stage.work(handle if kind is Worker else handle_async, kind, concurrency=2, extend_interval_ms=100)
+    until(lambda: events)
+    assert [stage.admin.cancel_job(stage.topic, stage.group, id) for id in ("other", "one")] == [False, True]
+    until(lambda: ann.values and ann.failures)
+    assert (events, ann.values) == (["first", "cancelled", "second"], ["second"])
+
+
+def test_a_cancelled_handler_that_outlasts_its_worker_keeps_its_key(stage):
+    stage.create_queue(order="key")
+    first, _ = stage.produce(range(2), key="k")
+    jobs = []
+    ann = stage.work(lambda job: (jobs.append(job), threading.Event().wait()), extend_interval_ms=100)
+    until(lambda: jobs)
+    stage.admin.cancel_job(stage.topic, stage.group, first)
+    jobs[0].signal.wait(WAIT_S)
+    ann.close(timeout_ms=0)
+    assert stage.admin.request("POST", f"{stage.queue_path}/receive")["records"] == []
+
+
+def test_the_last_send_of_a_cancelled_handler_is_stored_before_its_successor_starts(stage, proxy):
+    stage.create_queue(order="key")
+    stage.create_topic(topic=stage.output)
+    first, _ = stage.produce(range(2), key="k")
+    arrived, resume = proxy.hold("/records")
+    jobs = []
+
+    async def handle(job):
+        jobs.append(job)
+        await stage.producer(AsyncProducer, brokers=proxy.url).send(stage.output, job.value)
+
+    ann = stage.work(handle, AsyncWorker, extend_interval_ms=100)
+    arrived.wait(WAIT_S)
+    stage.admin.cancel_job(stage.topic, stage.group, first)
+    jobs[0].signal.wait(WAIT_S)
+    time.sleep(0.5)
+    resume.set()
+    until(lambda: ann.values)
+    assert stage.stored(stage.output) == [0, 1]
+
+
+@pytest.mark.parametrize("concurrency", [1, 2])
+def test_a_job_that_is_cancelled_just_before_its_acknowledgement_is_reported(stage, concurrency):
+    stage.create_queue(1)
+    ann = stage.work(lambda job: stage.admin.cancel_job(stage.topic, stage.group, job), concurrency=concurrency)
+    until(lambda: ann.values or ann.failures)
+    assert [error.reason for error in ann.failures] == ["cancelled"]
+
+
+def test_a_worker_stops_if_a_callback_fails(stage):
+    stage.create_queue(10)
+    assert isinstance(stage.work(on_completed=lambda *_: 1 / 0).done.exception(WAIT_S), ZeroDivisionError)
+    assert stage.counts("leased") == [0]
+
+
+@pytest.mark.nightly
+def test_close_with_a_deadline_returns_the_running_jobs_without_a_counted_attempt(stage):
+    stage.create_queue(2, attemptsMax=1)
+    started = threading.Barrier(3)
+    ann = stage.work(
+        lambda job: (started.wait(), (job.signal if job.value else threading.Event()).wait()), concurrency=2
+    )
+    started.wait(WAIT_S)
+    ann.worker.close(timeout_ms=10)
+    assert [job["attempts"] for job in stage.jobs("ready")] == [0, 0]
+
+
+@pytest.mark.nightly
+def test_close_with_a_deadline_ends_during_an_outage_and_warns(stage, proxy):
+    stage.create_queue(1)
+    ann = stage.work(lambda job: setattr(proxy, "fault", lambda _: "refuse"), brokers=proxy.url)
+    until(lambda: proxy.count("/ack"))
+    ann.close(timeout_ms=0)
+    assert stage.warnings("close-incomplete")
+
+
+def test_a_job_that_arrives_after_stop_is_released(stage, proxy):
+    stage.create_queue(1)
+    arrived, resume = proxy.hold("/receive")
+    ann = stage.work(brokers=proxy.url)
+    arrived.wait(WAIT_S)
+    ann.worker.stop()
+    resume.set()
+    ann.done.result(WAIT_S)
+    assert stage.counts("completed", "failed", "leased") == [0, 0, 0]
+
+
+@each_kind
+def test_a_handler_can_close_its_worker_and_its_job_is_acknowledged(stage, kind):
+    stage.create_queue()
+    ann = stage.work(lambda job: ann.worker.close(), kind)
+    stage.produce(range(5))
+    ann.done.result(WAIT_S)
+    assert (ann.values, stage.counts("leased")) == ([0], [0])
+
+
+@pytest.mark.parametrize("lease_ms", [None, 5_000])
+def test_run_fails_without_the_topic_the_queue_or_the_permission(stage, lease_ms):
+    def code_of(**options):
+        return stage.work(lease_ms=lease_ms, **options).done.exception(WAIT_S).code
+
+    assert code_of() == "unknown-topic"
+    stage.create_topic()
+    assert [code_of(), code_of(key=stage.key("write"))] == ["unknown-queue", "not-allowed"]
+
+
+@pytest.mark.nightly
+def test_a_busy_worker_leaves_an_isolated_job_to_an_idle_one_and_then_continues(stage):
+    stage.create_queue(2, attemptsMax=2)
+    expire = lease_one(stage)
+    ann = stage.work(lambda job: job.value == 1 and job.signal.wait(), concurrency=10)
+    until(lambda: stage.counts("leased") == [2])
+    expire()
+    time.sleep(1)
+    bob = stage.work()
+    until(lambda: bob.values)
+    bob.close()
+    stage.produce([2])
+    until(lambda: ann.values)
+    assert (bob.values, ann.values) == ([0], [2])
+
+
+@pytest.mark.nightly
+def test_the_only_worker_runs_an_isolated_job_alone_although_jobs_keep_coming(stage):
+    stage.create_queue(1, partitions=4, attemptsMax=2)
+    expire = lease_one(stage)
+    stage.produce(range(1, 2_000))
+    running, seen = set(), []
+
+    def handle(job):
+        running.add(job.value)
+        seen.append(set(running))
+        time.sleep(1.5 + job.value % 5 * 0.3)
+        running.remove(job.value)
+
+    ann = stage.work(handle, concurrency=5)
+    until(lambda: running)
+    expire()
+    until(lambda: 0 in ann.values)
+    assert [values for values in seen if 0 in values] == [{0}]
