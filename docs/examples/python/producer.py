@@ -1,7 +1,6 @@
-import uuid
-from naru import call
+from naru_client import Producer
 
-for item in ["tea", "rope"]:
-    record = {"key": "ann", "value": {"item": item}}
-    result = call("POST", "/v1/topics/orders/records", record, {"Idempotency-Key": str(uuid.uuid4())})
-    print("stored at offset", result["partitions"][0]["baseOffset"])
+with Producer() as producer:
+    for item in ["tea", "rope"]:
+        sent = producer.send("orders", {"item": item}, key="ann")
+        print("stored at offset", sent.offset)

@@ -33,7 +33,7 @@ forEachTarget((target) => {
   })
 
   test('a guide shows the contents of the example files that it links to', async () => {
-    expect(await (await target().fetch('/docs/manual/python')).text()).toContain('class NaruError(Exception):')
+    expect(await (await target().fetch('/docs/manual/python')).text()).toContain('def ship(job):')
   })
 
   test.each([

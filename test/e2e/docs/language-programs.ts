@@ -6,6 +6,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder, pollUntilTrue, runCli } from '../../support/broker-process.ts'
 import { readDocExample, readDocExampleOutput } from '../../support/doc-examples.ts'
+import { PYTHON } from '../../support/python.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
 import { TestCertificateAuthority } from '../http/certificate-authority.ts'
 
@@ -15,20 +16,27 @@ type Role = keyof typeof ROLES
 /** The handlers sleep for the `seconds` of a record's value, after they have printed its item. */
 const LANGUAGES = {
   python: {
-    program: 'python3',
+    program: 'python venv',
+    sharedFiles: [],
+    createsQueue: false,
     path: (name: string) => `${name}.py`,
     slowed: (code: string) =>
-      code.replace('flush=True)', '$&; __import__("time").sleep(record["value"].get("seconds", 0))'),
-    build: 'true',
-    command: (role: Role) => ['python3', `${role}.py`],
+      code.replace(/(\w+\.value).*flush=True\)/, '$&; __import__("time").sleep($1.get("seconds", 0))'),
+    timed: (code: string, seconds: number) =>
+      code.replace('group="billing"', `$&, session_ms=${seconds}_000`).replace('"ship"', `$&, lease_ms=${seconds}_000`),
+    build: `'${PYTHON}' -c 'import naru_client'`,
+    command: (role: Role) => [PYTHON, `${role}.py`],
   },
   go: {
     program: 'go',
+    sharedFiles: ['naru'],
+    createsQueue: true,
     path: (name: string) => (name === 'naru' ? 'naru/naru.go' : `${name}/main.go`),
     slowed: (code: string) =>
       code
         .replace('Item string', '$&; Seconds float64')
         .replace('order.Item)', '$&; time.Sleep(time.Duration(order.Seconds * 1e9))'),
+    timed: (code: string, seconds: number) => code.replace(/Seconds = \d+/, `Seconds = ${seconds}`),
     build: 'go mod init example && CGO_ENABLED=0 go build -buildvcs=false -o bin/ ./...',
     command: (role: Role) => [`bin/${role}`],
   },
@@ -80,12 +88,9 @@ export function testLanguagePrograms(name: keyof typeof LANGUAGES, form: keyof t
     const scratch = createScratchFolder(name)
     folder = scratch.folder
     cleanups.push(scratch.remove, () => broker?.kill())
-    for (const file of ['naru', ...Object.keys(ROLES)]) {
+    for (const file of [...language.sharedFiles, ...Object.keys(ROLES)]) {
       const code = language.slowed(readDocExample(`${name}-${file}`))
-      const timed = code.replace(
-        /(_SECONDS|Seconds) = (\d+)/,
-        (_, unit, given) => `${unit} = ${timeoutSeconds ?? given}`,
-      )
+      const timed = timeoutSeconds === null ? code : language.timed(code, timeoutSeconds)
       await Bun.write(join(folder, language.path(file)), timed)
     }
     await Bun.$`sh -c ${language.build}`.cwd(folder).quiet()
@@ -98,6 +103,7 @@ export function testLanguagePrograms(name: keyof typeof LANGUAGES, form: keyof t
     flags = ['--tls-cert', cert, '--tls-key', key, '--admin-key-file', adminFile]
     await startBroker(0)
     await admin('PUT', '/topics/orders', {})
+    if (!language.createsQueue) await admin('PUT', '/topics/orders/queues/ship', {})
     for (const [role, groups] of Object.entries({ ...ROLES, handler: ROLES.worker })) {
       const line = `key create ${role} --role ${role} --topics orders${groups}`
       const { out } = await broker.cli(...line.split(' '), '--ca', ca, '--key-file', adminFile)
@@ -127,10 +133,13 @@ export function testLanguagePrograms(name: keyof typeof LANGUAGES, form: keyof t
     using proxy = Bun.serve({
       hostname: '127.0.0.1',
       port: 0,
-      fetch: ({ headers }) =>
-        keys.push(headers.get('idempotency-key')) === 1
+      fetch: async (request) =>
+        keys.push(request.headers.get('idempotency-key') ?? JSON.parse(await request.text())[0].idempotencyKey) === 1
           ? new Response('<html>Bad Gateway</html>', { status: 502, headers: { 'content-type': 'text/html' } })
-          : Response.json({ partitions: [{ baseOffset: 0 }] }),
+          : Response.json({
+              partitions: [{ baseOffset: 0 }],
+              records: [{ record: 0, partition: 0, offset: 0, appendedAt: 0, duplicate: false }],
+            }),
     })
     expect(await start('producer', { NARU_SERVER: proxy.url.href }).exited).toBe(0)
     expect([keys.length, keys[0] === keys[1], keys[1] === keys[2]]).toEqual([3, true, false])
