@@ -11,6 +11,7 @@ import { buildClient } from '../compile/client-package.ts'
 import { buildArchive } from './archive.ts'
 import { buildDebianPackage } from './debian-package.ts'
 import { buildImage } from './image.ts'
+import { buildWheel } from './python-wheel.ts'
 import { COMPLETION_FILES, LINUX_ARCHITECTURES, RELEASE_DIR, ROOT } from './release-layout.ts'
 
 function fail(message: string, exitCode: number): never {
@@ -28,6 +29,7 @@ function checkPrograms(platforms: readonly Platform[]): void {
   const programs = [
     'helm',
     'npm',
+    'python3',
     ...(platforms.some((platform) => platform in LINUX_ARCHITECTURES) ? ['dpkg-deb'] : []),
     ...(platforms.includes('darwin-x64') ? ['sigtool'] : []),
     ...(platforms.includes('windows-x64') ? ['zip'] : []),
@@ -59,6 +61,7 @@ async function buildPlatformFiles(platforms: readonly Platform[], staging: strin
 }
 
 async function buildCommonFiles(): Promise<void> {
+  await buildWheel(RELEASE_DIR)
   await buildClient()
   for (const folder of [ROOT, join(ROOT, 'dist/client')])
     await $`npm pack --silent --pack-destination ${RELEASE_DIR}`.cwd(folder).quiet()

@@ -119,12 +119,15 @@ test.each(['amd64', 'arm64'])('lintian accepts the %s Debian package', async (ar
   expect([stdout.toString(), exitCode]).toEqual(['', 0])
 })
 
-test('the release has the chart, both npm packages and a bill of materials for this version', async () => {
+test('the release has the chart, both npm packages, the wheel and a bill of materials for this version', async () => {
   expect(await $`helm show chart naru-chart-${version}.tgz`.cwd(RELEASE).text()).toContain(`appVersion: ${version}`)
   for (const name of ['naru', 'naru-client']) {
     const manifest: unknown = await $`tar -xOzf ${name}-${version}.tgz package/package.json`.cwd(RELEASE).json()
     expect(manifest).toMatchObject({ name, version })
   }
+  expect(await $`python3 -m zipfile -l naru_client-${version}-py3-none-any.whl`.cwd(RELEASE).text()).toContain(
+    'py.typed',
+  )
   expect(await Bun.file(join(RELEASE, `naru-${version}.cdx.json`)).json()).toMatchObject({
     metadata: { component: { version } },
   })
