@@ -23,14 +23,17 @@ test('every front end of a lagging broker accepts a secret that was just created
   const lagging = cluster.ids.find((id) => id !== controller)
   const admin = { broker: cluster.stand(controller).process, key: adminKey }
   await sqsOf(admin).createQueue({ QueueName: 'jobs' })
-  await cluster.call('POST', '/v1/topics/jobs/partitions/0/leader', { broker: lagging })
   expect((await request(admin, 'PUT', '/v1/access', { mode: 'required' })).status).toBe(200)
-  cluster.wires.set(controller, lagging, { ...HEALTHY_LINK, delayMs: 200 })
+  cluster.wires.set(controller, lagging, { ...HEALTHY_LINK, delayMs: 400 })
 
   const refusals = []
-  const grants = [{ actions: ['write'], topics: ['jobs'] }]
+  const grants = [{ actions: ['write', 'alter'], topics: ['jobs'] }]
   for (const frontEnd of FRONT_ENDS.filter((one) => one.write !== undefined)) {
-    const write = (key) => frontEnd.write({ broker: cluster.stand(lagging).process, key, topic: 'jobs' }, 'x')
+    // A Kafka client writes only to the leader, and a lagging broker does not stay one.
+    const write = (key) => {
+      const use = { broker: cluster.stand(lagging).process, key, topic: 'jobs' }
+      return frontEnd.transport === 'kafka' ? frontEnd.setRetention(use, 86_400_000) : frontEnd.write(use, 'x')
+    }
     const created = await (await request(admin, 'POST', '/v1/keys', { name: 'app', grants, sqs: true })).json()
     if (!(await write(created.key))) refusals.push(`${frontEnd.transport} after the creation`)
     const rotated = await (await request(admin, 'POST', `/v1/keys/${created.id}/rotate`, { overlapMs: 60_000 })).json()
