@@ -4,7 +4,7 @@
 //
 //   u8 subject (255: keepalive)   u8 flags (1: last frame of the message)   payload
 
-import { limits } from '../../core/foundation/base/index.ts'
+import { limits, totalByteLength } from '../../core/foundation/base/index.ts'
 import {
   PEER_MESSAGE_BYTES_MAX,
   type PeerMessageSubject,
@@ -22,6 +22,8 @@ export const PEER_FRAME_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX - 4 * 1024
  */
 const SMALL_FRAME_BYTES_MAX = 256 * 1024
 const LARGE_FRAME_SUBJECTS: ReadonlySet<PeerMessageSubject> = new Set(['replication', 'place', 'request', 'subscriber'])
+/** Only a large record makes a message exceed this size. It has small frames, so that its receiver sees its progress. */
+export const ORDINARY_MESSAGE_BYTES_MAX = 3 << 20
 const HEADER_BYTES = 2
 const LAST_FRAME_FLAG = 1
 const KEEPALIVE_SUBJECT = 255
@@ -33,7 +35,8 @@ const buffer = new Uint8Array(PEER_FRAME_BYTES_MAX)
 
 /** Yields the frames of a message. Each frame is valid only until the next one is requested. */
 export function* encodePeerFrames(subject: PeerMessageSubject, parts: readonly Uint8Array[]): Iterable<Uint8Array> {
-  const bytesMax = LARGE_FRAME_SUBJECTS.has(subject) ? PEER_FRAME_BYTES_MAX : SMALL_FRAME_BYTES_MAX
+  const hasLargeFrames = LARGE_FRAME_SUBJECTS.has(subject) && totalByteLength(parts) <= ORDINARY_MESSAGE_BYTES_MAX
+  const bytesMax = hasLargeFrames ? PEER_FRAME_BYTES_MAX : SMALL_FRAME_BYTES_MAX
   let frameLength = HEADER_BYTES
   for (const part of parts) {
     for (let at = 0; at < part.length;) {
@@ -72,6 +75,11 @@ export class PeerMessageAssembler {
   #subject: number | null = null
   #parts: Uint8Array[] = []
   #bytes = 0
+
+  /** Whether a message has begun and has not ended yet. */
+  get isInMessage(): boolean {
+    return this.#subject !== null
+  }
 
   /** Adds a frame. The assembler keeps a reference to its bytes, so the caller must not reuse them. */
   addFrame(frame: Uint8Array): FrameAssemblyResult {

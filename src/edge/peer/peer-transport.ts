@@ -146,6 +146,10 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     for (const { isUp, peer } of this.#links.values()) if (isUp) listener.onUp?.(peer)
   }
 
+  isCongested(nodeId: number): boolean {
+    return this.#links.get(nodeId)?.channel('bulk')?.isCongested(this.#nowMs()) === true
+  }
+
   refusesConnections(nodeId: number): Promise<boolean> {
     const address = this.#options.book.addressOf(nodeId)
     return address === null || this.#isClosed ? Promise.resolve(false) : isConnectionRefused(address, this.resolver)

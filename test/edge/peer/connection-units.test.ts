@@ -8,6 +8,7 @@ import {
   type PeerMessageSubject,
   PEER_MESSAGE_SUBJECTS,
 } from '../../../src/core/foundation/ports/index.ts'
+import { createWebSocketSettings } from '../../../src/edge/frontends/subscriptions/socket/socket-settings.ts'
 import { CLUSTER_DISCOVERY_WAIT_MS } from '../../../src/core/cluster/membership/index.ts'
 import { PeerRetryScheduler, PEER_RECONNECT_INTERVAL_MS_MAX } from '../../../src/edge/peer/retry-scheduler.ts'
 import {
@@ -241,6 +242,39 @@ describe('peer socket', () => {
     raw.buffered = 0
     expect(socket.send('replication', [new Uint8Array(PEER_MESSAGE_BYTES_MAX)], 0)).toBe(true)
     expect(closes).toEqual([])
+  })
+
+  test('a large message keeps out a second large one, but takes no room from small ones', () => {
+    const raw = new FakeRawSocket()
+    const { socket } = createEstablishedSocket(raw)
+    const send = (mib: number): boolean => {
+      const isSent = socket.send('replication', [new Uint8Array(mib << 20)], 0)
+      if (isSent) raw.buffered += mib << 20
+      return isSent
+    }
+    expect([2, 10, 10, 2, 2, 1].map(send)).toEqual([true, true, false, true, true, false])
+    expect(raw.buffered - (10 << 20) + PEER_MESSAGE_BYTES_MAX).toBeLessThan(
+      createWebSocketSettings(8).backpressureLimit,
+    )
+    raw.buffered = 4 << 20
+    expect(send(10)).toBe(true)
+  })
+
+  test.each([
+    [10, false],
+    [1_000, true],
+  ])('after a large message has taken %d ms, congestion at both ends is %p for a while', (ms, isCongested) => {
+    const raw = new FakeRawSocket()
+    const [sender, receiver] = [raw, new FakeRawSocket()].map((one) => createEstablishedSocket(one).socket)
+    const parts = [new Uint8Array(4 << 20)]
+    sender.send('replication', parts, 1_000)
+    raw.buffered = 1
+    sender.checkTimeouts(1_000 + ms)
+    raw.buffered = 0
+    const frames = Array.from(encodePeerFrames('replication', parts), (frame) => frame.slice())
+    for (const [i, frame] of frames.entries()) receiver.onBinary(frame, 1_000 + (i * ms) / frames.length)
+    for (const socket of [sender, receiver])
+      expect([socket.isCongested(3_000), socket.isCongested(8_000)]).toEqual([isCongested, false])
   })
 
   test('a peer socket closes with code 1013 if the underlying WebSocket drops an outgoing frame', () => {

@@ -41,15 +41,18 @@ interface Message {
   readonly bytes: Uint8Array
 }
 
-/** The idle timeout and the probe timeout match those in `edge/peer`. */
+/** These times match those in `edge/peer`. */
 const IDLE_TIMEOUT_MS = 8_000
 const PROBE_TIMEOUT_MS = 500
+const SLOW_MESSAGE_MS = 200
+const CONGESTED_MS = 5_000
 /** Size of the largest message that fits in one packet. */
 const PACKET_BYTES_MAX = 1_400
 
 /** One end of a connection. */
 class ConnectionEndpoint {
   isUp = true
+  congestedUntil = -Infinity
   /** Arrival time of the last message on each channel, which keeps delivery in order. */
   readonly lastAt = { control: 0, bulk: 0 }
   readonly held: { lane: PeerChannelName; message: Message }[] = []
@@ -69,6 +72,10 @@ export class SimPeerNetwork {
   flips = 0
   /** Extra delay of each message on the bulk channel, as on a saturated link. */
   extraBulkMs = 0
+  /** The rate of each bulk channel, in each direction. */
+  bulkBytesPerMs = Infinity
+  /** The total size of the messages of each subject. */
+  readonly sentBytes = new Map<PeerMessageSubject, number>()
   readonly #world: SimWorld
   readonly #random: SimRandom
   readonly #running = new Map<number, NetworkedProcess>()
@@ -171,6 +178,11 @@ export class SimPeerNetwork {
     return true
   }
 
+  isCongested(process: NetworkedProcess, to: number): boolean {
+    const end = this.#ends.get(process)?.get(to)
+    return end?.isUp === true && this.#world.now < Math.max(end.congestedUntil, end.other.congestedUntil)
+  }
+
   upOf(process: NetworkedProcess): Peer[] {
     return [...(this.#ends.get(process)?.values() ?? [])]
       .filter(({ isUp }) => isUp)
@@ -202,7 +214,10 @@ export class SimPeerNetwork {
       subject === 'probe' || subject === 'heartbeat'
         ? this.times.delayMsMin
         : this.#delay() + (lane === 'bulk' ? this.extraBulkMs : 0)
-    const at = Math.max(this.#world.now + delayMs, end.lastAt[lane])
+    const transferMs = lane === 'bulk' ? bytes.length / this.bulkBytesPerMs : 0
+    const at = Math.max(this.#world.now + delayMs, end.lastAt[lane]) + transferMs
+    if (transferMs >= SLOW_MESSAGE_MS) end.congestedUntil = at + CONGESTED_MS
+    this.sentBytes.set(subject, (this.sentBytes.get(subject) ?? 0) + bytes.length)
     end.lastAt[lane] = at
     const { other } = end
     this.#world.after(at - this.#world.now, () => {
@@ -279,6 +294,10 @@ export class SimPeers implements PeerNetwork {
   listen(subject: PeerMessageSubject, listener: PeerListener): void {
     this.#listeners.set(subject, listener)
     for (const peer of this.#links.upOf(this.#process())) listener.onUp?.(peer)
+  }
+
+  isCongested(nodeId: number): boolean {
+    return this.#links.isCongested(this.#process(), nodeId)
   }
 
   refusesConnections(nodeId: number): Promise<boolean> {

@@ -151,6 +151,10 @@ export class QuorumSimPeers implements PeerNetwork {
     for (const other of this.#wires.upOf(this.#nodeId)) listener.onUp?.(other.peer)
   }
 
+  isCongested(): boolean {
+    return false
+  }
+
   async refusesConnections(): Promise<boolean> {
     return false
   }

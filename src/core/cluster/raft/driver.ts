@@ -60,6 +60,12 @@ const DISK_FULL_RETRY_MS = 1_000
 /** A tick that is this late shows that the process was paused. */
 const PAUSE_MS_MIN = 1_000
 
+/**
+ * A follower's election timeout is this many times longer while large records congest one of its links. The network then
+ * delays or drops packets of the control channel too, and a retransmission takes most of the usual timeout.
+ */
+const CONGESTED_TIMEOUT_FACTOR = 4
+
 const ELECTION_KINDS: ReadonlySet<RaftMessage['kind']> = new Set(['pre-vote', 'pre-vote-reply', 'vote', 'vote-reply'])
 const LOG_START = { index: 0, term: 0 }
 
@@ -77,6 +83,7 @@ export class RaftDriver implements RaftStoreListener {
   #isPumping = false
   #cancelTick: (() => void) | null = null
   #tickDueAtMs = 0
+  #tickCount = 0
   #resumedAtMs = -Infinity
   /**
    * Callbacks of leadership checks whose ReadIndex request has not started yet. When it starts, they move to `#reads`
@@ -407,6 +414,12 @@ export class RaftDriver implements RaftStoreListener {
     else events.warn('metadata-rolled-back', { evidence, lastIndex })
   }
 
+  get #isCongestedFollower(): boolean {
+    const leader = this.#raft?.leader ?? null
+    if (leader === null || !this.#connected.has(leader)) return false
+    return this.#connected.values().some((replica) => this.#dependencies.peers.isCongested(nodeIdOf(replica)))
+  }
+
   #setTick(): void {
     const needsTime = this.#raft !== null && !(this.isLeading && this.#isSoleVoter && this.#connected.size === 0)
     if (!needsTime || this.#cancelTick !== null) return
@@ -418,7 +431,8 @@ export class RaftDriver implements RaftStoreListener {
         if (this.#isClosed) return
         if (this.msSincePause === 0) this.#resumedAtMs = clock.monotonic()
         this.#cancelTick = null
-        this.#raft?.tick()
+        this.#tickCount++
+        if (this.#tickCount % CONGESTED_TIMEOUT_FACTOR === 0 || !this.#isCongestedFollower) this.#raft?.tick()
         this.#pump()
       }),
     )

@@ -12,7 +12,7 @@
 import type { Clock, Peer, PeerListener, PeerNetwork } from '../../foundation/ports/index.ts'
 
 export interface PeerReachabilityDeps {
-  readonly peers: Pick<PeerNetwork, 'send'>
+  readonly peers: Pick<PeerNetwork, 'send' | 'isCongested'>
   readonly clock: Pick<Clock, 'monotonic'>
   /** Whether all brokers understand probes. */
   mayProbe(): boolean
@@ -66,7 +66,9 @@ export class PeerReachability implements PeerListener {
   }
 
   isCutOff(nodeId: number): boolean {
-    return this.unreachableMs(nodeId) >= CUT_OFF_MS
+    // On the first connection after a break, the probe or its echo may only be waiting behind a large message.
+    const ms = this.#deps.peers.isCongested(nodeId) ? this.faultyMs(nodeId) : this.unreachableMs(nodeId)
+    return ms >= CUT_OFF_MS
   }
 
   /** Whether the peer has echoed a probe within the last moments. */

@@ -36,6 +36,8 @@ export interface ReplicaFetcherContext {
   localPartition(entry: ReplicaResponseEntry): LocalPartition | null
   /** Sends a message to the leader. Returns false if it was not sent. */
   send(leader: number, message: ReplicaMessage): boolean
+  /** See `PeerNetwork.isCongested`. */
+  readonly isCongested: (leader: number) => boolean
   /** Called if a response is invalid. No part of it was applied. */
   onInvalidResponse(localPartition: LocalPartition, why: string): void
   /** Overrides the limit on message numbers, for tests. */
@@ -312,11 +314,19 @@ export class ReplicaFetcher {
   #startWatchdog(): void {
     this.#lastResponseAtMs = this.#context.timers.nowMs()
     let sent = this.#number
+    let passedAtMs = this.#lastResponseAtMs
     const check = (): void => {
-      const silentMs = this.#context.timers.nowMs() - this.#lastResponseAtMs
-      if (silentMs >= this.#timeout.ms() || this.#lastResponseNumber < sent) return this.#onTimeout()
-      sent = this.#number
-      this.#arm(this.#timeout.ms() - silentMs, check)
+      const nowMs = this.#context.timers.nowMs()
+      const silentMs = nowMs - this.#lastResponseAtMs
+      if (silentMs < this.#timeout.ms() && this.#lastResponseNumber >= sent) {
+        sent = this.#number
+        passedAtMs = nowMs
+        return this.#arm(this.#timeout.ms() - silentMs, check)
+      }
+      // A new session would discard the large batch that is arriving, and the leader would send it again.
+      const { minMs, maxMs } = GROWING_TIMEOUTS.replicaFetch
+      if (nowMs - passedAtMs < maxMs && this.#context.isCongested(this.#leader)) this.#arm(minMs, check)
+      else this.#onTimeout()
     }
     this.#arm(this.#timeout.ms(), check)
   }

@@ -105,6 +105,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
       send: (to, message) => {
         return !this.#isClosed && peers.send(to, 'bulk', 'replication', encodeReplicaMessage(message))
       },
+      isCongested: (peer) => peers.isCongested(peer),
       onInvalidResponse: (localPartition, why) => this.#logInvalidResponse(localPartition, why),
       hasSpaceFor: (localPartition, bytes) => this.moves.admits(localPartition, bytes),
       onBehind: (localPartition) => this.#propose(localPartition),
@@ -340,7 +341,8 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
       const isSame = broker !== null && !broker.isFenced && broker.brokerEpoch === brokerEpoch
       return isSame && !isUnwanted(nodeId) && (successor === null || nodeId === successor)
     }
-    const proposal = inSync.propose(live, localPartition.lagBounds, this.#context.clock.monotonic(), mayJoin, mustLeave)
+    const nowMs = this.#context.clock.monotonic()
+    const proposal = inSync.propose(live, localPartition.lagBounds, nowMs, mayJoin, mustLeave, this.#shared.isCongested)
     if (proposal !== null) void this.#submit(localPartition, proposal)
   }
 

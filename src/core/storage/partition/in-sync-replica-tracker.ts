@@ -8,6 +8,9 @@
 
 import { isBugInjected } from '../../foundation/base/index.ts'
 
+/** Multiplies the allowed lag while large batches congest the link to a follower, because each takes seconds. */
+const CONGESTED_LAG_FACTOR = 4
+
 /** The partition metadata that its leader needs. */
 export interface LeaderAssignment {
   readonly leaderEpoch: number
@@ -79,6 +82,12 @@ interface Follower {
   /** The time of the follower's latest fetch. `leaderEnd` is the leader's log end offset at that time. */
   fetchedMs: number
   leaderEnd: number
+  /**
+   * The leader's log end at `targetMs`. Unlike `leaderEnd`, it stays until the follower has reached it, which credits a
+   * follower that is always several responses behind a steady writer.
+   */
+  targetEnd: number
+  targetMs: number
 }
 
 /** Builds the assignment of a partition whose only replica is its leader. */
@@ -144,6 +153,8 @@ export class InSyncReplicaTracker {
         advancedMs: -Infinity,
         fetchedMs: nowMs,
         leaderEnd: Infinity,
+        targetEnd: 0,
+        targetMs: nowMs,
       })
     }
   }
@@ -194,6 +205,11 @@ export class InSyncReplicaTracker {
     if (follower === undefined) return
     if (syncedEnd >= leaderEnd) follower.caughtUpMs = nowMs
     else if (syncedEnd >= follower.leaderEnd) follower.caughtUpMs = Math.max(follower.caughtUpMs, follower.fetchedMs)
+    if (syncedEnd >= follower.targetEnd) {
+      follower.caughtUpMs = Math.max(follower.caughtUpMs, follower.targetMs)
+      follower.targetEnd = leaderEnd
+      follower.targetMs = nowMs
+    }
     if (follower.syncedEnd >= 0 && syncedEnd > follower.syncedEnd) follower.advancedMs = nowMs
     follower.syncedEnd = syncedEnd
     follower.divergentEpoch = divergentEpoch
@@ -273,6 +289,7 @@ export class InSyncReplicaTracker {
     nowMs: number,
     mayJoin: (nodeId: number, brokerEpoch: number) => boolean,
     mustLeave: (nodeId: number) => boolean = () => false,
+    isCongested: (nodeId: number) => boolean = () => false,
   ): IsrChangeProposal | null {
     if (this.#proposed !== null) {
       if (!this.#mustRepeat) return null
@@ -297,7 +314,8 @@ export class InSyncReplicaTracker {
       // Without this follower nothing would commit, so removing it would turn slow writes into failed ones.
       if (isr.length === minInSync && nowMs - follower.advancedMs <= lagMsMax) return true
       const isFar = lagMessagesMax < 0 || log.endOffset - syncedEnd > lagMessagesMax
-      return nowMs - follower.caughtUpMs <= lagMsMax || !isFar
+      const lagMs = nowMs - follower.caughtUpMs
+      return lagMs <= lagMsMax || !isFar || (lagMs <= CONGESTED_LAG_FACTOR * lagMsMax && isCongested(nodeId))
     })
     const isSame = wanted.length === isr.length && wanted.every((nodeId) => isr.includes(nodeId))
     if (isSame) return null

@@ -73,6 +73,10 @@ class StubBroker implements PeerNetwork {
     })
   }
 
+  isCongested(): boolean {
+    return false
+  }
+
   async refusesConnections(): Promise<boolean> {
     return false
   }

@@ -69,6 +69,7 @@ export class SimulatedPeerLink {
 
   end(nodeId: number): PeerNetwork {
     return {
+      isCongested: () => false,
       refusesConnections: () => Promise.resolve(false),
       send: (
         to: number,

@@ -30,7 +30,7 @@ test('waits for a commit fail with lead-ended if the leader has had no lease for
     timers: new Timers(clock),
     random: new SimRandom(1, 'leader'),
     catchUpBytesPerS: 0,
-    peers: { listen: () => {}, send: () => false } as unknown as ReplicationContext['peers'],
+    peers: { listen: () => {}, send: () => false, isCongested: () => false } as unknown as ReplicationContext['peers'],
     events: { info: () => {}, warn: () => {}, error: () => {} },
     forwarding: { submit: () => new Promise<never>(() => {}) },
     image: () => EMPTY_CLUSTER_IMAGE,

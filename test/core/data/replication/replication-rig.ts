@@ -96,6 +96,7 @@ export class ReplicationRig {
       onBehind: () => {},
     })
     const link = new ReplicaFetcher(1, {
+      isCongested: () => false,
       hasSpaceFor: () => true,
       timers: side.timers,
       random,

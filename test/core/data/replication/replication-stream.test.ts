@@ -134,6 +134,7 @@ test('a follower discards a response for an earlier fetch position even if its o
   side.bench.partition.becomeFollower(1)
   const sent: ReplicaMessage[] = []
   const link = new ReplicaFetcher(1, {
+    isCongested: () => false,
     hasSpaceFor: () => true,
     timers: side.timers,
     random: new SimRandom(1, 'link'),

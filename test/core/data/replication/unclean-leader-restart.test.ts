@@ -66,6 +66,7 @@ function createUncleanLeader(wasTruncatedByRecovery = false): {
     random: new SimRandom(1, 'leader'),
     catchUpBytesPerS: 0,
     peers: {
+      isCongested: () => false,
       listen: (_: string, listens: PeerListener) => void (listener = listens),
       send: (_: number, __: string, ___: string, parts: Uint8Array[]) => {
         const sent = decodeReplicaMessage(concatBytes(parts))
