@@ -15,6 +15,7 @@
 //   … --kafka                      adds Kafka producers, transactions, and members of both group protocols
 //   … --kafka-only                 like --kafka, but without the other optional workloads
 //   … --keep                       cleans a topic with `keep` around its unfinished jobs, also in `backup`
+//   … --large-records              lowers byte budgets below the size of a record
 //   … --relays                     repeats records with idempotency keys while partitions change
 //   … --filters                    compares filtered reads of every topic with scans, also in `backup`
 //   … --resizes                    resizes a topic under its producers and readers, also in `backup`
@@ -116,6 +117,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       deleteDone: queues,
       keptJobs: values.keep || CLEANUP_BUGS.has(options.bug) ? 'run' : undefined,
       debounce: schedules,
+      largeRecords: values['large-records'],
       push,
       keys,
       ...keyIndexOption(),
@@ -210,6 +212,7 @@ const { values } = parseArgs({
     kafka: { type: 'boolean', default: false },
     'kafka-only': { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
+    'large-records': { type: 'boolean', default: false },
     relays: { type: 'boolean', default: false },
     filters: { type: 'boolean', default: false },
     resizes: { type: 'boolean', default: false },

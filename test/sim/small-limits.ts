@@ -18,10 +18,23 @@ const SMALL_VALUES = {
   QUEUE_RECEIVERS_MAX: [1, 3],
 }
 
+/** Byte budgets that an ordinary record exceeds, as a record of 10 MiB exceeds the real ones. */
+const SMALL_BYTE_BUDGETS = {
+  PLACE_BATCH_BYTES_MAX: [100, 200, 1_000],
+  PLACE_CACHE_BYTES_MAX: [1_000, 20_000],
+  PLACE_CREDIT_BYTES_MAX: [1_000],
+  PLACE_APPEND_BYTES_MAX: [100, 2_000],
+  RECENT_BYTES_MAX: [100],
+  QUEUE_PUSH_BYTES_MAX: [100],
+  BROKER_PUSH_BYTES_MAX: [100],
+  DISPATCH_BACKLOG_BYTES_MAX: [100],
+  DISPATCH_CACHE_BYTES_MAX: [100],
+}
+
 /** Draws a small value or the real value for each limit. */
-export function drawLimits(seed: number): LimitValues {
+export function drawLimits(seed: number, hasLargeRecords = false): LimitValues {
   return Object.fromEntries(
-    Object.entries(SMALL_VALUES).map(([name, values]) => [
+    Object.entries({ ...SMALL_VALUES, ...(hasLargeRecords && SMALL_BYTE_BUDGETS) }).map(([name, values]) => [
       name,
       new SimRandom(seed, name).pick([...values, REAL_LIMITS[name as keyof typeof SMALL_VALUES]]),
     ]),

@@ -59,6 +59,8 @@ export interface ClusterSimResult {
 export interface ClusterSimOptions extends RequiredWorkloads {
   /** A bug to inject into every broker. */
   readonly bug?: InjectedBug
+  /** Lowers byte budgets below the size of a record. */
+  readonly largeRecords?: boolean
   readonly archive?: SimBrokerEnvironment['archive']
   readonly print?: (line: string) => void
 }
@@ -79,7 +81,7 @@ const DISK_FLIPS = ['flip', 'flip-everywhere', 'flip-metadata'] as const
 export function runClusterSim(seed: number, options: ClusterSimOptions = {}): ClusterSimResult {
   const cluster = new ClusterSimulation(generateClusterSwarmConfig(seed, options), options)
   // The queue workloads list all their dead records, and this limit also bounds how many a queue retains.
-  const { QUEUE_HELD_MAX: _, ...drawn } = drawLimits(seed)
+  const { QUEUE_HELD_MAX: _, ...drawn } = drawLimits(seed, options.largeRecords)
   try {
     withLimits({ ...drawn, ...(options.keptJobs && FREQUENT_CLEANUP) }, () =>
       withInjectedBug(options.bug, () => cluster.run()),

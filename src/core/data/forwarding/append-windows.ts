@@ -1,5 +1,6 @@
 // Limits the unacknowledged bytes of forwarded batches per destination broker. The channel shared with replication has
-// a bounded buffer, and a slow leader must delay only its own batches.
+// a bounded buffer, and a slow leader must delay only its own batches. Large batches have a separate window, because
+// each would otherwise stop all small ones until it is committed.
 
 import { WeightedSemaphore, limits } from '../../foundation/base/index.ts'
 
@@ -12,21 +13,23 @@ export interface SendWindowReservation {
 
 export class AppendSendWindows {
   readonly #windows = new Map<number, WeightedSemaphore>()
+  readonly #largeBatchWindows = new Map<number, WeightedSemaphore>()
 
   /**
    * Reserves bytes in the window of broker `to`. If the reservation has to wait, `onTaken` is called when it is
    * granted.
    */
   take(to: number, bytes: number, onTaken: () => void): SendWindowReservation {
-    const window = this.#windowTo(to)
+    const window = this.#windowFor(to, bytes)
     return window.tryTake(bytes) ? new Reservation(window, bytes, true) : Reservation.queued(window, bytes, onTaken)
   }
 
-  #windowTo(to: number): WeightedSemaphore {
-    let window = this.#windows.get(to)
+  #windowFor(to: number, bytes: number): WeightedSemaphore {
+    const windows = bytes > limits.PLACE_BATCH_BYTES_MAX ? this.#largeBatchWindows : this.#windows
+    let window = windows.get(to)
     if (window === undefined) {
       window = new WeightedSemaphore(`batches forwarded to broker ${to}`, limits.PLACE_APPEND_BYTES_MAX)
-      this.#windows.set(to, window)
+      windows.set(to, window)
     }
     return window
   }

@@ -14,7 +14,10 @@ import {
 const RECORD_BYTES_GUESS = 100
 
 interface Chunk {
+  /** Complete batches, or only the header of a large one. */
   readonly bytes: Uint8Array
+  /** The size of the complete batches. */
+  readonly size: number
   readonly fromOffset: number
   readonly nextOffset: number
 }
@@ -39,18 +42,26 @@ export class RemoteFetchBuffer {
     return this.#chunks.first()?.fromOffset ?? null
   }
 
+  /** The header of the first batch if the buffer lacks the rest of it, and otherwise null. */
+  get largeBatchHeader(): Uint8Array | null {
+    const first = this.#chunks.first()
+    return first !== undefined && first.bytes.length < first.size ? first.bytes : null
+  }
+
   /**
-   * Buffers batches. Returns false unless the bytes are complete batches that end at `nextOffset`. The leader and the
-   * reader verify checksums.
+   * Buffers complete batches, or the header of one. Returns false if the bytes are anything else or do not end at
+   * `nextOffset`. The leader and the reader verify checksums.
    */
-  add(bytes: Uint8Array, fromOffset: number, nextOffset: number): boolean {
-    const last = lastBatchOf(bytes)
+  add(bytes: Uint8Array, fromOffset: number, nextOffset: number, isHeaderOnly: boolean): boolean {
+    if (isHeaderOnly && (bytes.length !== BATCH_HEADER_BYTES || batchBytesOf(bytes, 0) <= bytes.length)) return false
+    const last = isHeaderOnly ? 0 : lastBatchOf(bytes)
     if (last < 0 || lastOffsetOf(bytes, last) + 1 !== nextOffset) return false
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
       this.#noteEpoch(baseOffsetOf(bytes, at), leaderEpochOf(bytes, at))
     }
-    this.#chunks.push({ bytes, fromOffset, nextOffset })
-    this.#bytes += bytes.length
+    const size = isHeaderOnly ? batchBytesOf(bytes, 0) : bytes.length
+    this.#chunks.push({ bytes, size, fromOffset, nextOffset })
+    this.#bytes += size
     return true
   }
 
@@ -60,7 +71,7 @@ export class RemoteFetchBuffer {
     for (let first = this.#chunks.first(); first !== undefined; first = this.#chunks.first()) {
       if (first.nextOffset > offset) break
       this.#chunks.shift()
-      bytes += first.bytes.length
+      bytes += first.size
     }
     this.#bytes -= bytes
     return bytes
@@ -102,7 +113,7 @@ export class RemoteFetchBuffer {
     for (let i = 0; i < this.#chunks.count; i++) {
       const chunk = this.#chunks.at(i)
       if (chunk.nextOffset <= from || chunk.fromOffset >= to) continue
-      bytes += chunk.bytes.length
+      bytes += chunk.size
       endOffset = chunk.nextOffset
     }
     return bytes + Math.max(0, to - endOffset) * RECORD_BYTES_GUESS

@@ -119,6 +119,11 @@ export class PeerDataTransport implements PeerListener {
     return this.#outboxes.has(nodeId)
   }
 
+  /** See `PeerNetwork.isCongested`. */
+  isCongested(nodeId: number): boolean {
+    return this.#context.peers.isCongested(nodeId)
+  }
+
   /** Number of requests that are in progress. */
   get pendingRequestCount(): number {
     return this.#pendingRequests.size

@@ -4,6 +4,7 @@
 import { WeightedSemaphore, limits, GROWING_TIMEOUTS, GrowingTimeout } from '../../foundation/base/index.ts'
 import type { TopicImage } from '../../cluster/metadata/index.ts'
 import type { ReadMode, FetchRefusal } from '../contracts/index.ts'
+import { LargeBatchLoader } from './large-batch-loader.ts'
 import {
   type ResolvedFetchRange,
   type RemoteFetchOptions,
@@ -22,9 +23,10 @@ export class RemoteFetchManager {
   /** How long `open` waits for the response of each leader. */
   readonly #timeout = new GrowingTimeout<number>(GROWING_TIMEOUTS.remoteFetch, () => this.#context.timers.nowMs())
 
-  constructor(context: Omit<RemoteFetchContext, 'fork' | 'tryTakeCredit' | 'returnCredit'>) {
+  constructor(context: Omit<RemoteFetchContext, 'fork' | 'largeBatches' | 'tryTakeCredit' | 'returnCredit'>) {
     this.#context = {
       ...context,
+      largeBatches: new LargeBatchLoader(context.peers, context.timers),
       fork: (topic, partition, mode) => this.#createFetch(topic, partition, mode),
       tryTakeCredit: () => this.#budget.tryTake(limits.PLACE_CREDIT_BYTES_MAX),
       returnCredit: () => this.#budget.release(limits.PLACE_CREDIT_BYTES_MAX),
@@ -57,7 +59,7 @@ export class RemoteFetchManager {
     const expire = (): void => {
       const leader = read.awaitedLeader
       waitedMs += OPEN_TIMEOUT_MS
-      if (leader !== null && waitedMs < allowedMs) {
+      if (leader !== null && waitedMs < (read.isDelayed ? GROWING_TIMEOUTS.remoteFetch.maxMs : allowedMs)) {
         timer = timers.at(timers.nowMs() + OPEN_TIMEOUT_MS, { expire })
         return
       }

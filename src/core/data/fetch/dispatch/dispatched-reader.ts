@@ -176,6 +176,10 @@ export class DispatchedReader implements PartitionReader, DispatchRecipient {
     return this.#source.wallMsOf(appendedAt)
   }
 
+  get isDelayed(): boolean {
+    return this.#source.isDelayed === true
+  }
+
   timeoutRefusal(): FetchRefusal {
     return this.#source.timeoutRefusal()
   }
