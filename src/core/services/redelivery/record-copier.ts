@@ -2,7 +2,7 @@
 // failed copy is retried under the same key, which is retained for a day. A delayed copy is stored as a scheduled
 // record instead of being produced in the transaction.
 
-import { limits, type TopicId } from '../../foundation/base/index.ts'
+import { limits, type TopicId, WeightedSemaphore } from '../../foundation/base/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import {
   DELAYED_COPY_ID_PREFIX,
@@ -104,14 +104,30 @@ const encoder = new TextEncoder()
 
 export class RecordCopier {
   readonly #context: RecordCopierContext
+  /** A copy needs several times the memory of its records, so large records take turns. */
+  readonly #largeCopies = new WeightedSemaphore('copies of large records', 1)
 
   constructor(context: RecordCopierContext) {
     this.#context = context
   }
 
   async copy(request: RecordCopyRequest): Promise<RecordCopyResult> {
+    let batches = await this.#read(request)
+    if (!batches?.some(({ length }) => length > limits.BATCH_BYTES_MAX)) return this.#write(request, batches)
+    if (!this.#largeCopies.tryTake(1)) {
+      // A waiting copy must not hold its records.
+      batches = null
+      await this.#largeCopies.wait(1).taken
+    }
+    try {
+      return await this.#write(request, batches ?? (await this.#read(request)))
+    } finally {
+      this.#largeCopies.release(1)
+    }
+  }
+
+  async #write(request: RecordCopyRequest, batches: readonly Uint8Array[] | null): Promise<RecordCopyResult> {
     const { transactions, codec, fetchPath } = this.#context
-    const batches = await this.#read(request)
     if (batches === null) return RETRY_LATER
     const [first] = recordsIn(batches, codec)
     if (first === undefined) return { kind: 'gone' }
@@ -155,7 +171,7 @@ export class RecordCopier {
     })
     if (outcome.kind === 'committed') return { kind: 'copied', result: outcome.result, refused, gone }
     if (outcome.refusal.kind !== 'request-lost') return RETRY_LATER
-    return this.copy({ ...request, key: `${request.key}>${outcome.refusal.lossEpoch}` })
+    return this.#write({ ...request, key: `${request.key}>${outcome.refusal.lossEpoch}` }, await this.#read(request))
   }
 
   /** Reads batches that contain only the requested records. Returns null if they are currently unreadable. */

@@ -442,7 +442,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
 
   /**
    * Reads records in their stored format. Waits for them to commit first, because the state machine may be ahead of the
-   * readable log.
+   * readable log. If the records are large, it returns only the first ones.
    */
   async #readCommitted(
     coordinator: ScheduleCoordinator,
@@ -453,7 +453,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
       const settled = await coordinator.submit({ kind: 'settle' })
       if (settled.kind !== 'done') return settled as ScheduleServiceRefusal
     }
-    return stored.read(positions)
+    return stored.readFirst(positions)
   }
 
   /**
@@ -475,7 +475,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     const listed = waiting.slice(0, limit)
     const scheduled: PendingScheduledRecord[] = []
     let bytes = 0
-    for (let at = 0; at < listed.length; at += RECORDS_PER_LIST_READ) {
+    for (let at = 0; at < listed.length;) {
       const some = listed.slice(at, at + RECORDS_PER_LIST_READ).map(({ place }) => place)
       const values = await this.#readCommitted(coordinator, some)
       if ('kind' in values) return values
@@ -485,6 +485,7 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
         if (bytes > LISTED_BYTES && scheduled.length > 0) return { scheduled, after: listed[at + i - 1] }
         scheduled.push(this.#toPendingRecord(coordinator.machine, some[i], value))
       }
+      at += values.length
     }
     return { scheduled, after: waiting.length > limit ? listed.at(-1)! : null }
   }

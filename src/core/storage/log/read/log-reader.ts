@@ -13,7 +13,9 @@
 import {
   type Borrowed,
   type BorrowedBytesCallback,
+  limits,
   type RetainedBuffers,
+  WeightedSemaphore,
   yieldToEventLoop,
 } from '../../../foundation/base/index.ts'
 import { type Codec, DiskError } from '../../../foundation/ports/index.ts'
@@ -73,6 +75,8 @@ export class LogReader {
   #wanted = 0
   #reachedPosition = 0
   #reachedOffset = 0
+  /** Each read from the device has its own buffer, so those of large batches take turns. Most logs never need it. */
+  #largeReads: WeightedSemaphore | null = null
 
   constructor(source: ReadableLogState, context: LogReadContext) {
     this.#source = source
@@ -414,10 +418,17 @@ export class LogReader {
     let batchStart = sequentialStart ?? this.#lookUpIndex(segment, from)!
     let { position, offset } = batchStart
     let want = wantedBytes(bytesMax, offset === from && !isCacheable, isPoint)
+    let turns: WeightedSemaphore | null = null
     for (;;) {
+      if (turns !== null) await turns.wait(1).taken
       const end = Math.min(position + want, segment.bytes)
       const bytes = new Uint8Array(Math.max(end - position, 0))
-      const count = bytes.length === 0 ? 0 : await segment.readCold(bytes, position)
+      let count = 0
+      try {
+        if (bytes.length > 0) count = await segment.readCold(bytes, position)
+      } finally {
+        turns?.release(1)
+      }
       if (isCacheable && count === bytes.length && count <= CACHED_READ_BYTES_MAX)
         segment.cachePointRead(recent, bytes, position)
       else segment.warm(position, end)
@@ -427,6 +438,7 @@ export class LogReader {
       offset = this.#reachedOffset
       if (this.#wanted > 0 && count === bytes.length && position + this.#wanted <= segment.bytes) {
         want = Math.max(this.#wanted, want)
+        if (this.#wanted > limits.BATCH_BYTES_MAX) turns = this.#largeReads ??= new WeightedSemaphore('large reads', 1)
         continue
       }
       if (position === batchStart.position && !isIndexFresh) {
