@@ -90,7 +90,9 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
       text: 'A fetch returns new batches without producer ids, which can end at any record. They are uncompressed by default.',
       seenAs: /^Fetch of one byte: \S+\/records\//,
     },
-    { text: 'The limit `max.message.bytes` applies to each uncompressed record, not to a batch.' },
+    {
+      text: 'The limit `max.message.bytes` applies to each uncompressed record, not to a batch. A value above 10 MiB is lowered to 10 MiB.',
+    },
   ],
   Transactions: [
     { text: 'The timeout may be up to one hour.', seenAs: /^InitProducerId with a timeout of an hour/ },
