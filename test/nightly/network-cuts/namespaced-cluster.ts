@@ -20,7 +20,7 @@ export class NamespacedCluster {
   /** For each broker, a process that keeps its namespace alive until its standard input closes. */
   readonly #holders = new Map<number, Bun.Subprocess>()
   readonly #brokers: BrokerProcess[] = []
-  #adminKey = ''
+  adminKey = ''
 
   constructor(folder: string, count: number) {
     this.#folder = folder
@@ -32,8 +32,8 @@ export class NamespacedCluster {
     run(['ip', '-batch', '-'], `link add hub type bridge\naddr add ${addressOf(254)}/24 dev hub\nlink set hub up\n`)
     const [secretFile, keyFile] = ['secret', 'admin.key'].map((name) => join(this.#folder, name))
     writeFileSync(secretFile, crypto.getRandomValues(new Uint8Array(32)).toHex(), { mode: 0o600 })
-    this.#adminKey = (await runCli(['key', 'new'])).out.trim()
-    writeFileSync(keyFile, this.#adminKey, { mode: 0o600 })
+    this.adminKey = (await runCli(['key', 'new'])).out.trim()
+    writeFileSync(keyFile, this.adminKey, { mode: 0o600 })
     const shared = ['--port', '7070', '--cluster-secret-file', secretFile, '--admin-key-file', keyFile]
     shared.push('--seeds', this.ids.map((id) => `${addressOf(id)}:7070`).join())
     for (const id of this.ids) {
@@ -76,6 +76,22 @@ export class NamespacedCluster {
     )
   }
 
+  /** Limits the total rate at which each broker sends to the others. Its clients keep the full rate. */
+  throttle(mbitPerS: number): void {
+    const commands = [
+      'qdisc add dev eth0 root handle 1: htb',
+      `class add dev eth0 parent 1: classid 1:1 htb rate ${mbitPerS}mbit quantum 65536`,
+      // The buffer of a router, which holds 100 ms of traffic.
+      `qdisc add dev eth0 parent 1:1 bfifo limit ${mbitPerS * 12_500}`,
+      ...this.ids.map((id) => `filter add dev eth0 parent 1: protocol ip u32 match ip dst ${addressOf(id)} flowid 1:1`),
+    ]
+    for (const id of this.ids) run([...this.#enter(id), 'tc', '-batch', '-'], `${commands.join('\n')}\n`)
+  }
+
+  urlOf(id: number): string {
+    return `http://${addressOf(id)}:7070`
+  }
+
   heal(): void {
     for (const id of this.ids) run([...this.#enter(id), 'nft', 'flush', 'ruleset'], '')
   }
@@ -83,10 +99,10 @@ export class NamespacedCluster {
   /** Sends one request. Resolves to the response body, or to null if the request failed. */
   async ask<Answer>(id: number, method: string, path: string, body?: object): Promise<Answer | null> {
     try {
-      const response = await fetch(`http://${addressOf(id)}:7070${path}`, {
+      const response = await fetch(this.urlOf(id) + path, {
         method,
         signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
-        headers: { authorization: `Bearer ${this.#adminKey}`, 'content-type': 'application/json' },
+        headers: { authorization: `Bearer ${this.adminKey}`, 'content-type': 'application/json' },
         ...(body !== undefined && { body: JSON.stringify(body) }),
       })
       const answer = (await response.json()) as Answer
