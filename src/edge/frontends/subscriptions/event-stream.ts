@@ -1,6 +1,7 @@
 // Delivers one subscription as Server-Sent Events. The id of each event is the cursor. A browser's EventSource
 // therefore resumes at the right record after a lost connection, a broker restart or a system sleep.
 
+import { limits } from '../../../core/foundation/base/index.ts'
 import type { PrincipalQuota } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
 import type { SubscriptionSink, Subscription } from './subscription.ts'
@@ -18,6 +19,10 @@ import { PushQuotaThrottle } from './quota-throttle.ts'
 import type { SlowConsumerConnection } from './slow-consumer-tracker.ts'
 import type { PushContext } from './context.ts'
 
+const LARGE_EVENT_BYTES_MIN = limits.BATCH_BYTES_MAX
+/** Bun copies all that it takes from the queue, so it gets a large event in pieces of this size. */
+const PIECE_BYTES = 256 * 1024
+
 export class PushEventStream implements SubscriptionSink, SlowConsumerConnection {
   readonly transport = 'sse'
   readonly readable: ReadableStream<Uint8Array>
@@ -28,6 +33,11 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
   #subscription: Subscription | null = null
   #isStalled = false
   #stalledAtMs = 0
+  /** The room in the queue at `#stalledAtMs`. It grows while the client reads. */
+  #stalledRoom = 0
+  /** The bytes that this stream holds in `largeEvents`, until its queue is drained. */
+  #reservedBytes = 0
+  #cancelReservation: (() => void) | null = null
   #hasEnded = false
 
   /** `onEnd` is called once, whichever side ends the stream. */
@@ -81,6 +91,7 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
    * Disconnects the client if it has been stalled for `slowMs`. Called on every timer tick while the client is slow.
    */
   checkTimeout(nowMs: number): void {
+    if (this.#reservedBytes > 0 && (this.#controller.desiredSize ?? 0) > this.#stalledRoom) this.#noteStall(nowMs)
     if (nowMs - this.#stalledAtMs >= this.#context.slowMs) this.disconnect()
   }
 
@@ -94,7 +105,30 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
   // --- Subscription output ---
 
   get isWritable(): boolean {
-    return !this.#hasEnded && !this.#isStalled && !this.#throttle.isThrottled
+    return !this.#hasEnded && !this.#isStalled && !this.#throttle.isThrottled && this.#cancelReservation === null
+  }
+
+  tryReserve({ event: { length } }: RecordChunk): boolean {
+    if (length < LARGE_EVENT_BYTES_MIN || this.#reservedBytes > 0) return true
+    const { largeEvents } = this.#context.slow
+    if (largeEvents.tryTake(length)) this.#reservedBytes = length
+    else void this.#awaitReservation(length)
+    return this.#reservedBytes > 0
+  }
+
+  async #awaitReservation(bytes: number): Promise<void> {
+    const waiter = this.#context.slow.largeEvents.wait(bytes)
+    this.#cancelReservation = () => waiter.end()
+    if (await waiter.taken) this.#reservedBytes = bytes
+    this.#cancelReservation = null
+    if (this.#hasEnded) this.#releaseReservation()
+    else this.#subscription?.resume()
+  }
+
+  #releaseReservation(): void {
+    if (this.#reservedBytes === 0) return
+    this.#context.slow.largeEvents.release(this.#reservedBytes)
+    this.#reservedBytes = 0
   }
 
   /** Sends a chunk and returns its size in bytes. Events have no size limit, so this never fails. */
@@ -130,11 +164,20 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
   /** Queues an event. If the client has not read the queued data, marks it as a slow reader. */
   #write(event: Uint8Array): void {
     if (this.#hasEnded) return
-    this.#controller.enqueue(event)
-    if (this.#isStalled || (this.#controller.desiredSize ?? 0) > 0) return
+    if (event.length < LARGE_EVENT_BYTES_MIN) this.#controller.enqueue(event)
+    else
+      for (let at = 0; at < event.length; at += PIECE_BYTES)
+        this.#controller.enqueue(event.subarray(at, at + PIECE_BYTES))
+    if (this.#isStalled) return
+    if ((this.#controller.desiredSize ?? 0) > 0) return this.#releaseReservation()
     this.#isStalled = true
-    this.#stalledAtMs = this.#context.monotonicMs()
+    this.#noteStall(this.#context.monotonicMs())
     this.#context.slow.add(this, event.length)
+  }
+
+  #noteStall(nowMs: number): void {
+    this.#stalledAtMs = nowMs
+    this.#stalledRoom = this.#controller.desiredSize ?? 0
   }
 
   /** Resumes the subscription once the client has read the queued events. */
@@ -142,6 +185,7 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
     if (!this.#isStalled || (this.#controller.desiredSize ?? 0) <= 0) return
     this.#isStalled = false
     this.#context.slow.delete(this)
+    this.#releaseReservation()
     this.#subscription?.resume()
   }
 
@@ -155,7 +199,9 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
   #end(): void {
     if (this.#hasEnded) return
     this.#hasEnded = true
+    this.#cancelReservation?.()
     this.#context.slow.delete(this)
+    this.#releaseReservation()
     if (this.#subscription !== null) {
       this.#context.pulse.delete(this.#subscription)
       this.#subscription.close()

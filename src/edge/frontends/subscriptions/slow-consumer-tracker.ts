@@ -2,6 +2,8 @@
 // those connections. If the limit is exceeded, it closes the connection that became slow first, without waiting for the
 // `slowMs` timeout.
 
+import { WeightedSemaphore } from '../../../core/foundation/base/index.ts'
+
 export interface SlowConsumerConnection {
   /** Checks the reader's timeout. Called on every heartbeat timer tick until the reader is removed. */
   checkTimeout(nowMs: number): void
@@ -10,6 +12,11 @@ export interface SlowConsumerConnection {
 }
 
 export class SlowConsumerTracker {
+  /**
+   * The part of the limit for events with a large record. Such an event makes every reader slow for a moment, so it waits
+   * for room instead of closing the connections that are still receiving theirs.
+   */
+  readonly largeEvents: WeightedSemaphore
   readonly #bytesMax: number
   /**
    * The number of bytes that were buffered for each reader when it became slow. Readers are in the order in which they
@@ -20,6 +27,7 @@ export class SlowConsumerTracker {
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax
+    this.largeEvents = new WeightedSemaphore('large events', bytesMax / 2)
   }
 
   get count(): number {
@@ -32,12 +40,13 @@ export class SlowConsumerTracker {
 
   /**
    * Adds a reader that has become slow, then disconnects the oldest slow readers until the total is within the limit.
+   * The new reader stays, because one record may exceed the limit.
    */
   add(reader: SlowConsumerConnection, bytes: number): void {
     this.#bufferedBytes.set(reader, bytes)
     this.#bytes += bytes
     for (const oldest of this.#bufferedBytes.keys()) {
-      if (this.#bytes <= this.#bytesMax) break
+      if (this.#bytes <= this.#bytesMax || oldest === reader) break
       oldest.disconnect()
     }
   }

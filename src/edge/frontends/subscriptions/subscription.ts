@@ -39,6 +39,8 @@ export interface SubscriptionSink {
   readonly transport: Extract<DeliveryMode, 'ws' | 'sse'>
   /** True if the client decodes stored batches. Otherwise all records are sent as JSON. */
   readonly acceptsBatches?: boolean
+  /** Returns false if the chunk must wait for memory. The connection is then not writable until it calls `resume`. */
+  tryReserve?(chunk: RecordChunk): boolean
   /**
    * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error to the client and
    * returns -1.
@@ -228,6 +230,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
   }
 
   #send(chunk: RecordChunk): boolean {
+    if (this.#outlet.tryReserve?.(chunk) === false) return false
     const bytes = this.#outlet.sendChunk(this, chunk)
     if (bytes < 0) {
       this.#state = 'paused'

@@ -35,11 +35,13 @@ test('if all send buffers together exceed the memory limit, the broker disconnec
   expect(readers.map(({ looks }) => looks)).toEqual([1, 0, 0, 1])
 })
 
-test('a slow client is disconnected if its send buffer alone exceeds the memory limit for all clients', () => {
+test('a slow client whose send buffer alone exceeds the memory limit stays until another client becomes slow', () => {
   const all = new SlowConsumerTracker(100)
   const reader = new FakeSlowReader(all)
   all.add(reader, 101)
-  expect([reader.isGone, all.count, all.bytes]).toEqual([true, 0, 0])
+  expect(reader.isGone).toBe(false)
+  all.add(new FakeSlowReader(all), 1)
+  expect([reader.isGone, all.count, all.bytes]).toEqual([true, 1, 1])
   all.delete(reader)
-  expect(all.bytes).toBe(0)
+  expect(all.bytes).toBe(1)
 })
