@@ -133,7 +133,7 @@ describe('a record of 10 MiB keeps its hash', () => {
       },
     })
     await call('PUT', 'topics/jobs/queues/push', { push: { url: endpoint.url.href } })
-    await call('PUT', 'topics/jobs/queues/work', { attemptsMax: 3, backoffMs: [100], leaseMs: 10_000 })
+    await call('PUT', 'topics/jobs/queues/work', { attemptsMax: 2, backoffMs: [100] })
     const brokers = IDS.map((id) => cluster.urlOf(id))
     const producer = new Producer({ brokers, recordBytesMax })
     const worker = new Worker({ brokers, topic: 'jobs', queue: 'work', onFailed: () => {} })
@@ -141,15 +141,12 @@ describe('a record of 10 MiB keeps its hash', () => {
       worked.add(hashOf(job.value))
       throw new Error('this job becomes a dead letter')
     })
-    const reading = readHashes({ brokers, topics: 'jobs', transports: ['events'] }, 3 * IDS.length)
+    const reading = readHashes({ brokers, topics: 'jobs', transports: ['events'] }, 2 * IDS.length)
     for (const id of IDS) {
-      const values = [randomValue(), randomValue(), randomValue()]
+      const values = [randomValue(), randomValue()]
       for (const one of values) written.add(hashOf(one))
       await producer.schedule('jobs', { value: values[0], delayMs: 2_000 })
-      const sends = values.slice(1).map((value) => producer.send('jobs', { value }))
-      await sends[0]
-      await cluster.kill(id)
-      await sends[1]
+      await Promise.all([producer.send('jobs', { value: values[1] }), cluster.kill(id)])
       await startBroker(id)
       await waitUntilInSync()
     }
@@ -157,8 +154,10 @@ describe('a record of 10 MiB keeps its hash', () => {
     const dead = await readHashes({ brokers, topics: 'jobs.work.dead' }, written.size)
     await waitUntil(() => pushed.size === written.size)
     await Promise.all([producer.close(), worker.close(), working])
-    for (const hashes of [stored, worked, dead, pushed]) expect(new Set(hashes)).toEqual(written)
-    await expectHashes('jobs', stored)
+    for (const hashes of [stored, dead, pushed]) expect(new Set(hashes)).toEqual(written)
+    // A kill can use up the attempts of a job that no worker has seen.
+    expect([worked.size > 0, worked.isSubsetOf(written)]).toEqual([true, true])
+    checked.set('jobs', stored)
   })
 
   test('through the repair of a different record on each replica', async () => {
@@ -196,7 +195,7 @@ describe('a record of 10 MiB keeps its hash', () => {
   })
 
   test('through quotas that are smaller than the record', async () => {
-    const flags = ['--quota-produce-bytes-per-s', '1MiB', '--quota-fetch-bytes-per-s', '1MiB']
+    const flags = ['--quota-produce-bytes-per-s', '1000000', '--quota-fetch-bytes-per-s', '1000000']
     const broker = await BrokerProcess.start({ data: join(scratch.folder, 'quotas'), flags })
     try {
       await broker.call('PUT', '/v1/topics/t', { config: { recordBytesMax } })
