@@ -38,6 +38,8 @@ import type { ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from 
  * A single batch may be larger.
  */
 const YIELD_AFTER_BYTES = 2 * 1024 * 1024
+/** The same for the steps in which the JSON of a large record is scanned. */
+const YIELD_AFTER_SCAN_STEPS = 16
 
 /**
  * Validates all batches, and returns null if they are valid. It yields to the event loop, so `bytes` must not change
@@ -57,6 +59,9 @@ export async function validateBatches(
   let numbered = 0
   let recordCount = 0
   let bytesSinceYield = 0
+  let scanSteps = 0
+  const pause = (): Promise<void> | undefined =>
+    scanSteps++ % YIELD_AFTER_SCAN_STEPS === 0 ? yieldToEventLoop() : undefined
   for (let at = 0; at < bytes.length; batch++) {
     const { fault, records } = await validateClientBatchAsync(
       bytes,
@@ -65,6 +70,7 @@ export async function validateBatches(
       codec,
       config.recordBytesMax,
       transaction,
+      pause,
     )
     if (fault !== null) return { kind: 'bad-batch', fault, batch }
     const refusal =

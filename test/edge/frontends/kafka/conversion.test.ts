@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import { limits, readVarint, TimeSlicer, varintEnd } from '../../../../src/core/foundation/base/index.ts'
 import { isJson, RecordAttribute } from '../../../../src/core/storage/record/index.ts'
 import { checksumOf } from '../../../../src/edge/frontends/kafka/records/batch-format.ts'
-import { isLongJson } from '../../../../src/edge/frontends/kafka/records/long-json.ts'
+import { isLongJsonLine } from '../../../../src/edge/frontends/kafka/records/long-json.ts'
 import { LONG_VALUE, RecordParser } from '../../../../src/edge/frontends/kafka/records/record-parser.ts'
 import { bunCodec } from '../../../../src/edge/host/codec.ts'
 import { decodeSnappyElements } from '../../../../src/edge/frontends/kafka/records/long-snappy-block.ts'
@@ -58,12 +58,12 @@ test('validating JSON in steps agrees with the scanner after every single edit',
       for (const removed of [0, 1, valid.length]) texts.push(valid.slice(0, at) + edit + valid.slice(at + removed))
   for (const text of texts) {
     const bytes = Buffer.from(text)
-    expect([text, await isLongJson(bytes, slices)]).toEqual([
+    expect([text, await isLongJsonLine(bytes, slices)]).toEqual([
       text,
       isJson(bytes, 0, bytes.length) && !/[\n\r]/.test(text),
     ])
   }
-  expect(await isLongJson(Buffer.from('["\xff"]', 'latin1'), slices)).toBe(false)
+  expect(await isLongJsonLine(Buffer.from('["\xff"]', 'latin1'), slices)).toBe(false)
 })
 
 const LONG_JSON = JSON.stringify(repeat(50_000, () => [1, 2]))

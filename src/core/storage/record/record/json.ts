@@ -240,7 +240,7 @@ function stopBits(word: number): number {
 }
 
 /** Skips an escape sequence. `at` is the position after the backslash. */
-function skipEscape(bytes: Uint8Array, at: number, end: number): number {
+export function skipEscape(bytes: Uint8Array, at: number, end: number): number {
   if (at >= end) return -1 - end
   const escape = ESCAPE[bytes[at]]
   if (escape === 0) return -1 - at

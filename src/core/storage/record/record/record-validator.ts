@@ -14,13 +14,20 @@ const TRAITS = new Uint8Array(256).fill(NOT_ASCII, 0x80)
 TRAITS[0x0a] = LINE_BREAK
 TRAITS[0x0d] = LINE_BREAK
 
+export const INVALID_JSON = 'is flagged as JSON but its value is not valid JSON'
+
+/** The JSON values of large records by their offset delta. Their syntax has yet to be checked. */
+export type UncheckedJsonValues = Map<number, Uint8Array>
+
 export class ClientRecordValidator {
+  readonly #unchecked: UncheckedJsonValues | undefined
   readonly #words: Int32Array
   readonly #codec: Codec
   readonly #recordBytesMax: number
 
-  /** Creates a validator for records that are stored in the buffer `records`. */
-  constructor(records: Uint8Array, codec: Codec, recordBytesMax: number) {
+  /** Creates a validator for records that are stored in the buffer `records`. It fills `unchecked` if that is given. */
+  constructor(records: Uint8Array, codec: Codec, recordBytesMax: number, unchecked?: UncheckedJsonValues) {
+    this.#unchecked = unchecked
     this.#words = createInt32ViewForJsonScan(records)
     this.#codec = codec
     this.#recordBytesMax = recordBytesMax
@@ -56,9 +63,11 @@ export class ClientRecordValidator {
     if ((traits & NOT_ASCII) !== 0 && !this.#codec.isUtf8(value.subarray(valueStart, valueEnd))) {
       return 'is flagged as JSON but its value is not valid UTF-8'
     }
-    return isJson(value, valueStart, valueEnd, this.#words)
-      ? null
-      : 'is flagged as JSON but its value is not valid JSON'
+    if (valueEnd - valueStart > limits.RECORD_BYTES_MAX && this.#unchecked !== undefined) {
+      this.#unchecked.set(record.offset, value.subarray(valueStart, valueEnd))
+      return null
+    }
+    return isJson(value, valueStart, valueEnd, this.#words) ? null : INVALID_JSON
   }
 
   /**
@@ -93,6 +102,11 @@ function validateTombstone(record: RecordFieldSpans): string | null {
  * bytes in a word by subtracting 1 from each byte and checking for a borrow.
  */
 function classifyBytes(bytes: Uint8Array, at: number, end: number, words: Int32Array): number {
+  // Native searches are faster for a large value. Reporting it as not ASCII only adds the UTF-8 check.
+  if (end - at > limits.RECORD_BYTES_MAX) {
+    const range = bytes.subarray(at, end)
+    return NOT_ASCII | (range.includes(0x0a) || range.includes(0x0d) ? LINE_BREAK : 0)
+  }
   let traits = 0
   for (; at < end && (at & 3) !== 0; at++) traits |= TRAITS[bytes[at]]
   let high = 0
