@@ -122,10 +122,14 @@ describe('NDJSON bodies of values', () => {
       fault = body.push(chunk)
       pushed += chunk.length
     }
-    expect(formatBodyError(fault)).toBe('too-large 2/1 : the line exceeds the limit of 2097152 bytes')
+    expect(formatBodyError(fault)).toBe(
+      'too-large 2/1 : the line exceeds the limit of 2097152 bytes. For larger records, raise the topic setting recordBytesMax',
+    )
     expect(pushed).toBe(limits.LINE_BYTES_MAX + 65_536)
     const whole = parseValues(`${'7'.repeat(limits.LINE_BYTES_MAX)}\n${'7'.repeat(limits.LINE_BYTES_MAX + 1)}\n`)
-    expect(formatBodyError(whole.fault)).toBe('too-large 2/1 : the line exceeds the limit of 2097152 bytes')
+    expect(formatBodyError(whole.fault)).toBe(
+      'too-large 2/1 : the line exceeds the limit of 2097152 bytes. For larger records, raise the topic setting recordBytesMax',
+    )
   })
 
   test("the NDJSON value parser applies the request's key, tags, timestamp and headers to every line", () => {

@@ -1,7 +1,7 @@
 // Tests the turns in which large buffered bodies are parsed.
 
 import { expect, test } from 'bun:test'
-import { waitForParseTurn } from '../../../src/edge/wire/decoding/parse-turns.ts'
+import { waitForParseTurn } from '../../../src/edge/wire/parse-turns.ts'
 
 test('turns are taken in order, with other work between them, even if a request fails or never ends', async () => {
   const steps: string[] = []

@@ -10,7 +10,6 @@ import {
   skipJsonName,
   skipJsonSpace,
   skipJsonString,
-  skipJsonValue,
   validateSurrogatePairs,
 } from '../../../core/storage/record/index.ts'
 import {
@@ -28,6 +27,7 @@ import {
   SharedRecordFields,
 } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
+import { skipPrescannedValue } from '../json/prescan.ts'
 
 const QUOTE = 0x22
 const OPEN_ARRAY = 0x5b
@@ -123,7 +123,7 @@ function* iterateMembers(object: Uint8Array): Iterable<readonly [name: string, j
   const end = object.length
   for (let at = skipJsonSpace(object, 1, end); object[at] === QUOTE;) {
     const start = skipJsonSpace(object, skipJsonName(object, at, end), end)
-    const after = skipJsonValue(object, start, end)
+    const after = skipPrescannedValue(object, start, end)
     yield [parseJsonStringSpan(object, at, skipJsonString(object, at, end)), object.subarray(start, after)]
     at = skipJsonSpace(object, skipJsonSpace(object, after, end) + 1, end)
   }

@@ -26,6 +26,7 @@ import { readJsonRecordHeaders } from './record-headers.ts'
 import { RecordFieldScanner } from './record-field-scanner.ts'
 import type { RecordDelayFields, RecordSink } from './record-sink.ts'
 import { TagListCache } from './tag-list-cache.ts'
+import { decodeBase64String } from '../json/base64-string.ts'
 
 const QUOTE = 0x22
 const ZERO = 0x30
@@ -332,21 +333,14 @@ export class JsonRecordParser {
     return this.error === null
   }
 
-  /** Decodes standard base64, with or without padding. Rejects whitespace, which the decoder would ignore. */
   #decodeBase64(field: RecordFieldNumber): boolean {
     const start = this.#fields.startOf(field)
     const end = this.#fields.endOf(field)
-    if (this.#bytes[start] === QUOTE) {
-      const text = parseJsonStringSpan(this.#bytes, start, end)
-      const own = this.#scratch
-      own.reserve(text.length)
-      try {
-        if (!/\s/.test(text)) {
-          own.length += own.bytes.subarray(own.length).setFromBase64(text, { lastChunkHandling: 'loose' }).written
-          return true
-        }
-      } catch {}
-    }
+    if (
+      this.#bytes[start] === QUOTE &&
+      decodeBase64String(this.#scratch, this.#bytes, start, end, this.#fields.isPlain(field))
+    )
+      return true
     return this.#refuse(RECORD_FIELD_NAMES[field], 'must be valid base64 (RFC 4648, standard alphabet)')
   }
 

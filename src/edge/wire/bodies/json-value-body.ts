@@ -2,7 +2,7 @@
 // becomes one record value, or one array in the body is split into a record per element.
 
 import type { Codec } from '../../../core/foundation/ports/index.ts'
-import { createInt32ViewForJsonScan, skipJsonSpace, skipJsonValue } from '../../../core/storage/record/index.ts'
+import { createInt32ViewForJsonScan, skipJsonSpace } from '../../../core/storage/record/index.ts'
 import { JsonPointerResolver } from '../json/json-pointer.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { type BodyValidationError, createBodyError, jsonSyntaxError } from '../problems/body-error.ts'
@@ -10,6 +10,7 @@ import { type JsonPointerPath, JsonValueReader, type KeyAndTagJsonPointers } fro
 import type { ProduceRecordTemplate } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
 import { transcodeToUtf8ByBom } from './utf8-transcoder.ts'
+import { skipPrescannedValue } from '../json/prescan.ts'
 
 const COMMA = 0x2c
 const OPEN_ARRAY = 0x5b
@@ -47,7 +48,7 @@ export function readJsonValueBody(
     // A top-level array needs no search, so its syntax is checked while its elements are read.
     const after = readElements(bytes, start, values, splitPointer)
     if (typeof after === 'number' && after >= 0) return validateEnd(bytes, after)
-    const syntaxError = validateEnd(bytes, skipJsonValue(bytes, start, end, words))
+    const syntaxError = validateEnd(bytes, skipPrescannedValue(bytes, start, end, words))
     return syntaxError ?? (typeof after === 'number' ? validateEnd(bytes, after) : after)
   }
   const array = new JsonPointerResolver([splitPointer.steps])
@@ -64,6 +65,7 @@ export class JsonArrayParser {
   isPaused = false
   recordCount = 0
   readonly lineCount = null
+  readonly longLine = null
   readonly bufferedBytes = 0
   readonly #values: JsonValueReader
   readonly #splitPointer: JsonPointerPath

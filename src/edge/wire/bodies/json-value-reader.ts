@@ -6,7 +6,6 @@ import {
   createInt32ViewForJsonScan,
   RecordAttribute,
   RecordFieldSpans,
-  skipJsonValue,
   skipUnescapedJsonText,
   validateSurrogatePairs,
 } from '../../../core/storage/record/index.ts'
@@ -19,6 +18,7 @@ import type { BodyReport } from '../body-report.ts'
 import type { ProduceRecordTemplate } from './produce-record-template.ts'
 import type { RecordSink } from './record-sink.ts'
 import { TagListCache } from './tag-list-cache.ts'
+import { skipPrescannedValue } from '../json/prescan.ts'
 
 const QUOTE = 0x22
 const MINUS = 0x2d
@@ -89,7 +89,7 @@ export class JsonValueReader implements RecordSink {
   scan(at: number, end: number): number {
     const search = this.#search
     return search === null
-      ? skipJsonValue(this.#bytes, at, end, this.#words)
+      ? skipPrescannedValue(this.#bytes, at, end, this.#words)
       : search.search(this.#bytes, at, end, this.#words)
   }
 

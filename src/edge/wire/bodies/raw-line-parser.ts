@@ -3,7 +3,6 @@
 
 import type { Codec } from '../../../core/foundation/ports/index.ts'
 import {
-  isJson,
   createInt32ViewForJsonScan,
   RecordAttribute,
   RecordFieldSpans,
@@ -25,6 +24,8 @@ const rawRecord = new RecordFieldSpans()
 
 const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b
+/** The field that `readFormBody` looks for. */
+export const RECORDS_POINTER: readonly string[] = ['records']
 
 /** Stores the entire body, unchanged, as the value of one record. */
 export function readRawBody(
@@ -61,11 +62,12 @@ export function readFormBody(
   const first = at < bytes.length ? bytes[at] : 0
   const isJsonLike = (first === OPEN_OBJECT || first === OPEN_ARRAY) && !parameters.isTombstone
   const words = createInt32ViewForJsonScan(bytes)
-  if (!isJsonLike || !codec.isUtf8(bytes) || !isJson(bytes, at, bytes.length, words)) {
+  const search = new JsonPointerResolver([RECORDS_POINTER])
+  const after = isJsonLike && codec.isUtf8(bytes) ? search.search(bytes, at, bytes.length, words) : -1
+  if (after < 0 || skipJsonSpace(bytes, after, bytes.length) < bytes.length) {
     return readRawBody(body, parameters, sink) ?? { as: 'raw' }
   }
-  const search = new JsonPointerResolver([['records']])
-  const after = search.search(bytes, at, bytes.length, words)
+
   if (first === OPEN_OBJECT && search.startOf(0) >= 0 && bytes[search.startOf(0)] === OPEN_ARRAY) {
     const line = `curl --json '{"records": […]}'`
     return createBodyError(

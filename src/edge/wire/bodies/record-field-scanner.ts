@@ -5,7 +5,6 @@ import {
   skipJsonName,
   skipJsonSpace,
   skipJsonString,
-  skipJsonValue,
   skipUnescapedJsonText,
 } from '../../../core/storage/record/index.ts'
 import { JsonPointerResolver } from '../json/json-pointer.ts'
@@ -19,11 +18,13 @@ import {
   BROKER_ASSIGNED_RECORD_FIELDS,
   unknownFieldError,
 } from './record-fields.ts'
+import { skipPrescannedValue, prescanOf } from '../json/prescan.ts'
 
 const SPACE_MAX = 0x20
 const QUOTE = 0x22
 const COMMA = 0x2c
 const COLON = 0x3a
+const BACKSLASH = 0x5c
 const OPEN_OBJECT = 0x7b
 const CLOSE_OBJECT = 0x7d
 /** Bytes reserved for each quoted field name in the `NAMES` table. `NAME_BYTES` has the actual length of each name. */
@@ -136,7 +137,7 @@ export class RecordFieldScanner {
       bytes[at + 8] === COLON &&
       bytes[at + 9] > SPACE_MAX
     ) {
-      const after = skipJsonValue(bytes, at + 9, end, this.#words)
+      const after = skipPrescannedValue(bytes, at + 9, end, this.#words)
       if (after < 0) return this.#refuseJson(end, -1 - after)
       spans[RecordField.value * 2] = at + 9
       spans[RecordField.value * 2 + 1] = after
@@ -177,7 +178,11 @@ export class RecordFieldScanner {
       const valueStart = at
       spans[field * 2] = at
       plain &= ~(1 << field)
-      if (at < end && bytes[at] === QUOTE) {
+      const longStringEnd = prescanOf(bytes)?.skip(bytes, at, end, 0)
+      if (longStringEnd !== undefined) {
+        at = longStringEnd
+        if (!bytes.subarray(valueStart, at).includes(BACKSLASH)) plain |= 1 << field
+      } else if (at < end && bytes[at] === QUOTE) {
         at = skipUnescapedJsonText(bytes, at + 1, end, this.#words)
         if (at < end && bytes[at] === QUOTE) {
           at++
@@ -186,7 +191,7 @@ export class RecordFieldScanner {
           at = skipJsonString(bytes, valueStart, end, this.#words)
         }
       } else {
-        at = skipJsonValue(bytes, at, end, this.#words)
+        at = skipPrescannedValue(bytes, at, end, this.#words)
       }
       if (at < 0) return this.#refuseJson(end, -1 - at)
       spans[field * 2 + 1] = at
@@ -234,7 +239,7 @@ export class RecordFieldScanner {
 
   /** Sets the error for a record that is not a JSON object. */
   #rejectNonObject(start: number, end: number): -1 {
-    const after = skipJsonValue(this.#bytes, start, end, this.#words)
+    const after = skipPrescannedValue(this.#bytes, start, end, this.#words)
     if (after < 0) return this.#refuseJson(end, -1 - after)
     this.error = createBodyError('invalid', '', 'a record must be an object, such as {"value": 1}')
     return -1

@@ -7,13 +7,13 @@ import {
   type RecordFieldSpans,
   skipJsonSpace,
   skipJsonString,
-  skipJsonValue,
 } from '../../../core/storage/record/index.ts'
 import { parseJsonStringSpan } from '../json/json-text.ts'
 import { asPlainUint8Array } from '../json/plain-bytes.ts'
 import { createBodyError, type BodyValidationError, jsonSyntaxError } from '../problems/body-error.ts'
 import { JsonRecordParser } from './json-record-parser.ts'
 import { transcodeToUtf8ByBom } from './utf8-transcoder.ts'
+import { skipPrescannedValue } from '../json/prescan.ts'
 
 const COMMA = 0x2c
 const COLON = 0x3a
@@ -67,7 +67,7 @@ export function scanMultiTopicBody(body: Uint8Array, codec: Codec): MultiTopicBo
     if (at === end || bytes[at] !== COLON) return malformed(at)
     at = skipJsonSpace(bytes, at + 1, end)
     const valueAt = at
-    at = skipJsonValue(bytes, at, end, words)
+    at = skipPrescannedValue(bytes, at, end, words)
     if (at < 0) return malformed(-1 - at)
     if (name === 'records') recordsAt = valueAt
     else if (name === 'offsets') offsets = bytes[valueAt] === SMALL_N ? null : bytes.subarray(valueAt, at)

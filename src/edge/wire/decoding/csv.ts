@@ -17,7 +17,7 @@ import {
   isBlank,
   parseCsvRows,
 } from './csv-layout.ts'
-import { PARSE_TURN_BYTES_MIN, waitForParseTurn } from './parse-turns.ts'
+import { PARSE_TURN_BYTES_MIN, waitForParseTurn } from '../parse-turns.ts'
 
 /** The layout is detected when this many lines or characters have arrived, or at the end of the input. */
 const SAMPLE_LINES = 50
@@ -95,7 +95,10 @@ class CsvConverter {
     if (output !== '') yield encoder.encode(output)
     if (isLast) this.#report.isCsvHeaderOnly = headerLine > 0 && this.#columns !== null && this.#outputLine === 1
     if (rest.length > limits.LINE_BYTES_MAX)
-      throw csvError(nextLine, `the row exceeds the limit of ${limits.LINE_BYTES_MAX} bytes, or a quote is not closed`)
+      throw csvError(
+        nextLine,
+        `the row exceeds the limit of ${limits.LINE_BYTES_MAX} bytes, or a quote is not closed. Send larger records as NDJSON`,
+      )
   }
 
   /** Decodes a chunk and converts its line breaks to LF, including those in quoted fields. */

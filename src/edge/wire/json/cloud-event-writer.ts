@@ -11,6 +11,7 @@ import {
   isJsonMediaType,
   REQUIRED_CLOUD_EVENT_ATTRIBUTES,
 } from './cloud-event-attributes.ts'
+import { writeBase64Content } from './json-string.ts'
 
 /** The partition that stores a record, and the time at which the record was appended to it. */
 export interface RecordOrigin {
@@ -21,8 +22,16 @@ export interface RecordOrigin {
 
 const TEXT_MEDIA_TYPE = /^(?:text\/|[^/;]+\/(?:[^;]*\+)?xml\s*(?:;|$))/i
 
-/** Appends one event as a JSON object without line breaks. A JSON value is copied as stored. */
-export function writeCloudEvent(out: ByteWriter, record: RecordFieldSpans, origin: RecordOrigin): void {
+/**
+ * Appends one event as a JSON object without line breaks. A JSON value is copied as stored. `writeText` appends the value as
+ * `writeJsonStringContent` does.
+ */
+export function writeCloudEvent(
+  out: ByteWriter,
+  record: RecordFieldSpans,
+  origin: RecordOrigin,
+  writeText: () => boolean,
+): void {
   const attributes = readEventAttributes(record, origin)
   const members = Array.from(attributes, ([name, text]) => `"${name}":${JSON.stringify(text)}`)
   out.text(`{${members.join(',')}`)
@@ -32,11 +41,18 @@ export function writeCloudEvent(out: ByteWriter, record: RecordFieldSpans, origi
     out.append(value)
   } else if (value.length > 0) {
     const contentType = attributes.get('datacontenttype') ?? ''
-    const isText = TEXT_MEDIA_TYPE.test(contentType) && !isJsonMediaType(contentType) && isUtf8(value)
-    if (isText) out.text(`,"data":${JSON.stringify(decodeUtf8Span(value, 0, value.length))}`)
-    else out.text(`,"data_base64":"${value.toBase64()}"`)
+    writeData(out, value, TEXT_MEDIA_TYPE.test(contentType) && !isJsonMediaType(contentType) ? writeText : null)
   }
   out.text('}')
+}
+
+function writeData(out: ByteWriter, value: Uint8Array, writeText: (() => boolean) | null): void {
+  const before = out.length
+  out.text(',"data":"')
+  if (writeText?.() === true) return
+  out.length = before
+  out.text(',"data_base64":"')
+  writeBase64Content(out, value, 0, value.length)
 }
 
 function readEventAttributes(record: RecordFieldSpans, origin: RecordOrigin): Map<string, string> {

@@ -3,14 +3,9 @@
 // position of a syntax error.
 
 import { limits } from '../../../core/foundation/base/index.ts'
-import {
-  isUnescapedJsonByte,
-  skipJsonName,
-  skipJsonSpace,
-  skipJsonString,
-  skipJsonValue,
-} from '../../../core/storage/record/index.ts'
+import { isUnescapedJsonByte, skipJsonName, skipJsonSpace, skipJsonString } from '../../../core/storage/record/index.ts'
 import { parseJsonStringSpan } from './json-text.ts'
+import { skipPrescannedValue, prescanOf, type JsonPrescan } from './prescan.ts'
 
 const COMMA = 0x2c
 const QUOTE = 0x22
@@ -72,12 +67,14 @@ function matchesAt(utf8: Uint8Array, bytes: Uint8Array, start: number): boolean 
 export class JsonPointerResolver {
   readonly #root = new PointerNode('')
   readonly #targets: PointerNode[]
+  readonly #pointers: readonly (readonly string[])[]
   #bytes: Uint8Array = new Uint8Array(0)
   #words: Int32Array = new Int32Array(0)
   #end = 0
 
   /** `pointers` has the tokens of each pointer. `startOf` and `endOf` use the same indexes. */
   constructor(pointers: readonly (readonly string[])[]) {
+    this.#pointers = pointers
     this.#targets = pointers.map((steps) => this.#insertPath(steps))
   }
 
@@ -90,7 +87,22 @@ export class JsonPointerResolver {
     this.#words = words
     this.#end = end
     this.#root.clear()
-    return this.#walk(this.#root, at, limits.JSON_DEPTH_MAX)
+    const prescan = prescanOf(bytes)
+    return (prescan && this.#lookUp(prescan, at)) ?? this.#walk(this.#root, at, limits.JSON_DEPTH_MAX)
+  }
+
+  /** Takes the result of a search from a prescan. Returns undefined if the prescan does not have it. */
+  #lookUp(prescan: JsonPrescan, at: number): number | undefined {
+    const after = prescan.skip(this.#bytes, at, this.#end, limits.JSON_DEPTH_MAX)
+    if (after === undefined) return undefined
+    const starts = this.#pointers.map((pointer) => prescan.find(this.#bytes, at, pointer))
+    if (starts.includes(undefined)) return undefined
+    if (after < 0) return after
+    for (const [i, target] of this.#targets.entries()) {
+      target.start = starts[i]!
+      if (target.start >= 0) target.end = skipPrescannedValue(this.#bytes, target.start, this.#end, this.#words)
+    }
+    return after
   }
 
   /** Returns the start of the value that pointer `i` selects, or -1 if it selects nothing. */
@@ -117,7 +129,7 @@ export class JsonPointerResolver {
     const byte = at < this.#end ? this.#bytes[at] : 0
     if (node.children.length > 0 && byte === OPEN_OBJECT) at = this.#walkObject(node, at, depthMax)
     else if (node.children.length > 0 && byte === OPEN_ARRAY) at = this.#walkArray(node, at, depthMax)
-    else at = skipJsonValue(this.#bytes, at, this.#end, this.#words, depthMax)
+    else at = skipPrescannedValue(this.#bytes, at, this.#end, this.#words, depthMax)
     node.start = start
     node.end = at
     return at
@@ -150,7 +162,7 @@ export class JsonPointerResolver {
       } else if (at < end && bytes[at] === QUOTE) {
         at = skipJsonString(bytes, at, end, words)
       } else {
-        at = skipJsonValue(bytes, at, end, words, depthMax - 1)
+        at = skipPrescannedValue(bytes, at, end, words, depthMax - 1)
       }
       if (at < 0) return at
       if (at < end && bytes[at] <= SPACE_MAX) at = skipJsonSpace(bytes, at, end)
@@ -180,7 +192,7 @@ export class JsonPointerResolver {
     if (at < end && bytes[at] === CLOSE_ARRAY) return at + 1
     for (let index = 0; ; index++) {
       const below = node.children.find((candidate) => candidate.index === index)
-      if (below === undefined) at = skipJsonValue(bytes, at, end, this.#words, depthMax - 1)
+      if (below === undefined) at = skipPrescannedValue(bytes, at, end, this.#words, depthMax - 1)
       else at = this.#walk(below, at, depthMax - 1)
       if (at < 0) return at
       at = skipJsonSpace(bytes, at, end)

@@ -5,6 +5,7 @@ import { parseJsonPointer, JsonPointerResolver } from './json-pointer.ts'
 import { parseJsonSpan } from './json-text.ts'
 import { Problem } from '../problems/problem.ts'
 import { RecordAttribute, type RecordFieldSpans, RecordKeySet } from '../../../core/storage/record/index.ts'
+import { JsonPrescan } from './prescan.ts'
 
 /** The conditions of a record search. Undefined conditions are ignored. */
 export interface RecordSearchCriteria {
@@ -16,6 +17,8 @@ export interface RecordSearchCriteria {
 
 export class RecordMatcher {
   readonly keys: RecordKeySet | null
+  /** The tokens of the pointer, or null if the search has none. */
+  readonly steps: readonly string[] | null
   readonly #contains: Buffer | null
   readonly #pointer: JsonPointerResolver | null
   readonly #equals: string
@@ -32,6 +35,7 @@ export class RecordMatcher {
     this.keys = keys === null ? null : new RecordKeySet(keys)
     this.#contains = contains === undefined ? null : Buffer.from(contains)
     this.#pointer = steps === null ? null : new JsonPointerResolver([steps])
+    this.steps = steps
     this.#equals = equals ?? ''
   }
 
@@ -67,8 +71,13 @@ export class RecordMatcher {
   }
 
   /** Whether the record matches. `words` is a 32-bit view of `record.value` (see `createInt32ViewForJsonScan`). */
-  matches(record: RecordFieldSpans, words: Int32Array): boolean {
-    return this.keys?.hasKeyOf(record) !== false && this.#hasBytes(record) && this.#hasValue(record, words)
+  matches(record: RecordFieldSpans, words: Int32Array, prescan: JsonPrescan | null = null): boolean {
+    if (this.keys?.hasKeyOf(record) === false || !this.#hasBytes(record)) return false
+    return prescan === null ? this.#hasValue(record, words) : this.#hasPrescannedValue(record, words, prescan)
+  }
+
+  #hasPrescannedValue(record: RecordFieldSpans, words: Int32Array, prescan: JsonPrescan): boolean {
+    return JsonPrescan.apply(prescan, () => this.#hasValue(record, words))
   }
 
   /**

@@ -10,7 +10,7 @@
 // and otherwise base64 (`valueBase64`, `keyBase64`, or the line `{"valueBase64":"…"}`). Control batches, and batches
 // without a requested tag, are skipped without decompression. Batch checksums must already be verified.
 
-import { readVarint, varintEnd } from '../../../core/foundation/base/index.ts'
+import { readVarint, varintEnd, limits } from '../../../core/foundation/base/index.ts'
 import type { Codec } from '../../../core/foundation/ports/index.ts'
 import {
   appendedAtOf,
@@ -34,13 +34,16 @@ import {
   type TagBitmask,
   TagReader,
   ttlMsOf,
+  hasOneLargeRecord,
 } from '../../../core/storage/record/index.ts'
 import { writeCloudEvent } from './cloud-event-writer.ts'
 import { type ByteWriter, copyBytes } from './byte-writer.ts'
-import { skipPlainAscii, writeJsonStringContent } from './json-string.ts'
+import { skipPlainAscii, writeJsonStringContent, writeBase64Content, escapeLargeText } from './json-string.ts'
 import type { RecordMatcher } from './record-match.ts'
 import { RecordJsonPrefixCache } from './record-prefix.ts'
 import { TagFieldEncoder } from './tag-field-encoder.ts'
+import { JsonPrescan } from './prescan.ts'
+import { waitForParseTurn } from '../parse-turns.ts'
 
 export interface RecordsWriteOptions {
   form: 'records' | 'ndjson-records' | 'ndjson-values' | 'cloudevents'
@@ -73,15 +76,20 @@ export interface RecordsWriteOptions {
   keepsBytes?: boolean
   /** Only records that match this search are written. Null or absent disables the filter. */
   match?: RecordMatcher | null
-  /** The result of `inflate` for one of the batches, if it has already been decompressed. */
-  inflated?: InflatedBatch | null
+  /** The result of `inflate` for one of the batches, or null. Only if this is absent is large text escaped in one step. */
+  inflated?: InflatedBatch | null | undefined
 }
 
-/** A large batch that was decompressed off the event loop. */
+/** A large batch whose slow work was done off the event loop or in steps. */
 export interface InflatedBatch {
+  readonly batch: Uint8Array
   readonly baseOffset: number
   /** The decompressed records, or null if decompression failed. */
   readonly records: Uint8Array | null
+  /** The prescan of the batch's only value, for a search by pointer. */
+  readonly prescan?: JsonPrescan
+  /** The result of `escapeLargeText` for the batch's only value. */
+  readonly text?: Uint8Array | null
 }
 
 export interface RecordsWriteResult {
@@ -95,7 +103,7 @@ export interface RecordsWriteResult {
   /** If the batch at `nextOffset` is corrupt, its exclusive end offset. Otherwise -1. */
   corruptUntilOffset: number
   /**
-   * A copy of the batch at `nextOffset`, if it is too large to decompress synchronously. The caller decompresses it
+   * A copy of the batch at `nextOffset`, if it is too large to process in one step. The caller prepares it
    * with `inflate` and passes the result to the next `write` call.
    */
   largeBatch: Uint8Array | null
@@ -145,15 +153,29 @@ export class RecordsJsonWriter {
   #isCorrupt = false
   #inflatedBytes = 0
   #largeBatch: Uint8Array | null = null
+  /** The result of `inflate` for the current batch, or null. */
+  #prepared: InflatedBatch | null = null
 
   constructor(codec: Codec) {
     this.#codec = codec
   }
 
-  /** Decompresses a batch off the event loop. */
-  async inflate(batch: Uint8Array): Promise<InflatedBatch> {
-    const records = await inflateRecordsAsync(batch, 0, this.#codec)
-    return { baseOffset: baseOffsetOf(batch, 0), records: records instanceof Uint8Array ? records : null }
+  /** Decompresses a batch off the event loop, escapes a large text, and prescans a large value for `match`. */
+  async inflate(batch: Uint8Array, match: RecordMatcher | null = null): Promise<InflatedBatch> {
+    const baseOffset = baseOffsetOf(batch, 0)
+    const records = needsAsyncInflate(batch, 0)
+      ? await inflateRecordsAsync(batch, 0, this.#codec)
+      : batch.subarray(BATCH_HEADER_BYTES + metaBytesOf(batch, 0))
+    if (!(records instanceof Uint8Array)) return { batch, baseOffset, records: null }
+    const inflated = { batch, baseOffset, records }
+    const reader = new RecordReader()
+    const record = hasOneLargeRecord(batch, 0) && reader.open(batch, 0, this.#codec, records) ? reader.next() : null
+    if (record === null) return inflated
+    await waitForParseTurn()
+    const value = record.value.subarray(record.valueStart, record.valueEnd)
+    if ((record.attributes & RecordAttribute.json) === 0)
+      return { ...inflated, text: await escapeLargeText(value, this.#codec) }
+    return match?.steps ? { ...inflated, prescan: await JsonPrescan.of(value, [match.steps]) } : inflated
   }
 
   /**
@@ -208,13 +230,15 @@ export class RecordsJsonWriter {
       if (wanted.low === 0 && wanted.high === 0) return true
     }
     const reader = this.#reader
-    if (needsAsyncInflate(batches, at)) {
-      const { inflated } = this.#options
-      if (inflated?.baseOffset !== baseOffsetOf(batches, at)) {
-        this.#largeBatch = batches.slice(at, at + batchBytesOf(batches, at))
-        return true
-      }
-      if (inflated.records === null || !reader.open(batches, at, this.#codec, inflated.records)) return false
+    const { inflated } = this.#options
+    this.#prepared = inflated?.baseOffset === baseOffsetOf(batches, at) ? inflated : null
+    if (this.#prepared !== null) {
+      const { batch, records, prescan } = this.#prepared
+      // A prescan applies only to the memory that it has scanned.
+      if (records === null || !reader.open(prescan ? batch : batches, prescan ? 0 : at, this.#codec, records))
+        return false
+    } else if (needsAsyncInflate(batches, at) || (match?.steps && hasOneLargeRecord(batches, at))) {
+      return this.#defer(batches, at)
     } else {
       if (compressionCodecIdOf(batches, at) !== CompressionCodecId.none)
         this.#inflatedBytes += recordsBytesOf(batches, at)
@@ -232,9 +256,14 @@ export class RecordsJsonWriter {
       if (match !== null && record.value !== this.#bytes) this.#useBytes(record.value)
       const isLeftOut =
         (extraFields !== undefined && this.#extraFields === null) ||
-        (match !== null && !match.matches(record, this.#words))
+        (match !== null && !match.matches(record, this.#words, this.#prepared?.prescan))
       if (!isLeftOut && (wanted === null || tags!.matches(reader.ordinal, wanted))) {
         if (this.#recordCount >= recordsMax) return this.#stopBefore(record.offset)
+        if (record.valueEnd - record.valueStart > limits.RECORD_BYTES_MAX) {
+          // Do not encode a large value only to find that it does not fit.
+          if (!this.#mayFit(record)) return this.#stopBefore(record.offset)
+          if (hasOneLargeRecord(batches, at) && this.#needsEscapingInSteps(record)) return this.#defer(batches, at)
+        }
         const before = this.#out.length
         if (record.value !== this.#bytes) this.#useBytes(record.value)
         if (form === 'ndjson-values') this.#writeValueLine(record)
@@ -253,6 +282,31 @@ export class RecordsJsonWriter {
       this.#nextOffset = record.offset + 1
     }
     return !reader.isDamaged
+  }
+
+  /** Leaves a batch to the caller, which passes it to `inflate`. */
+  #defer(batches: Uint8Array, at: number): true {
+    this.#largeBatch = batches.slice(at, at + batchBytesOf(batches, at))
+    return true
+  }
+
+  #needsEscapingInSteps({ attributes, value, valueStart, valueEnd }: RecordFieldSpans): boolean {
+    if (this.#options.inflated === undefined || this.#prepared !== null || this.#previewBytes !== Infinity) return false
+    return (attributes & RecordAttribute.json) === 0 && this.#codec.isUtf8(value.subarray(valueStart, valueEnd))
+  }
+
+  /** Writes a value as `writeJsonStringContent` does. */
+  #writeText({ value, valueStart, valueEnd }: RecordFieldSpans): boolean {
+    const text = this.#prepared?.text
+    if (text === undefined)
+      return writeJsonStringContent(this.#out, value, valueStart, valueEnd, this.#words, this.#codec)
+    if (text !== null) this.#out.append(text)
+    return text !== null
+  }
+
+  #mayFit({ valueStart, valueEnd }: RecordFieldSpans): boolean {
+    const bytesMin = Math.min(valueEnd - valueStart, this.#previewBytes)
+    return this.#recordCount + this.#options.recordsBefore === 0 || this.#out.length + bytesMin <= this.#lengthMax
   }
 
   /** Stops at a limit, and leaves the record at `offset` for the next response. */
@@ -326,7 +380,7 @@ export class RecordsJsonWriter {
     if (!writeJsonStringContent(out, key, keyStart, keyEnd, this.#words, this.#codec)) {
       out.length -= KEY.length
       out.append(KEY_BASE64)
-      this.#writeBase64(key, keyStart, keyEnd)
+      writeBase64Content(out, key, keyStart, keyEnd)
     }
     if (isJson) out.append(VALUE)
   }
@@ -339,14 +393,10 @@ export class RecordsJsonWriter {
       return
     }
     out.append(TEXT_VALUE)
-    if (
-      this.#options.keepsBytes !== true &&
-      writeJsonStringContent(out, value, valueStart, valueEnd, this.#words, this.#codec)
-    )
-      return
+    if (this.#options.keepsBytes !== true && this.#writeText(record)) return
     out.length -= TEXT_VALUE.length
     out.append(VALUE_BASE64)
-    this.#writeBase64(value, valueStart, valueEnd)
+    writeBase64Content(out, value, valueStart, valueEnd)
   }
 
   #writePreview({ value, valueStart, valueEnd }: RecordFieldSpans): void {
@@ -360,13 +410,7 @@ export class RecordsJsonWriter {
     if (writeJsonStringContent(out, value, valueStart, end, this.#words, this.#codec)) return
     out.length -= PREVIEW.length
     out.append(PREVIEW_BASE64)
-    this.#writeBase64(value, valueStart, valueStart + this.#previewBytes)
-  }
-
-  /** Writes base64 text and the closing quote. The caller has written the opening quote. */
-  #writeBase64(bytes: Uint8Array, start: number, end: number): void {
-    this.#out.text(bytes.subarray(start, end).toBase64())
-    this.#out.byte(QUOTE)
+    writeBase64Content(out, value, valueStart, valueStart + this.#previewBytes)
   }
 
   #writeHeaders(record: RecordFieldSpans): void {
@@ -390,7 +434,7 @@ export class RecordsJsonWriter {
   #writeEvent(record: RecordFieldSpans, appendedAt: number): void {
     const { topic, partition, recordsBefore } = this.#options
     if (this.#recordCount + recordsBefore > 0) this.#out.byte(COMMA)
-    writeCloudEvent(this.#out, record, { topic: topic ?? '', partition, appendedAt })
+    writeCloudEvent(this.#out, record, { topic: topic ?? '', partition, appendedAt }, () => this.#writeText(record))
   }
 
   // --- values ---
@@ -404,10 +448,10 @@ export class RecordsJsonWriter {
       out.append(NULL)
     } else {
       out.byte(QUOTE)
-      if (!writeJsonStringContent(out, value, valueStart, valueEnd, this.#words, this.#codec)) {
+      if (!this.#writeText(record)) {
         out.length--
         out.append(BASE64_LINE)
-        this.#writeBase64(value, valueStart, valueEnd)
+        writeBase64Content(out, value, valueStart, valueEnd)
         out.byte(CLOSE_OBJECT)
       }
     }

@@ -102,7 +102,7 @@ export function queueRefusalToProblem(refusal: QueueServiceRefusal, topic: strin
       const { index, bytes, bytesMax } = refusal
       const detail =
         `The result at /values/${index} takes ${bytes} bytes with its key, but the results topic allows ${bytesMax}. ` +
-        'The jobs were not acknowledged.'
+        'The jobs were not acknowledged. Store a large result elsewhere, and return a reference to it.'
       return new Problem('record-too-large', detail, { record: index, bytes, bytesMax })
     }
     case 'too-many-queues': {

@@ -3,8 +3,9 @@
 import type { LeasedPartitionRecords } from '../../../core/services/queues/index.ts'
 import type { ResourceOwner } from '../holder.ts'
 import type { ByteWriter } from '../json/byte-writer.ts'
-import type { RecordsJsonWriter } from '../json/records-json-writer.ts'
+import type { InflatedBatch, RecordsJsonWriter } from '../json/records-json-writer.ts'
 import { formatLeaseToken, formatReceipt } from './receipt.ts'
+import { hasOneLargeRecord, batchBytesOf } from '../../../core/storage/record/index.ts'
 
 const ZERO = '0'.charCodeAt(0)
 const encoder = new TextEncoder()
@@ -19,12 +20,24 @@ export interface QueueOutputBatches {
   readonly extraFieldsAt: (offset: number) => Uint8Array | null
 }
 
+/** Returns the batch of a delivery that should be prepared with `RecordsJsonWriter.inflate`, if it has one. */
+export function findLargeJob(parts: readonly Pick<QueueOutputBatches, 'batches'>[]): Uint8Array | undefined {
+  for (const { batches } of parts)
+    for (const batch of batches)
+      if (hasOneLargeRecord(batch, 0) && batchBytesOf(batch, 0) === batch.length) return batch
+  return undefined
+}
+
 /** Serializes the records of `parts` to `out` and returns the number of records written. */
 export function writeQueueRecords(
   records: RecordsJsonWriter,
   out: ByteWriter,
   parts: readonly QueueOutputBatches[],
   form: 'records' | 'ndjson-records',
+  {
+    previewBytes = Infinity,
+    prepared,
+  }: { previewBytes?: number | undefined; prepared?: InflatedBatch | undefined } = {},
 ): number {
   let recordsBefore = 0
   for (const { partition, batches, extraFieldsAt } of parts) {
@@ -39,8 +52,10 @@ export function writeQueueRecords(
         bytesMax: Infinity,
         recordsBefore,
         wantedTags: null,
+        previewBytes,
         inflatedBytesMax: Infinity,
         extraFields: extraFieldsAt,
+        inflated: prepared?.batch === batch ? prepared : undefined,
       })
       recordsBefore += recordCount
     }

@@ -171,7 +171,7 @@ export class FetchResponseBuilder {
 
   async #inflate(large: LargeBatch): Promise<void> {
     this.#share.set(this.#out.bytes.length + limits.BATCH_INFLATED_BYTES_MAX)
-    large.inflated = await this.#writer.inflate(large.batch)
+    large.inflated = await this.#writer.inflate(large.batch, this.#fetchCall.match)
     this.#share.set(this.#out.bytes.length)
   }
 

@@ -14,6 +14,7 @@ import {
   refusalToProblem,
   bodyErrorToProblem,
   waitForParseTurn,
+  type JsonPrescan,
 } from '../../../../wire/index.ts'
 import type { PrincipalQuota } from '../../../../auth/index.ts'
 import {
@@ -31,6 +32,8 @@ import { LineResponseStream } from '../fetch/line-stream.ts'
 import { produceSuccessResponse, formatProduceResultJson } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
 import { createLineBodyParser, reportedBodyFormat, prefersNdjson, valueOptions } from './produce-lines.ts'
+import { needsPrescan, prescanBody, allowsLargeRecords } from './body-prescan.ts'
+import { limits } from '../../../../../core/foundation/base/index.ts'
 
 const BACKLOG_BYTES_MAX = 8 * 1024 * 1024
 /** Above this size, an upload frees the buffers in which it builds its batches. */
@@ -182,6 +185,7 @@ async function writeFinalLine(
 
 class ProduceStream {
   readonly #path: DataPathDeps
+  readonly #produceCall: ParsedProduceRequest
   readonly #session: ProduceSession
   readonly #intake: Intake
   readonly #body: LineBodyParser | JsonArrayParser
@@ -214,6 +218,9 @@ class ProduceStream {
       produceCall.format.lines === 'none'
         ? new JsonArrayParser(valueOptions(produceCall), this)
         : createLineBodyParser(path, produceCall, this)
+    this.#produceCall = produceCall
+    if (this.#body.lineCount !== null && allowsLargeRecords(path, produceCall))
+      this.#body.pausesAboveBytes = limits.RECORD_BYTES_MAX
   }
 
   add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void {
@@ -280,12 +287,17 @@ class ProduceStream {
       this.#pauseAtBytes = session.heldBytes + STEP_BYTES
       if (!parser.isPaused) break
       await this.#allowance?.throttle('produceBytes', 0)
+      const prescan = parser.longLine && (await this.#prescan(parser.longLine))
       const denied = this.#permit.denial
       if (denied !== null) return denied
-      error = parser.resume()
+      error = parser.resume(prescan)
       if (error === null && chunk === null && !parser.isPaused) error = parser.end()
     }
     return error === null ? null : bodyErrorToProblem(error)
+  }
+
+  async #prescan(line: Uint8Array): Promise<JsonPrescan | null> {
+    return needsPrescan(this.#path, this.#produceCall, line.length) ? prescanBody(this.#produceCall, line) : null
   }
 
   /** Charges the records so far, and waits until the upload may use more memory. */

@@ -17,6 +17,7 @@ import {
   type RecordSink,
   PARSE_TURN_BYTES_MIN,
   waitForParseTurn,
+  JsonPrescan,
 } from '../../../../wire/index.ts'
 import {
   problemResponse,
@@ -33,6 +34,7 @@ import { type ParsedProduceRequest, parseProduceRequest } from './produce-call.t
 import { produceDelayed } from './produce-delayed.ts'
 import { createLineBodyParser, reportedBodyFormat, prefersNdjson, valueOptions } from './produce-lines.ts'
 import { streamBufferedBody, streamProduce } from './produce-stream.ts'
+import { needsPrescan, prescanBody } from './body-prescan.ts'
 
 /**
  * Line-based bodies up to this size are buffered and stored all-or-nothing, because they fit in one batch per
@@ -72,8 +74,9 @@ export async function produceRecords(
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)
     intake.receive(body.length)
     if (body.length >= PARSE_TURN_BYTES_MIN) await waitForParseTurn()
+    const prescan = needsPrescan(path, produceCall, body.length) ? await prescanBody(produceCall, body) : null
     const readInto = (sink: RecordSink): ProduceBodyFormat | BodyValidationError =>
-      readBody(path, produceCall, body, sink)
+      JsonPrescan.apply(prescan, () => readBody(path, produceCall, body, sink))
     if (produceCall.delay !== null) return await produceDelayed(path, produceCall, intake, body, readInto)
     if (body.length === 0 && isBodyRequired(produceCall, headers)) return problemResponse(missingBodyProblem())
     const { idempotency } = request
@@ -88,6 +91,8 @@ export async function produceRecords(
       if (filled.code === 'later') return await produceDelayed(path, produceCall, intake, body, readInto)
       return problemResponse(bodyErrorToProblem(filled))
     }
+    // Copying a large record into its batch and appending that batch are separate steps.
+    if (prescan !== null) await waitForParseTurn()
     const outcome = await filled.session.finish()
     if (outcome.refusal !== null) return produceErrorResponse(path.broker, outcome)
     const unacknowledged = request.acks === '0' ? filled.session.recordCount : null
