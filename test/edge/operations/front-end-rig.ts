@@ -1,5 +1,6 @@
 // A simulated broker with an archive, its HTTP and SQS front ends, a Kafka listener and a health monitor.
 
+import { spyOn } from 'bun:test'
 import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import type { PushRequest } from '../../../src/core/foundation/ports/index.ts'
 import { AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
@@ -59,6 +60,9 @@ export class FrontEndRig extends KafkaRig {
       const response = await this.#served.app.fetch(new Request(new URL(path, 'http://localhost/v1/'), init))
       return { ...JSON.parse((await response.text()) || '{}'), ok: response.ok }
     }
+    // A large body waits for its turns at parsing, and the real event loop does not run during a simulation.
+    const takeTurn = (run: () => void): void => run()
+    using _ = spyOn(globalThis, 'setImmediate').mockImplementation(takeTurn as typeof setImmediate)
     return this.run(send())
   }
 

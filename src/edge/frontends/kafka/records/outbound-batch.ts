@@ -1,7 +1,14 @@
 // Writes stored records as Kafka batches. Consecutive stored batches share a Kafka batch, which has no producer id and
 // ends at its last record.
 
-import { readVarint, varintBytes, varintEnd, writeVarint, zigzag } from '../../../../core/foundation/base/index.ts'
+import {
+  readVarint,
+  varintBytes,
+  varintEnd,
+  writeVarint,
+  zigzag,
+  type TimeSlicer,
+} from '../../../../core/foundation/base/index.ts'
 import type { Codec } from '../../../../core/foundation/ports/index.ts'
 import { ClientRecordValidator, RecordAttribute, type RecordFieldSpans } from '../../../../core/storage/record/index.ts'
 import { recycleBuffer, shortenBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
@@ -27,6 +34,7 @@ import {
   VALUE_TYPE_HEADER,
   writeText,
 } from './record-mapping.ts'
+import { isLongJsonLine } from './long-json.ts'
 
 /** The zigzag form of the length -1. */
 const NULL_LENGTH = 1
@@ -48,6 +56,33 @@ interface BatchSummary {
   firstTimestamp: number
   maxTimestamp: number
   recordCount: number
+}
+
+/** A large text value, unquoted if it is stored as a JSON string. */
+export interface LargeText {
+  readonly value: Uint8Array
+  readonly looksLikeJson: boolean
+}
+
+/** Does the slow part of converting a large record in advance. Returns null if the record needs none. */
+export async function prepareLargeText(record: RecordFieldSpans, slices: TimeSlicer): Promise<LargeText | null> {
+  if (record.attributes === RecordAttribute.json) {
+    if (!isJsonString(record)) return null
+    setValue(record, unquote(record))
+    await slices.pause()
+  }
+  const value = record.value.subarray(record.valueStart, record.valueEnd)
+  return { value, looksLikeJson: startsLikeContainer(record) && (await isLongJsonLine(value, slices)) }
+}
+
+function unquote({ value, valueStart, valueEnd }: RecordFieldSpans): Uint8Array {
+  return encoder.encode(JSON.parse(textOf(value, valueStart, valueEnd)) as string)
+}
+
+function setValue(record: RecordFieldSpans, value: Uint8Array): void {
+  record.value = value
+  record.valueStart = 0
+  record.valueEnd = value.length
 }
 
 /** All fetches share a writer, so each must call `take` before it yields. */
@@ -79,7 +114,12 @@ export class OutboundBatchWriter {
   }
 
   /** Adds a record, whose fields it may change. `appendedAt` replaces its timestamp. */
-  add(record: RecordFieldSpans, leaderEpoch: number, appendedAt: number | null = null): void {
+  add(
+    record: RecordFieldSpans,
+    leaderEpoch: number,
+    appendedAt: number | null = null,
+    text: LargeText | null = null,
+  ): void {
     if (this.#hasAppendTimes !== (appendedAt !== null)) this.#closeBatch()
     this.#hasAppendTimes = appendedAt !== null
     if (appendedAt !== null) record.timestamp = appendedAt
@@ -87,7 +127,8 @@ export class OutboundBatchWriter {
     this.#headersEnd = 0
     this.#headerCount = 0
     if (record.headerCount > 0) this.#encodeHeaders(record)
-    if ((record.attributes === RecordAttribute.json) !== startsLikeContainer(record)) this.#preserveValueType(record)
+    if ((record.attributes === RecordAttribute.json) !== startsLikeContainer(record))
+      this.#preserveValueType(record, text)
     const { keyStart, keyEnd, valueStart, valueEnd } = record
     const contentBytes = keyEnd - keyStart + valueEnd - valueStart + this.#headersEnd
     const bytesMax = contentBytes + RECORD_OVERHEAD_BYTES_MAX
@@ -163,15 +204,13 @@ export class OutboundBatchWriter {
   }
 
   /** Unquotes a JSON string, and declares the type of a value that would otherwise be stored with another type. */
-  #preserveValueType(record: RecordFieldSpans): void {
+  #preserveValueType(record: RecordFieldSpans, text: LargeText | null): void {
     this.work += Work.escape + Work.parsedByte * (record.valueEnd - record.valueStart)
     if (record.attributes === RecordAttribute.json) {
       if (!isJsonString(record)) return this.#addHeader(VALUE_TYPE_HEADER, bytesOf('json'))
-      record.value = encoder.encode(JSON.parse(textOf(record.value, record.valueStart, record.valueEnd)) as string)
-      record.valueStart = 0
-      record.valueEnd = record.value.length
+      setValue(record, text?.value ?? unquote(record))
     }
-    if (startsLikeContainer(record) && this.#validator.validateJson(record) === null)
+    if (text?.looksLikeJson ?? (startsLikeContainer(record) && this.#validator.validateJson(record) === null))
       this.#addHeader(VALUE_TYPE_HEADER, bytesOf('text'))
   }
 

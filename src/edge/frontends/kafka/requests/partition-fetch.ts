@@ -22,6 +22,7 @@ import {
   RecordReader,
   recordsBytesOf,
   appendedAtOf,
+  hasOneLargeRecord,
 } from '../../../../core/storage/record/index.ts'
 import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
 import { Failure } from '../protocol/errors.ts'
@@ -29,7 +30,12 @@ import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { totalBytes } from '../protocol/message-writer.ts'
 import { partitionFailure } from '../protocol/refusals.ts'
 import { createGapBatch, MARKER_BATCH_BYTES, MARKER_FETCH_VERSION_MIN } from '../records/gap-batch.ts'
-import { compressBatches, RECORD_OVERHEAD_BYTES_MAX } from '../records/outbound-batch.ts'
+import {
+  compressBatches,
+  RECORD_OVERHEAD_BYTES_MAX,
+  type LargeText,
+  prepareLargeText,
+} from '../records/outbound-batch.ts'
 import type { Call } from './call.ts'
 import { KnownGaps } from './known-gaps.ts'
 import { NOT_LEADER } from './leaders.ts'
@@ -240,7 +246,7 @@ export class PartitionFetch {
     const readBytes = Math.max(READ_BYTES_MIN, Math.min(STEP_BYTES, this.#bytesLeft))
     const outcome = await session.read(session.positions[0], readBytes, (bytes): undefined => {
       if (this.#takeShared()) return
-      if (!needsSeveralSteps(bytes, 0)) return void this.#convert(bytes, null)
+      if (!needsSeveralSteps(bytes, 0)) return void this.#convert(bytes, null, null)
       large = takeBuffer(batchBytesOf(bytes, 0))
       large.set(bytes.subarray(0, large.length))
     })
@@ -248,14 +254,25 @@ export class PartitionFetch {
       const isCompressed = compressionCodecIdOf(large, 0) !== CompressionCodecId.none
       const inflate = needsAsyncInflate(large, 0) ? inflateRecordsAsync : inflateRecords
       const inflated = isCompressed ? await inflate(large, 0, this.#call.broker.codec) : null
-      while (this.#convert(large, inflated instanceof Uint8Array ? inflated : null)) await this.#call.slices.pause()
+      const records = inflated instanceof Uint8Array ? inflated : null
+      const text = hasOneLargeRecord(large, 0) ? await this.#prepareText(large, records) : null
+      while (this.#convert(large, records, text)) await this.#call.slices.pause()
     }
     if (large !== null) recycleBuffer(large)
     return outcome === 'batches'
   }
 
+  async #prepareText(batch: Uint8Array, inflated: Uint8Array | null): Promise<LargeText | null> {
+    const { broker, slices } = this.#call
+    await slices.pause()
+    // Other fetches use the shared reader during the pauses.
+    const ownReader = new RecordReader()
+    const record = ownReader.open(batch, 0, broker.codec, inflated) ? ownReader.next() : null
+    return record && prepareLargeText(record, slices)
+  }
+
   /** Returns true if the step has ended within a batch, whose conversion can continue. */
-  #convert(bytes: Uint8Array, inflated: Uint8Array | null): boolean {
+  #convert(bytes: Uint8Array, inflated: Uint8Array | null, text: LargeText | null): boolean {
     const { outbound, responseMemory, converted } = this.#call.context
     const [from, countBefore] = [this.#offset, this.#recordCount]
     assert(outbound.length === 0, 'the shared writer holds the records of another fetch')
@@ -264,7 +281,7 @@ export class PartitionFetch {
     try {
       for (let at = 0; at < bytes.length && outbound.work < 0.75 * STEP_WORK_MAX; at += batchBytesOf(bytes, at)) {
         if (at > 0 && needsSeveralSteps(bytes, at)) break
-        if (recordCountOf(bytes, at) > 0 && !(this.#admits(bytes, at) && this.#convertBatch(bytes, at, inflated)))
+        if (recordCountOf(bytes, at) > 0 && !(this.#admits(bytes, at) && this.#convertBatch(bytes, at, inflated, text)))
           return !this.isFull && this.failure === null
         this.#offset = lastOffsetOf(bytes, at) + 1
       }
@@ -294,7 +311,7 @@ export class PartitionFetch {
   }
 
   /** Returns true if all records of the batch have been converted. */
-  #convertBatch(bytes: Uint8Array, at: number, inflated: Uint8Array | null): boolean {
+  #convertBatch(bytes: Uint8Array, at: number, inflated: Uint8Array | null, text: LargeText | null): boolean {
     const { broker } = this.#call
     const { outbound } = this.#call.context
     const leaderEpoch = leaderEpochOf(bytes, at)
@@ -311,7 +328,7 @@ export class PartitionFetch {
         this.isFull = true
         return false
       }
-      outbound.add(record, leaderEpoch, appendedAt)
+      outbound.add(record, leaderEpoch, appendedAt, text)
       this.#recordCount++
       this.#offset = record.offset + 1
       this.#recordsEnd = this.#offset
@@ -323,7 +340,7 @@ export class PartitionFetch {
 
 /** Such a batch is copied, so that it need not be read and decompressed again for each step. */
 function needsSeveralSteps(bytes: Uint8Array, at: number): boolean {
-  return needsAsyncInflate(bytes, at) || recordCountOf(bytes, at) > STEP_RECORDS_MAX
+  return needsAsyncInflate(bytes, at) || recordCountOf(bytes, at) > STEP_RECORDS_MAX || hasOneLargeRecord(bytes, at)
 }
 
 export function failedPartition(partitionIndex: number, { errorCode }: Failure): FetchedPartition {
