@@ -9,8 +9,10 @@ import {
   decodeRecordHeaders,
   encodeKeyHeader,
   RecordsJsonWriter,
+  type InflatedBatch,
+  waitForParseTurn,
 } from '../wire/index.ts'
-import { signWebhook } from './signature.ts'
+import { signWebhook, signLargeWebhook } from './signature.ts'
 
 /** Headers that control the connection or the framing of the request, or that the broker sets itself. */
 const RESERVED_HEADER =
@@ -44,9 +46,34 @@ export class PushRequestEncoder {
 
   /** Returns the request line, headers and body. `nowMs` becomes the signed timestamp. */
   encode(request: PushRequest, url: URL, nowMs: number): Uint8Array {
+    const { head, body, timestampS } = this.#encodeUnsigned(request, url, nowMs)
+    return joinRequest(head, signWebhook(request.secrets, request.messageId, timestampS, body), body)
+  }
+
+  /** Like `encode`, but in several steps of the event loop. */
+  async encodeLarge(request: PushRequest, url: URL, nowMs: number): Promise<Uint8Array> {
+    const prepared = request.format === 'value' ? undefined : await this.#json.inflate(request.batch)
+    // Other requests reuse the buffer of this encoder in the meantime.
+    const { head, body, timestampS } = new PushRequestEncoder(this.#codec).#encodeUnsigned(
+      request,
+      url,
+      nowMs,
+      prepared,
+    )
+    const bytes = joinRequest(head, await signLargeWebhook(request.secrets, request.messageId, timestampS, body), body)
+    await waitForParseTurn()
+    return bytes
+  }
+
+  #encodeUnsigned(
+    request: PushRequest,
+    url: URL,
+    nowMs: number,
+    prepared?: InflatedBatch,
+  ): { head: string; body: Uint8Array; timestampS: number } {
     const { messageId, topic, queue, partition, offset, attempt } = request
     const record = this.#read(request)
-    const { body: stored, contentType } = this.#encodeBody(request, record)
+    const { body: stored, contentType } = this.#encodeBody(request, record, prepared)
     const headers = collectReplaceableHeaders(request, record, contentType)
     const isJsonValue = request.format === 'value' && (record.attributes & RecordAttribute.json) !== 0
     const body = headers !== null && isJsonValue ? convertJsonValue(stored, headers.get('content-type')!) : stored
@@ -54,7 +81,6 @@ export class PushRequestEncoder {
     let head =
       `POST ${url.pathname}${url.search} HTTP/1.1\r\nhost: ${url.host}\r\ncontent-length: ${body.length}\r\n` +
       `webhook-id: ${messageId}\r\nwebhook-timestamp: ${timestampS}\r\n` +
-      `webhook-signature: ${signWebhook(request.secrets, messageId, timestampS, body)}\r\n` +
       `naru-topic: ${topic}\r\nnaru-queue: ${queue}\r\nnaru-partition: ${partition}\r\nnaru-offset: ${offset}\r\n` +
       `naru-attempt: ${attempt}\r\n`
     if (request.trigger !== undefined) head += `naru-trigger: ${request.trigger}\r\n`
@@ -63,9 +89,7 @@ export class PushRequestEncoder {
     if ((record.attributes & RecordAttribute.tombstone) !== 0) head += 'naru-tombstone: true\r\n'
     if (headers === null) head += `user-agent: ${USER_AGENT}\r\ncontent-type: ${contentType}\r\n`
     else for (const [name, value] of headers) head += `${name}: ${value}\r\n`
-    const bytes = Buffer.allocUnsafe(head.length + 2 + body.length)
-    bytes.set(body, bytes.write(`${head}\r\n`, 'latin1'))
-    return bytes
+    return { head, body, timestampS }
   }
 
   #read({ batch, offset }: PushRequest): RecordFieldSpans {
@@ -77,7 +101,11 @@ export class PushRequestEncoder {
   }
 
   /** The returned body is valid until the next call. */
-  #encodeBody(request: PushRequest, record: RecordFieldSpans): { body: Uint8Array; contentType: string } {
+  #encodeBody(
+    request: PushRequest,
+    record: RecordFieldSpans,
+    inflated?: InflatedBatch,
+  ): { body: Uint8Array; contentType: string } {
     const { format, batch, topic, partition, offset } = request
     if (format === 'value') {
       const body = record.value.subarray(record.valueStart, record.valueEnd)
@@ -96,10 +124,18 @@ export class PushRequestEncoder {
       recordsBefore: 0,
       wantedTags: null,
       inflatedBytesMax: Infinity,
+      inflated,
     })
     if (recordCount !== 1) throw new Error(`the record at offset ${offset} is corrupt`)
     return { body: this.#body.view(), contentType: format === 'record' ? 'application/json' : CLOUD_EVENT_MEDIA_TYPE }
   }
+}
+
+function joinRequest(unsignedHead: string, signature: string, body: Uint8Array): Uint8Array {
+  const head = `${unsignedHead}webhook-signature: ${signature}\r\n\r\n`
+  const bytes = Buffer.allocUnsafe(head.length + body.length)
+  bytes.set(body, bytes.write(head, 'latin1'))
+  return bytes
 }
 
 /** Returns the text of a JSON string if it is sent as a media type other than JSON. Other values are unchanged. */

@@ -13,6 +13,7 @@ import {
 import { HttpConnectionPool, type HttpTransport } from './connection-pool.ts'
 import { PushRequestEncoder } from './request-encoder.ts'
 import { parseRetryAfterMs } from './response-parser.ts'
+import { hasOneLargeRecord } from '../../core/storage/record/index.ts'
 
 export interface HttpPushSenderOptions extends AddressPolicyOptions {
   readonly transport: HttpTransport
@@ -67,7 +68,9 @@ export class HttpPushSender implements PushSender {
     const endpoint = this.#endpointOf(request)
     const decision = endpoint.decision ?? (await this.#within(request.timeoutMs, endpoint.deciding))
     if (decision.kind !== 'allowed') return decision
-    const bytes = this.#encode(request, endpoint.url)
+    const bytes = hasOneLargeRecord(request.batch, 0)
+      ? await this.#encoder.encodeLarge(request, endpoint.url, clock.now()).catch(encodingFailure)
+      : this.#encode(request, endpoint.url)
     if (!(bytes instanceof Uint8Array)) return bytes
     const { addresses } = decision
     const { port, host, url, firstAddress } = endpoint
@@ -91,7 +94,7 @@ export class HttpPushSender implements PushSender {
     try {
       return this.#encoder.encode(request, url, this.#clock.now())
     } catch (error) {
-      return { kind: 'no-response', reason: `the request could not be encoded: ${(error as Error).message}` }
+      return encodingFailure(error)
     }
   }
 
@@ -132,4 +135,8 @@ export function createNetworkPushSender(
     resolve: async (host) => (await lookup(host, { all: true })).map(({ address }) => address),
     ownAddresses: () => Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address)),
   })
+}
+
+function encodingFailure(error: unknown): PushResult {
+  return { kind: 'no-response', reason: `the request could not be encoded: ${(error as Error).message}` }
 }
