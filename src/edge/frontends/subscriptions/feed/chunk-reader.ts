@@ -5,7 +5,7 @@
 // If an offset cannot be read, the reader reports a reset and continues at the nearest readable offset. If the topic
 // has been deleted, the reader ends.
 
-import type { Borrowed, TopicId } from '../../../../core/foundation/base/index.ts'
+import { type Borrowed, type TopicId, limits } from '../../../../core/foundation/base/index.ts'
 import type {
   FetchPosition,
   OutOfRangeOffsetReset,
@@ -60,6 +60,8 @@ const RECORD_FIELDS_BYTES = 80
  */
 const PARTITION_CHECKS_MAX = 64 * 1024
 
+/** The JSON of a record states its partition and offset within this many bytes. */
+const RECORD_POSITION_BYTES = 64
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 export interface SubscriptionOffsetReset extends OffsetResetView {
@@ -455,6 +457,7 @@ export class ChunkReader {
     const { cursor } = this
     const isCaughtUp = this.#session.isAtEnd
     const recordsBytes = out.length - draft.headBytes
+    const largeRecord = recordsBytes > limits.SOCKET_FRAME_BYTES_MAX ? detachLargeRecord(draft) : null
     out.text(recordsFrameSuffix(cursor, isCaughtUp))
     const frame = recordCount === 0 ? '' : decoder.decode(out.view())
     const sections = storedRecordCount === 0 ? null : draft.sections!.view()
@@ -463,6 +466,7 @@ export class ChunkReader {
       sub: this.#sub,
       frame,
       sections,
+      largeRecord,
       recordsBytes,
       recordCount,
       cursor,
@@ -543,4 +547,12 @@ function canApplyAdvance({ place: moved, from, to }: ChunkOffsetRange, position:
   if (position === undefined || position.offset !== from || position.problem !== null) return false
   const { reader } = position
   return isSamePartition(moved, reader) && !reader.isRemoved && from >= reader.startOffset && to <= reader.highWatermark
+}
+
+/** Takes the only record of a draft together with its buffer, and leaves the start of the record in a new buffer. */
+function detachLargeRecord({ out, headBytes }: ChunkDraft): Uint8Array {
+  const record = out.view().subarray(headBytes)
+  out.length = headBytes + RECORD_POSITION_BYTES
+  out.bytes = out.view().slice()
+  return record
 }

@@ -2,7 +2,7 @@
 // subscribers at the same position share one chunk, and subscriptions with the same name share its frame text. For a
 // subscriber that decodes stored batches, a chunk may also contain such batches. Its frame is then binary.
 
-import { assert, writeU32 } from '../../../../core/foundation/base/index.ts'
+import { assert, writeU32, concatBytes } from '../../../../core/foundation/base/index.ts'
 import { FRAME_LENGTH_BYTES } from '../../../../core/storage/record/index.ts'
 import { freeUnsharedBytes } from '../../../host/index.ts'
 
@@ -21,6 +21,11 @@ export interface RecordChunkContent {
   readonly sub: string
   /** The JSON message. */
   readonly frame: string
+  /**
+   * The JSON of a record that exceeds the frame limit. It is sent only as an event, so it is never converted to a string,
+   * and `frame` has only its start.
+   */
+  readonly largeRecord?: Uint8Array | null
   /**
    * The stored batches, grouped into frame sections that each start with a header. Null if all records are in the JSON
    * message. The chunk copies these bytes.
@@ -120,10 +125,14 @@ export class RecordChunk {
 
   /** The chunk encoded as a Server-Sent Event. */
   get event(): Uint8Array {
-    this.#event ??= encoder.encode(
-      `id: ${this.cursor}\nevent: records\ndata: ` +
-        `{"type":"records","topic":"${this.topic}","records":[${this.#recordsText}${this.#tail}\n\n`,
-    )
+    if (this.#event !== null) return this.#event
+    const head = `id: ${this.cursor}\nevent: records\ndata: {"type":"records","topic":"${this.topic}","records":[`
+    const tail = `${this.#tail}\n\n`
+    const { largeRecord = null } = this.#content
+    this.#event =
+      largeRecord === null
+        ? encoder.encode(head + this.#recordsText + tail)
+        : concatBytes([encoder.encode(head), largeRecord, encoder.encode(tail)])
     return this.#event
   }
 

@@ -27,6 +27,8 @@ import {
   formatReceipt,
   UNNAMED_RECEIVER,
   writeQueueRecords,
+  findLargeJob,
+  waitForParseTurn,
 } from '../../../wire/index.ts'
 import {
   toAckSettlement,
@@ -62,7 +64,8 @@ const CONNECTION_LOST_NACK: QueueSettlement = {
   reason: CONNECTION_LOST_REASON,
 }
 /**
- * Maximum stored bytes per delivery. A delivery must fit in one frame, and records can be larger as JSON than on disk.
+ * Maximum stored bytes per delivery. Records can be larger as JSON than on disk. A larger record is still delivered, even
+ * if its frame exceeds `SOCKET_FRAME_BYTES_MAX`, because a receiver has no other way to get its job.
  */
 const DELIVERY_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX / 4
 const decoder = new TextDecoder()
@@ -227,24 +230,31 @@ export class PushQueueReceiver implements ActiveSubscription {
         if (!this.#isClosed) this.#outlet.sendEnd(this, queueRefusalToProblem(delivery, topic))
         break
       }
-      this.#deliver(delivery)
+      await this.#deliver(delivery)
     }
     this.#isRunning = false
   }
 
-  #deliver({ parts, full, isAlone }: QueueDelivery): void {
+  /** Only a large job makes this wait, between the copies of its value. */
+  async #deliver({ parts, full, isAlone }: QueueDelivery): Promise<void> {
     this.#fullPartitions = full
     this.#isDraining = isAlone
     if (isAlone) this.#dropExpiredLeases()
     this.#hasDeclined = isAlone && this.#unacknowledged.size > 0
     if (this.#hasDeclined) return void this.#applySettlement(receiptsOf({ parts }), RELEASE)
+    const large = findLargeJob(parts)
+    const prepared = large && (await this.#records.inflate(large))
     const out = new ByteWriter()
     const count = writeQueueRecords(
       this.#records,
       out,
       parts.map((part) => toQueueOutputBatches(part, false, this.#holder)),
       'records',
+      { prepared },
     )
+    if (large !== undefined) await waitForParseTurn()
+    const records = decoder.decode(out.view())
+    if (large !== undefined) await waitForParseTurn()
     for (const { partition, lease, leasedUntil, attempts } of parts) {
       const leaseToken = formatLeaseToken(lease, this.#holder)
       for (const offset of attempts.keys()) {
@@ -256,7 +266,7 @@ export class PushQueueReceiver implements ActiveSubscription {
     if (this.#isClosed) return this.#settleAll(RELEASE)
     if (count === 0) return
     this.#broker.throughput.recordFetch('queue', this.#op.topic, count, out.length)
-    this.#outlet.sendDelivery(this, `[${decoder.decode(out.view())}]`, full)
+    this.#outlet.sendDelivery(this, `[${records}]`, full)
   }
 }
 

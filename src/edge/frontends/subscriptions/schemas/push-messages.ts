@@ -54,7 +54,11 @@ export const ServerMessageSchema = z
     z.strictObject({
       op: z.literal('welcome'),
       broker: z.int().describe('Node id of the broker.'),
-      frameBytesMax: z.int().describe('Maximum size of a frame in bytes, in either direction.'),
+      frameBytesMax: z
+        .int()
+        .describe(
+          'Maximum size of a frame in bytes, in either direction. Only the delivery of a large queue record can exceed it.',
+        ),
       heartbeatMs: Milliseconds.describe(
         'The broker sends a message for each open subscription at least this often, in milliseconds.',
       ),
