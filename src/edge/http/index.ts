@@ -10,7 +10,14 @@ export {
 } from './responses.ts'
 export { compressResponse, isCompressible, markCompressible, variesByEncoding } from './response-compression.ts'
 export { ResponseMemoryReservation, ResponseMemoryBudget } from './response-memory-budget.ts'
-export { RequestBodyReader, isReadIntoOwnBuffer, parseContentLength, type UploadLimits } from './body/body.ts'
+export {
+  RequestBodyReader,
+  isReadIntoOwnBuffer,
+  withSizeAdvice,
+  CONTROL_SIZE_ADVICE,
+  parseContentLength,
+  type UploadLimits,
+} from './body/body.ts'
 export { parseContentEncoding } from './body/content-encoding.ts'
 export type { RequestBodyStream } from './body/decompressed-request-body.ts'
 export { RecordLineNumberMap } from './body/line-numbers.ts'

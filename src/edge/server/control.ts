@@ -14,6 +14,8 @@ import {
   type RouteParams,
   type ControlOperation,
   isForwardedRequest,
+  withSizeAdvice,
+  CONTROL_SIZE_ADVICE,
 } from '../http/index.ts'
 import { OPERATIONS } from '../operations/index.ts'
 import type { RouteContext, Route } from './route.ts'
@@ -43,7 +45,8 @@ async function runOperation(
       binary?.bytesMax ?? limits.CONTROL_REQUEST_BYTES_MAX,
       share,
     )
-    if (content instanceof Problem) return await bodies.refuse(request, declared, content)
+    if (content instanceof Problem)
+      return await bodies.refuse(request, declared, withSizeAdvice(content, CONTROL_SIZE_ADVICE))
     const body = binary === undefined ? transcodeToUtf8ByBom(content) : content
     const error = validateBody(operation, headers, body)
     if (error !== null) return problemResponse(error)

@@ -24,7 +24,9 @@ export class JobOutput {
   /** Returns the output as JSON if it is valid JSON, and otherwise as text without its final newline. */
   toResult(): unknown {
     if (this.#bytes > limits.RECORD_BYTES_MAX)
-      throw new NonRetryableError(`the result cannot be stored: the output exceeds ${limits.RECORD_BYTES_MAX} bytes`)
+      throw new NonRetryableError(
+        `the result cannot be stored: the output exceeds ${limits.RECORD_BYTES_MAX} bytes. Store it elsewhere, and print a reference to it`,
+      )
     if (this.#bytes === 0) return undefined
     let text: string
     try {

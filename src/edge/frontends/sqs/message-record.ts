@@ -38,6 +38,9 @@ export interface DeliveredRecord {
   readonly attempt: number
 }
 
+export const LARGE_MESSAGE_ADVICE =
+  'To send more than 1 MiB, raise the topic setting recordBytesMax and use POST /v1/topics/{topic}/records.'
+
 const TRACE_HEADER = 'sqs-trace'
 const ATTRIBUTES_HEADER = 'sqs-attributes'
 /** Marks a record whose value is a JSON object with the body and the attributes, which were too large for a header. */
@@ -69,7 +72,7 @@ export function encodeMessage({ id, body, attributes, groupId, deduplicationId, 
   if (record.payloadBytes > limits.RECORD_BYTES_MAX) {
     const message =
       `With its id and attributes, the message needs ${record.payloadBytes} bytes, ` +
-      `but at most ${limits.RECORD_BYTES_MAX} can be stored.`
+      `but at most ${limits.RECORD_BYTES_MAX} can be stored. ${LARGE_MESSAGE_ADVICE}`
     throw new SqsError('InvalidParameterValue', message)
   }
   return record

@@ -10,10 +10,11 @@ import { bodyErrorToProblem, hashIdempotencyKey, Problem, type RecordSink, refus
 import { parseEntries, runBatch, runSingle } from './batch.ts'
 import { asSqsError, invalidParameter, missingParameter, SqsError } from './errors.ts'
 import { digestAttributes, isSqsText, measureAttributes, parseMessageAttributes } from './message-attributes.ts'
-import { encodeMessage, formatSequenceNumber, type Message } from './message-record.ts'
+import { encodeMessage, formatSequenceNumber, type Message, LARGE_MESSAGE_ADVICE } from './message-record.ts'
 import type { Parameters } from './parameters.ts'
 import { attributeOf, DELAY_S_MAX, MESSAGE_BYTES_MAX } from './queue-attributes.ts'
 import { isFifoName, type SqsCall, type SqsQueue } from './sqs-call.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 
 interface OutgoingMessage extends Message {
   readonly record: RecordFieldSpans
@@ -172,7 +173,8 @@ function parseMessage(call: SqsCall, queue: SqsQueue, entry: Parameters): Outgoi
   if (bytes > bytesMax)
     throw new SqsError(
       'InvalidParameterValue',
-      `One or more parameters are invalid. Reason: Message must be shorter than ${bytesMax} bytes.`,
+      `One or more parameters are invalid. Reason: Message must be shorter than ${bytesMax} bytes.` +
+        (bytes > limits.RECORD_BYTES_MAX ? ` ${LARGE_MESSAGE_ADVICE}` : ''),
     )
   const system = parseSystemAttributes(entry)
   // The delay of a FIFO queue applies when its messages are received.

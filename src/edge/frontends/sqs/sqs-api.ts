@@ -14,6 +14,7 @@ import {
   restoreIdleTimeout,
   withAuditedSettings,
   withAuditDetails,
+  withSizeAdvice,
 } from '../../http/index.ts'
 import {
   confirmMetadata,
@@ -35,6 +36,7 @@ import { sendMessage, sendMessageBatch } from './send.ts'
 import { changeMessageVisibility, changeMessageVisibilityBatch, deleteMessage, deleteMessageBatch } from './settle.ts'
 import { isSignedBy, parseSignature, regionOf, type RequestSignature } from './signature.ts'
 import { RETRY_INTERVAL_MS, type SqsAction, SqsCall, type SqsDeps, type SqsQueueCalls } from './sqs-call.ts'
+import { LARGE_MESSAGE_ADVICE } from './message-record.ts'
 
 /** The parts of the server's admission control that run once the caller is known. */
 export interface SqsAdmission {
@@ -136,7 +138,7 @@ export class SqsApi {
         Math.min(bodies.requestBytesMax, limits.SQS_REQUEST_BYTES_MAX),
         share,
       )
-      if (body instanceof Problem) throw SqsError.of(body)
+      if (body instanceof Problem) throw SqsError.of(withSizeAdvice(body, LARGE_MESSAGE_ADVICE))
       http.caller = await this.#authenticate(http, signature, body)
       response = await this.#run(exchange, decodeRequest(exchange, body))
     } catch (thrown) {

@@ -326,6 +326,18 @@ function stopping(): Problem {
   )
 }
 
+/** Replaces the advice of a `body-too-large` problem, for an operation whose body cannot be split into lines. */
+export function withSizeAdvice(problem: Problem, advice: string): Problem {
+  const { code, numbers } = problem
+  if (code !== 'body-too-large' || typeof numbers['bytesMax'] !== 'number') return problem
+  return new Problem(code, `The request body exceeds the limit of ${numbers['bytesMax']} bytes. ${advice}`, numbers)
+}
+
+/** For the operations whose bodies are limited to `CONTROL_REQUEST_BYTES_MAX`. */
+export const CONTROL_SIZE_ADVICE =
+  'Send less in each request. If the result of a job or the record of a schedule is this large, produce it to a topic ' +
+  'and send a reference to it instead.'
+
 function tooLarge(bytes: number | null, bytesMax: number): Problem {
   return new Problem(
     'body-too-large',

@@ -310,6 +310,8 @@ function validateScheduleRecord({ schedules }: Broker, given: ParsedCronSchedule
   if (bytes === 0) return Problem.at('/record', 'must be exactly one record')
   const bytesMax = limits.CRON_RECORD_BYTES_MAX
   if (bytes <= bytesMax) return null
-  const detail = `The record is ${bytes} bytes, which exceeds the limit of ${bytesMax} bytes for a schedule`
+  const detail =
+    `The record is ${bytes} bytes, which exceeds the limit of ${bytesMax} bytes for a schedule. ` +
+    'Store the data under a key or in a record of its own, and schedule a reference to it.'
   return new Problem('record-too-large', detail, { record: 0, bytes, recordBytesMax: bytesMax })
 }

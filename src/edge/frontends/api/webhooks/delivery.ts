@@ -14,6 +14,7 @@ import {
   jsonResponse,
   parseContentLength,
   problemResponse,
+  withSizeAdvice,
 } from '../../../http/index.ts'
 import { Intake, type Broker, confirmMetadata, OPERATIONS } from '../../../operations/index.ts'
 import { bodyErrorToProblem, hashIdempotencyKey, Problem, refusalToProblem } from '../../../wire/index.ts'
@@ -32,6 +33,7 @@ const RESIZE_RETRY_INTERVAL_MS = 20
 const TIMESTAMP_TOLERANCE_MS = 5 * 60_000
 /** Form encoding can triple the size of a record. */
 const BODY_BYTES_MAX = 3 * limits.RECORD_BYTES_MAX
+const SIZE_ADVICE = 'Send a larger record with POST /v1/topics/{topic}/records instead of a webhook.'
 
 interface StoredDelivery {
   readonly partition: number
@@ -74,7 +76,8 @@ export async function receiveWebhookDelivery(
       Math.min(bodies.requestBytesMax, BODY_BYTES_MAX),
       intake.share,
     )
-    if (body instanceof Problem) return await bodies.refuse(request, declared, reject(addressed, body))
+    if (body instanceof Problem)
+      return await bodies.refuse(request, declared, reject(addressed, withSizeAdvice(body, SIZE_ADVICE)))
     intake.receive(body.length)
     // The webhook may have been changed or deleted during the upload.
     const webhook = findWebhook(broker, hash)
