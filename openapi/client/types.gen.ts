@@ -8645,6 +8645,10 @@ export type ListJobsData = {
          * Maximum number of jobs to return. A page is also limited to about 1 MiB.
          */
         limit?: number;
+        /**
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value with `GET /v1/topics/{topic}/partitions/{partition}/records/{offset}`.
+         */
+        preview?: string;
     };
     url: '/v1/topics/{topic}/queues/{queue}/jobs';
 };
@@ -17821,6 +17825,10 @@ export type GetQueueRecordsData = {
          * Maximum size of the stored data to read, such as 1MiB. If the first record is larger than this size, the broker still returns that record.
          */
         maxBytes?: string;
+        /**
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value with `GET /v1/topics/{topic}/partitions/{partition}/records/{offset}`.
+         */
+        preview?: string;
     };
     url: '/v1/topics/{topic}/queues/{queue}/records';
 };

@@ -29,6 +29,7 @@ import {
 } from '../../../wire/index.ts'
 import { AttemptSchema } from './attempt-schemas.ts'
 import { toAttemptView } from './attempts.ts'
+import { FETCH_QUERY } from '../records/index.ts'
 
 const QUEUE_PATH = '/v1/topics/{topic}/queues/{queue}'
 const PROBLEMS: readonly ProblemCode[] = [
@@ -159,6 +160,7 @@ const LIST_JOBS_QUERY = {
     z.int().min(1).max(limits.QUEUE_RECORDS_MAX),
     100,
   ),
+  preview: FETCH_QUERY.preview,
 }
 
 const FIND_JOB_QUERY = {
@@ -246,7 +248,7 @@ async function listJobs(
     extraFieldsAt: (offset: number) => (jobs.has(offset) ? encodeJobFields(state, jobs.get(offset)!) : null),
   }))
   const out = new ByteWriter()
-  writeQueueRecords(new RecordsJsonWriter(broker.codec), out, parts, 'records')
+  writeQueueRecords(new RecordsJsonWriter(broker.codec), out, parts, 'records', { previewBytes: query.preview })
   const refusal = caller.chargeRead(out.view().length)
   if (refusal !== null) return problemResponse(refusal)
   const { next } = page

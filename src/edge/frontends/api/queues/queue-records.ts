@@ -22,6 +22,8 @@ import {
   PartitionNumberSchema,
   Problem,
   queueRefusalToProblem,
+  findLargeJob,
+  type InflatedBatch,
 } from '../../../wire/index.ts'
 import {
   type RouteParams,
@@ -39,6 +41,8 @@ import {
   pickParameters,
   QueryParams,
   type ResponseMemoryReservation,
+  withSizeAdvice,
+  CONTROL_SIZE_ADVICE,
 } from '../../../http/index.ts'
 import { FETCH_QUERY } from '../records/index.ts'
 
@@ -73,6 +77,7 @@ export const PEEK_QUERY = {
   ),
   limit: integerParameter('Maximum number of records to return.', z.int().min(1).max(limits.QUEUE_RECORDS_MAX), 100),
   maxBytes: FETCH_QUERY.maxBytes,
+  preview: FETCH_QUERY.preview,
 }
 
 const RECEIVE_PARAMETERS = Object.keys(RECEIVE_QUERY)
@@ -140,7 +145,10 @@ export async function receiveFromQueue(
       Object.assign(acknowledged, { lost: delivery.lost, cancelled: delivery.cancelled })
     if (delivery.kind === 'denied') return refuse(delivery.problem)
     if (delivery.kind !== 'delivery') return refuse(queueRefusalToProblem(delivery, topic))
-    return deliveryResponse(path, topic, delivery, receiveCall, share, call.caller, acknowledged)
+    const large = findLargeJob(delivery.parts)
+    if (large !== undefined) share.set(large.length)
+    const prepared = large && (await path.records.inflate(large))
+    return deliveryResponse(path, topic, delivery, receiveCall, share, call.caller, acknowledged, prepared)
   } finally {
     share.end()
     restoreIdleTimeout(call)
@@ -157,7 +165,8 @@ async function acknowledgeBody(
   const share = bodyMemory.reserve()
   try {
     const body = await bodies.readAll(request, declared, limits.CONTROL_REQUEST_BYTES_MAX, share)
-    if (body instanceof Problem) return await bodies.refuse(request, declared, body)
+    if (body instanceof Problem)
+      return await bodies.refuse(request, declared, withSizeAdvice(body, CONTROL_SIZE_ADVICE))
     if (body.length === 0) return null
     const given = permit.denial ?? parseAckBody(QueueReceiveRequestSchema, body, caller)
     if (given instanceof Problem) return problemResponse(given)
@@ -227,11 +236,14 @@ function deliveryResponse(
   share: ResponseMemoryReservation,
   caller: AuthenticatedCaller,
   acknowledged: Acknowledgements | null,
+  prepared: InflatedBatch | undefined,
 ): Response {
   const out = share.buffer()
   if (!receiveCall.isLines) out.append(RECORDS_JSON_PREFIX)
   const delivered = parts.map((part) => toQueueOutputBatches(part, receiveCall.isDone, caller))
-  const count = writeQueueRecords(path.records, out, delivered, receiveCall.isLines ? 'ndjson-records' : 'records')
+  const count = writeQueueRecords(path.records, out, delivered, receiveCall.isLines ? 'ndjson-records' : 'records', {
+    prepared,
+  })
   path.broker.throughput.recordFetch('queue', topic, count, out.length)
   if (receiveCall.isLines) return share.lines(full.length === 0 ? {} : { 'naru-full': full.join(', ') })
   const isFull = full.length === 0 ? '' : `,"full":${JSON.stringify(full)}`
@@ -259,6 +271,8 @@ export async function peekQueue(
   if (firstOffset instanceof Problem) return problemResponse(firstOffset)
   const recordsMax = PEEK_QUERY.limit.parse(query, 'limit')
   if (recordsMax instanceof Problem) return problemResponse(recordsMax)
+  const previewBytes = PEEK_QUERY.preview.parse(query, 'preview')
+  if (previewBytes instanceof Problem) return problemResponse(previewBytes)
   const bytesMax = PEEK_QUERY.maxBytes.parse(query, 'maxBytes')
   if (bytesMax instanceof Problem) return problemResponse(bytesMax)
   const share = path.responseMemory.reserve(call)
@@ -286,7 +300,7 @@ export async function peekQueue(
         return encoder.encode(`,"state":"${state}","attempts":${known.attempts}${until}${reason}`)
       },
     }))
-    writeQueueRecords(path.records, out, parts, 'records')
+    writeQueueRecords(path.records, out, parts, 'records', { previewBytes })
     out.text(']}')
     return share.json()
   } finally {
