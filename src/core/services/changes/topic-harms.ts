@@ -11,7 +11,7 @@ import {
   refusedCopies,
   type PartitionImage,
 } from '../../cluster/metadata/index.ts'
-import type { Partitioner } from '../../foundation/base/index.ts'
+import { limits, type Partitioner } from '../../foundation/base/index.ts'
 import { type Harm, hasRecords, implied, note, type RuleTable, selectRules } from './effect.ts'
 
 /** The effective values of everything that a request to alter a topic can change. */
@@ -42,7 +42,7 @@ const RULES: RuleTable<TopicSettings, Rule> = {
   minInSyncReplicas: [durability],
   replicationFactor: [durability],
   partitioner: [placement],
-  recordBytesMax: [recordSize],
+  recordBytesMax: [recordSize, largeRecords],
   replicaLagMessagesMax: [],
   replicaLagMsMax: [],
   flush: [durability],
@@ -405,6 +405,63 @@ function* recordSize(before: TopicState, { recordBytesMax }: TopicState): Iterab
     message: (who) =>
       `${who} writes a record of more than ${recordBytesMax} bytes, which is refused. Shorten it first.`,
   }
+}
+
+/** What each use has to know when its topic begins to accept records above 1 MiB. */
+const LARGE_RECORD_NOTES: readonly Pick<Harm, 'on' | 'message'>[] = [
+  {
+    on: ['topic'],
+    message:
+      '`naru backup` of version 0.6.0 or older reports a record above 2 MiB as corrupt, and fails. Upgrade the ' +
+      'executable that takes and restores your backups before you write such a record.',
+  },
+  {
+    on: ['topic'],
+    message:
+      'WebSocket frames and CSV rows stay limited to 2 MiB, so produce larger records as JSON or bytes over HTTP. A ' +
+      'WebSocket subscription pauses at such a record with record-too-large, and the client library then fetches it ' +
+      'over HTTP. A Producer needs its own recordBytesMax option.',
+  },
+  {
+    on: ['group'],
+    message: (who) =>
+      `${who} gets a record above 2 MiB only by polling over HTTP or through Kafka. A member that is restricted to ` +
+      'WebSockets stops at it.',
+  },
+  {
+    on: ['queue'],
+    message: (who) =>
+      `${who} delivers large jobs whole. Check the size limit of its push endpoint, or of its workers' WebSocket library.`,
+  },
+  {
+    on: ['kafka'],
+    message:
+      'Kafka producers must raise their own limit too: max.request.size in Java, or message.max.bytes in librdkafka.',
+  },
+  {
+    on: ['sqs'],
+    message:
+      'SendMessage stays limited to 1 MiB, so produce larger records over HTTP. ReceiveMessage returns them whole.',
+  },
+  {
+    on: ['webhook'],
+    message: (who) => `${who} still refuses a body above 3 MiB. Produce larger records with an API key.`,
+  },
+  {
+    on: ['results'],
+    message: (who) =>
+      `${who} still refuses a result above 1 MiB. Produce a larger one as a record, and return its position.`,
+  },
+  {
+    on: ['schedule'],
+    message: (who) => `${who} is still limited to a record of ${limits.CRON_RECORD_BYTES_MAX} bytes.`,
+  },
+]
+
+/** These are notes, because everything that works before the change still works until a large record is written. */
+function* largeRecords(before: TopicState, after: TopicState): Iterable<Harm> {
+  if (after.recordBytesMax <= Math.max(before.recordBytesMax, limits.RECORD_BYTES_MAX)) return
+  for (const about of LARGE_RECORD_NOTES) yield { kind: 'note', code: 'large-records', ...about }
 }
 
 function* durability(before: TopicState, after: TopicState): Iterable<Harm> {

@@ -24,7 +24,7 @@ export const TOPIC_SAMPLES: Samples = {
   cleanup: [['compact'], ['both', { keep: 'both' }]],
   deleteRetentionMs: [[0]],
   minInSyncReplicas: [[2]],
-  recordBytesMax: [[8]],
+  recordBytesMax: [[8], [3 << 20]],
   replicaLagMessagesMax: [[1]],
   replicaLagMsMax: [[1_000]],
   flush: [['os']],

@@ -32,6 +32,7 @@ const KNOWN_HARMS: Record<string, string[]> = {
     'sqs: stops sqs',
     'dead-letters: stops dead-letters',
   ],
+  'reset recordBytesMax=3145728': ['large: stops records'],
   'set keyIndex=on': ['kafka: stops kafka', 'retries: stops retries'],
   'reset keyIndex=on': ['results: stops results'],
   'reset archive=copy': ['archive: deletes records'],

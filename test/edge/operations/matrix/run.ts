@@ -59,7 +59,7 @@ class Cell {
     if (row.isSqs) rig.sqs('CreateQueue', { QueueName: topic, Attributes: row.suffix ? { FifoQueue: 'true' } : {} })
     else this.#call('PUT', '', { partitions: 2 })
     this.#call('PATCH', '', { config: { segmentMs: 1_000, compactionLagMsMax: 1_000, ...row.config } })
-    this.#cursor = this.#call('GET', '/records').cursor
+    this.#cursor = this.#call('GET', '/records?preview=1KiB').cursor
     if (this.readers !== 'idle' && !this.#call('POST', '/records', SEEDS).ok)
       this.faults.push('the first records were refused')
   }
@@ -72,7 +72,7 @@ class Cell {
     if (this.held.length < probes.length) this.faults.push('the use does not work before the change')
     if (column.config) this.#call('PATCH', '', { config: column.config })
     if (column.config && Object.keys(column.config).length > 0) this.held = this.held.filter(([, holds]) => holds())
-    const { records, cursor } = this.#call('GET', '/records')
+    const { records, cursor } = this.#call('GET', '/records?preview=1KiB')
     this.#stored = seedsOf(records)
     if (this.readers !== 'none') {
       this.#call('PUT', '/queues/q', { ...column.queue })
@@ -145,7 +145,7 @@ class Cell {
     const { row, readers } = this
     const harm = (isHarmed: boolean, kind: Harm['kind'], ...subjects: Use['kind'][]) =>
       isHarmed && this.harms.push({ kind, subjects })
-    const stored = seedsOf(this.#call('GET', '/records').records)
+    const stored = seedsOf(this.#call('GET', '/records?preview=1KiB').records)
     const isLost = this.#stored.some((value) => !stored.includes(value))
     harm(isLost && readers !== 'idle', 'deletes', 'records', 'archive')
     harm(isLost && readers === 'idle', 'deletes', 'queue')
@@ -238,7 +238,11 @@ export function runColumn(column: Column, turn: number): { faults: string[]; har
   using _ = spyOn(Bun, 'sleep').mockImplementation(
     (ms) => new Promise((resolve) => rig.clock.after(Number(ms), resolve)),
   )
-  const cells = Object.entries(ROWS).flatMap(([name, row], i) =>
+  const settings = Object.keys(column.request[2]?.config ?? {})
+  const rows = Object.entries(ROWS).filter(
+    ([, { onlyFor }]) => onlyFor?.some((name) => settings.includes(name)) ?? true,
+  )
+  const cells = rows.flatMap(([name, row], i) =>
     (row.needsAllReaders ? READERS : [READERS[(i + turn) % READERS.length]]).map(
       (readers) => new Cell(rig, column, row, readers, name),
     ),

@@ -13,6 +13,8 @@ export interface Row {
   readonly config?: object
   readonly suffix?: string
   readonly isSqs?: true
+  /** Restricts a costly row to the columns that change one of these settings. */
+  readonly onlyFor?: readonly string[]
   /** Whether every run has a cell for each state of the readers. */
   readonly needsAllReaders?: true
   setUp(rig: FrontEndRig, topic: string): Probes
@@ -62,6 +64,12 @@ const sqsQueue =
 
 export const ROWS: Record<string, Row> = {
   keyless: { subjects: ['records'], setUp: (rig, topic) => ({ stops: () => write(rig, topic, {}).ok }) },
+  large: {
+    subjects: ['records'],
+    config: { recordBytesMax: 4 << 20 },
+    onlyFor: ['recordBytesMax', 'cleanup', 'compression', 'keyIndex', 'archive'],
+    setUp: (rig, topic) => ({ stops: () => write(rig, topic, { key: 'k', value: 'x'.repeat(2_200_000) }).ok }),
+  },
   expiring: {
     subjects: ['records'],
     setUp: (rig, topic) => ({ stops: () => write(rig, topic, { key: 'k', ttlMs: 3_600_000 }).ok }),
