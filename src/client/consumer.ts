@@ -595,7 +595,8 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   /** Switches to HTTP polling, because a record is too large for a WebSocket frame. */
   #fallBack(error: RecordExceedsFrameSizeError): Error {
     const pollAt = this.#transports.indexOf('poll')
-    if (pollAt < 0) return new NaruError('record-too-large', error.message, { outcome: 'none', retryable: false })
+    const message = `${error.message} To let the consumer fetch such records, add "poll" to its "transports" option.`
+    if (pollAt < 0) return new NaruError('record-too-large', message, { outcome: 'none', retryable: false })
     this.#transportIndex = pollAt
     return error
   }

@@ -7,6 +7,7 @@ import {
   withCompressedRecords,
 } from '../../core/storage/record/index.ts'
 import { nativeCrc32, createTableCrc32 } from './crc32.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 
 type Copy = (this: Uint8Array, into: Uint8Array, at: number, start: number, end: number) => unknown
 
@@ -26,6 +27,8 @@ export function canCompress(): boolean {
 
 /** Returns the batch with its records gzip-compressed, or unchanged if compression would not make it smaller. */
 export async function gzipBatch(batch: Uint8Array, codec: BatchWriterCodec): Promise<Uint8Array> {
+  // The broker limits the size of decompressed records, so a large record is sent as it is.
+  if (batch.length > limits.BATCH_BYTES_MAX) return batch
   return withCompressedRecords(batch, await gzip(batch.subarray(BATCH_HEADER_BYTES + metaBytesOf(batch, 0))), codec)
 }
 

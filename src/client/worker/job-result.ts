@@ -19,7 +19,10 @@ export function encodeResult(value: unknown, onLoss: LossHandler): EncodedResult
     const json = jsonOf(value, onLoss)
     if (json === undefined) return undefined
     const bytes = json.length > RESULT_BYTES_MAX ? json.length : new TextEncoder().encode(json).length
-    if (bytes > RESULT_BYTES_MAX) throw new RangeError(`its JSON is larger than ${RESULT_BYTES_MAX} bytes`)
+    if (bytes > RESULT_BYTES_MAX)
+      throw new RangeError(
+        `its JSON is larger than ${RESULT_BYTES_MAX} bytes. Store it elsewhere, and return a reference to it`,
+      )
     return { json, bytes }
   } catch (error) {
     return unstorableResultError(error)
