@@ -7,7 +7,7 @@
 
 import { toAbsoluteUrl, recordsPath, withQueryParams } from './urls.ts'
 import { loadCurrentUser } from './access.ts'
-import { type ProblemDocument, sendJson } from './request.ts'
+import { type ProblemDocument, sendJson, ApiError } from './request.ts'
 import { hasApiKey, webSocketSubprotocols } from './key.ts'
 import { parseRecordsResponse, type ConsoleRecord } from './record.ts'
 
@@ -38,6 +38,8 @@ export interface SubscriptionOptions {
 
 export interface SubscriptionListener {
   onRecords(records: readonly ConsoleRecord[]): void
+  /** Fetches a record that does not fit in a frame. Resolves to null if it no longer exists. */
+  fetchPreview(partition: number, offset: number): Promise<ConsoleRecord | null>
   onReset(reset: PositionReset): void
   onState(state: SubscriptionState): void
 }
@@ -49,6 +51,12 @@ type Message = {
   problem?: ProblemDocument
   cursor?: string
 } & Partial<PositionReset>
+
+interface LargeRecordProblem extends ProblemDocument {
+  readonly partition: number
+  readonly offset: number
+  readonly nextCursor: string
+}
 
 const SUBSCRIPTION_ID = 'page'
 const CREDIT = { records: 1_000, bytes: 1024 * 1024 }
@@ -176,6 +184,8 @@ export class LiveSubscription {
         this.#listener.onReset(message as PositionReset)
         break
       case 'error':
+        if (message.problem!.code === 'record-too-large')
+          return void this.#passLargeRecord(message.problem as LargeRecordProblem)
         return message.problem!.retryable === true
           ? this.#scheduleReconnect(message.problem!)
           : this.#end({ kind: 'ended', problem: message.problem! })
@@ -190,6 +200,18 @@ export class LiveSubscription {
     }
     // Advance the cursor only after the listener has received the records, so that a reconnect never skips any.
     if (message.cursor !== undefined) this.#cursor = message.cursor
+  }
+
+  /** Delivers a preview of the record at which the broker has paused the subscription, and continues after it. */
+  async #passLargeRecord({ partition, offset, nextCursor }: LargeRecordProblem): Promise<void> {
+    const connection = this.#connection
+    const record = await this.#listener.fetchPreview(partition, offset).catch((error: Error) => error)
+    if (connection !== this.#connection) return
+    if (record instanceof Error) return this.#scheduleReconnect(record instanceof ApiError ? record.problem : null)
+    if (record !== null) this.#listener.onRecords([record])
+    this.#cursor = nextCursor
+    this.#disconnect()
+    this.#connect()
   }
 
   /** Schedules a reconnect with exponential backoff. Jitter keeps many pages from reconnecting at the same time. */

@@ -9,6 +9,8 @@ export interface ConsoleRecord extends Omit<ParsedRecord, 'value'> {
   readonly json?: string
 }
 
+const SHOWN_BYTES_MAX = 1024 * 1024
+
 /** The response fields that contain arrays of records. */
 const RECORD_LIST_FIELDS = ['records', 'scheduled', 'jobs']
 
@@ -56,6 +58,11 @@ export function formatRecordPosition({ partition, offset }: Pick<ConsoleRecord, 
 export function recordValueText({ json, valuePreview }: ConsoleRecord): string | null {
   if (json === undefined) return valuePreview ?? null
   return json.startsWith('"') ? (JSON.parse(json) as string) : json
+}
+
+/** Whether a value is too large to display, so that only its preview is shown. */
+export function isLargeValue({ valueBytes = 0 }: ConsoleRecord): boolean {
+  return valueBytes > SHOWN_BYTES_MAX
 }
 
 /** Whether a value is binary although it is valid UTF-8, like many Avro records. */

@@ -70,7 +70,7 @@ export async function fetchText(to: string, sent: ApiRequestOptions = {}): Promi
 }
 
 /** Sends a GET request and returns the response body as bytes. */
-export async function fetchBytes(to: string): Promise<Uint8Array> {
+export async function fetchBytes(to: string): Promise<Uint8Array<ArrayBuffer>> {
   const response = await fetchResponse(to, {})
   if (response.ok) return new Uint8Array(await response.arrayBuffer())
   throw toApiError(response, await response.text())

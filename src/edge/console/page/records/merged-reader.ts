@@ -4,7 +4,7 @@
 
 import { recordsPath, withQueryParams } from '../api/urls.ts'
 import { fetchText } from '../api/request.ts'
-import { parseRecordsResponse, type ConsoleRecord } from '../api/record.ts'
+import { parseRecordsResponse, type ConsoleRecord, isLargeValue } from '../api/record.ts'
 
 /** The readable offset range of a partition, from its first retained record to just after its last readable one. */
 export interface PartitionBounds {
@@ -38,11 +38,26 @@ const WINDOW_MAX = 10_000
  */
 const PAGE_TIMEOUT_MS = 3_000
 
-/** Fetches one record with its full value. Returns null if there is no record at `offset`. */
-export async function fetchRecordAt(topic: string, partition: number, offset: number): Promise<ConsoleRecord | null> {
-  const text = await fetchText(withQueryParams(recordsPath(topic, partition), { from: offset, limit: 1 }))
+/** Fetches one record with its full value, or with a preview of the given size. Returns null if there is no record at `offset`. */
+export async function fetchRecordAt(
+  topic: string,
+  partition: number,
+  offset: number,
+  preview?: string,
+): Promise<ConsoleRecord | null> {
+  const text = await fetchText(withQueryParams(recordsPath(topic, partition), { from: offset, limit: 1, preview }))
   const [record] = parseRecordsResponse(text).records
   return record?.offset === offset ? record : null
+}
+
+/** Like `fetchRecordAt`, but returns only a preview of a value that is too large to display. */
+export async function fetchShownRecord(
+  topic: string,
+  partition: number,
+  offset: number,
+): Promise<ConsoleRecord | null> {
+  const record = await fetchRecordAt(topic, partition, offset, VALUE_PREVIEW_SIZE)
+  return record?.valueBytes === undefined || isLargeValue(record) ? record : fetchRecordAt(topic, partition, offset)
 }
 
 export class MergedTopicReader {

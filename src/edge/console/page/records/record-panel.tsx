@@ -11,7 +11,7 @@ import { formatTimeAgo, formatDateTime, escapeBidiControls, timeZoneLabel } from
 import { Icon } from '../parts/icon.tsx'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { linkWithQuery } from '../router.ts'
-import { fetchRecordAt } from './merged-reader.ts'
+import { fetchShownRecord } from './merged-reader.ts'
 import { linkToRecord, TagBadge } from './record-table.tsx'
 import { RecordValueViewer } from './record-value.tsx'
 
@@ -33,7 +33,7 @@ export function RecordPanel({ topic, at, rows, onCopy }: RecordPanelProps) {
   const [read, setRead] = useState<{ at: string; record: ConsoleRecord | null; problem: Error | null } | null>(null)
   const own = read?.at === at ? read : null
   const load = (): void => {
-    fetchRecordAt(topic, partition, offset).then(
+    fetchShownRecord(topic, partition, offset).then(
       (record) => setRead({ at, record, problem: null }),
       (problem: Error) => setRead({ at, record: null, problem }),
     )

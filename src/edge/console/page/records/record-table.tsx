@@ -80,7 +80,7 @@ export function ValuePreview({ record }: { record: ConsoleRecord }) {
   const text = recordValueText(record)
   if (text === null || looksBinary(text)) {
     const bytes = new TextEncoder().encode(text?.slice(0, PREVIEW_CHARS))
-    const base64 = record.valueBase64 ?? btoa(String.fromCharCode(...bytes))
+    const base64 = record.valueBase64 ?? record.valuePreviewBase64 ?? btoa(String.fromCharCode(...bytes))
     return <em title="Binary value, shown as Base64">{base64.slice(0, PREVIEW_CHARS)}</em>
   }
   const preview = text.slice(0, PREVIEW_CHARS)

@@ -2,12 +2,14 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import { fetchBytes } from '../api/request.ts'
-import { type ConsoleRecord, recordValueText, looksBinary } from '../api/record.ts'
+import { type ConsoleRecord, recordValueText, looksBinary, isLargeValue } from '../api/record.ts'
 import { CopyButton } from '../parts/code-line.tsx'
 import { formatBytes, escapeBidiControls } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { HighlightedJson } from './highlighted-json.tsx'
 import { JsonTree } from './json-tree.tsx'
+import { saveFile } from '../parts/save-file.ts'
+import { useAsyncAction } from '../parts/action.ts'
 
 type DisplayFormat = 'tree' | 'text' | 'bytes'
 
@@ -41,8 +43,9 @@ export function RecordValueViewer({ record, stored, onLoad }: RecordValueProps) 
             </button>
           ))}
         </div>
-        {text !== null && <CopyButton text={text} what="the value" />}
+        {text !== null && !isLargeValue(record) && <CopyButton text={text} what="the value" />}
       </header>
+      {isLargeValue(record) && <LargeValueNotice record={record} stored={stored} />}
       {form === 'tree' && <JsonTree text={text!} />}
       {form === 'text' && (
         <pre class="text" tabIndex={0}>
@@ -50,7 +53,7 @@ export function RecordValueViewer({ record, stored, onLoad }: RecordValueProps) 
         </pre>
       )}
       {form === 'bytes' && <StoredBytes stored={stored} />}
-      {record.valueBytes !== undefined && form !== 'bytes' && (
+      {record.valueBytes !== undefined && !isLargeValue(record) && form !== 'bytes' && (
         <p class="hint">
           This is a preview. The full value is {formatBytes(record.valueBytes)}.{' '}
           <button type="button" class="link" onClick={onLoad}>
@@ -59,6 +62,26 @@ export function RecordValueViewer({ record, stored, onLoad }: RecordValueProps) 
         </p>
       )}
     </section>
+  )
+}
+
+function LargeValueNotice({ record: { partition, offset, valueBytes }, stored }: RecordValueProps) {
+  const download = useAsyncAction(async () =>
+    saveFile(
+      `record-${partition}-${offset}`,
+      new Blob([await fetchBytes(stored)], { type: 'application/octet-stream' }),
+    ),
+  )
+  return (
+    <>
+      <p class="hint">
+        This is the start of a value of {formatBytes(valueBytes!)}.{' '}
+        <button type="button" class="link" disabled={download.isBusy} onClick={download.run}>
+          Download full value
+        </button>
+      </p>
+      <ErrorNotice error={download.error} />
+    </>
   )
 }
 

@@ -9,6 +9,7 @@ import {
   type SubscriptionOptions,
 } from '../api/live-subscription.ts'
 import type { ConsoleRecord } from '../api/record.ts'
+import { fetchRecordAt, VALUE_PREVIEW_SIZE } from './merged-reader.ts'
 
 /** Maximum number of records displayed, and also the maximum number buffered. */
 const RECORDS_MAX = 5_000
@@ -42,6 +43,7 @@ export class LiveTail {
     this.#count = before.length
     this.#subscription = new LiveSubscription(wanted, {
       onRecords: (records) => this.#bufferRecords(records),
+      fetchPreview: (partition, offset) => fetchRecordAt(wanted.topic, partition, offset, VALUE_PREVIEW_SIZE),
       onReset: (reset) => (this.reset.value = reset),
       onState: (state) => (this.state.value = state),
     })

@@ -14,7 +14,7 @@ import { ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
 import { DataTable, type TableColumn } from '../parts/table.tsx'
 import { TextField } from '../parts/text-field.tsx'
 import { RelativeTime } from '../parts/time.tsx'
-import { fetchRecordAt } from '../records/merged-reader.ts'
+import { fetchShownRecord } from '../records/merged-reader.ts'
 import { RecordMetadataList } from '../records/record-panel.tsx'
 import { RecordValueViewer } from '../records/record-value.tsx'
 import { currentRoute, linkWithQuery, replaceRouteQuery } from '../router.ts'
@@ -111,7 +111,11 @@ async function fetchKeyValue(topic: string, name: string, isEncoded: boolean): P
   const encoded = isEncoded ? name : btoa(bytes).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')
   try {
     const headers = await fetchHeaders(apiPath`v1/topics/${topic}/keys/${encoded}?keyEncoding=base64url`)
-    const record = await fetchRecordAt(topic, Number(headers.get('naru-partition')), Number(headers.get('naru-offset')))
+    const record = await fetchShownRecord(
+      topic,
+      Number(headers.get('naru-partition')),
+      Number(headers.get('naru-offset')),
+    )
     return record === null ? null : { etag: headers.get('etag')!, record }
   } catch (error) {
     if (error instanceof ApiError && error.problem.code === 'key-not-found') return null

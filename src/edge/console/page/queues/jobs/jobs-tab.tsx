@@ -20,6 +20,7 @@ import { DeadJobActions } from './dead-job-actions.tsx'
 import { chosenReason, DeadReasonFilter } from './dead-reasons.tsx'
 import { RetryNowButton } from './retry-now.tsx'
 import { type Job, type JobPages, useJobs } from './use-jobs.ts'
+import { jobPreviewSize, useJobPreviewFallback } from './use-job-preview.ts'
 
 type ListedState = Exclude<JobState, 'delayed'>
 
@@ -35,8 +36,17 @@ export function JobsTab({ queue, state, onChange }: { queue: Queue; state: Liste
   // A search is much faster in the order of the log, and a coordinator before 0.4.0 knows no other order.
   const [isOrderKnown, setOrderKnown] = useState(true)
   const order = state === 'dead' && q === '' && isOrderKnown ? 'newest' : undefined
-  const pages = useJobs(withQueryParams(`${queuePath(queue)}/jobs`, { state, q, order }) + byReason, version)
-  if (pages.problem instanceof ApiError && pages.problem.problem.code === 'unknown-parameter') setOrderKnown(false)
+  const pages = useJobs(
+    withQueryParams(`${queuePath(queue)}/jobs`, { state, q, order, preview: jobPreviewSize.value }) + byReason,
+    version,
+  )
+  useJobPreviewFallback(pages.problem)
+  if (
+    jobPreviewSize.value === undefined &&
+    pages.problem instanceof ApiError &&
+    pages.problem.problem.code === 'unknown-parameter'
+  )
+    setOrderKnown(false)
   const [marked, setMarked] = useState<ReadonlySet<string>>(new Set())
   const jobs = pages.jobs ?? []
   const selected = jobs.filter((job) => marked.has(formatRecordPosition(job)))

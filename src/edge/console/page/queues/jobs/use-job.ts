@@ -5,10 +5,11 @@ import type { Queue } from '../../../../../../openapi/client/types.gen.ts'
 import { usePolledResource } from '../../api/polling.ts'
 import { type ConsoleRecord, parseRecordsResponse } from '../../api/record.ts'
 import { withQueryParams } from '../../api/urls.ts'
-import { fetchRecordAt } from '../../records/merged-reader.ts'
+import { fetchShownRecord } from '../../records/merged-reader.ts'
 import { queuePath } from '../queue-paths.ts'
 import type { JobState } from '../queue-state.tsx'
 import type { Job } from './use-jobs.ts'
+import { jobPreviewSize, useJobPreviewFallback } from './use-job-preview.ts'
 
 export const JOB_POLL_INTERVAL_MS = 3_000
 
@@ -38,9 +39,16 @@ export interface FollowedJob {
 export function useJob(queue: Queue, partition: number, offset: number): FollowedJob {
   const counts = queue.partitions.find((one) => one.partition === partition)
   const polls = HELD_STATES.map(([name, state]) => {
-    const path = withQueryParams(`${queuePath(queue)}/records`, { state: name, partition, offset, limit: 1 })
+    const path = withQueryParams(`${queuePath(queue)}/records`, {
+      state: name,
+      partition,
+      offset,
+      limit: 1,
+      preview: jobPreviewSize.value,
+    })
     const isPossible = (counts?.[name] ?? 0) > 0
     const poll = usePolledResource(isPossible ? path : null, JOB_POLL_INTERVAL_MS, parseRecordsResponse)
+    useJobPreviewFallback(poll.problem)
     const held = poll.answer?.records.find((record) => record.offset === offset) as Job | undefined
     return { ...poll, state, held, isPending: isPossible && poll.answer === null }
   })
@@ -52,7 +60,7 @@ export function useJob(queue: Queue, partition: number, offset: number): Followe
   }
   const [read, setRead] = useState<{ record?: ConsoleRecord | null; problem?: Error }>({})
   useEffect(() => {
-    fetchRecordAt(queue.topic, partition, offset).then(
+    fetchShownRecord(queue.topic, partition, offset).then(
       (record) => setRead({ record }),
       (problem: Error) => setRead({ problem }),
     )

@@ -9,6 +9,7 @@ import { formatBytes, formatCountWithNoun } from '../../parts/format.ts'
 import { ErrorNotice } from '../../parts/notice.tsx'
 import { fetchRecordAt } from '../merged-reader.ts'
 import { CSV_HEADER, formatCsvLine, formatNdjsonLine } from './export-formats.ts'
+import { saveFile } from '../../parts/save-file.ts'
 
 const EXPORT_FORMATS = {
   ndjson: { type: 'application/x-ndjson', head: '', lineOf: formatNdjsonLine },
@@ -20,8 +21,6 @@ const EXPORT_FORMATS = {
  * built in memory.
  */
 const EXPORT_BYTES_MAX = 256 * 1024 * 1024
-/** Delay before the download's object URL is revoked, by which time the browser has read the file. */
-const OBJECT_URL_LIFETIME_MS = 60_000
 
 interface ExportProps {
   readonly topic: string
@@ -52,7 +51,7 @@ function ExportDialog({ topic, rows, onClose }: ExportProps & { onClose: () => v
       lines.push(lineOf(row.valueBytes === undefined ? row : await fetchFullRecord(topic, row)))
       if (!isOpen()) return
     }
-    save(`${topic}.${ending}`, new Blob(lines, { type }))
+    saveFile(`${topic}.${ending}`, new Blob(lines, { type }))
     onClose()
   }
   const [ndjson, csv] = [useAsyncAction(saving('ndjson')), useAsyncAction(saving('csv'))]
@@ -94,10 +93,4 @@ async function fetchFullRecord(topic: string, { partition, offset }: ConsoleReco
   throw new Error(
     `The record at offset ${offset} of partition ${partition} no longer exists. Reload the list and export again.`,
   )
-}
-
-function save(name: string, file: Blob): void {
-  const href = URL.createObjectURL(file)
-  Object.assign(document.createElement('a'), { href, download: name }).click()
-  setTimeout(() => URL.revokeObjectURL(href), OBJECT_URL_LIFETIME_MS)
 }

@@ -1,0 +1,15 @@
+// Asks for previews of long jobs, so that polling a queue does not download large records again and again.
+
+import { signal } from '@preact/signals'
+import { useEffect } from 'preact/hooks'
+import { ApiError } from '../../api/request.ts'
+
+/** The `preview` parameter of job lists. Undefined once a coordinator before 0.7.0, which has no large records, rejects it. */
+export const jobPreviewSize = signal<string | undefined>('64KiB')
+
+/** Drops the parameter if it may have caused `error`. */
+export function useJobPreviewFallback(error: Error | null): void {
+  useEffect(() => {
+    if (error instanceof ApiError && error.problem.code === 'unknown-parameter') jobPreviewSize.value = undefined
+  }, [error])
+}
