@@ -53,6 +53,7 @@ import { compareDiskFaults } from './scenarios/disk-faults.ts'
 import { measureLargeCluster } from './scenarios/large-cluster.ts'
 import { measureDelayedRecordMemory, measureObjectMemory } from './scenarios/memory.ts'
 import { compareRecordKeys } from './scenarios/record-keys.ts'
+import { measureLargeRecordSteps } from './scenarios/large-record-steps.ts'
 
 type Scenarios = Record<string, (run: ComparisonRun) => Promise<void>>
 
@@ -62,6 +63,7 @@ const FEATURE_SCENARIOS: Scenarios = {
   'key-restart': measureIndexRestart,
   'record-keys': compareRecordKeys,
   'kafka-steps': measureKafkaSteps,
+  'large-record-steps': measureLargeRecordSteps,
   sqs: compareSqs,
   memory: measureObjectMemory,
   'many-scheduled': measureDelayedRecordMemory,
