@@ -361,6 +361,12 @@ export class ChunkReader {
       if (taken !== 'batches') this.#large = null
       if (taken === 'nothing') break
     }
+    return draft.out.length > limits.SOCKET_FRAME_BYTES_MAX ? this.#finishLarge(draft) : this.#finish(draft)
+  }
+
+  /** Encoding a large record and sending it are separate steps of the event loop. */
+  async #finishLarge(draft: ChunkDraft): Promise<ChunkReadResult | null> {
+    await this.#session.yieldToEventLoop()
     return this.#finish(draft)
   }
 
