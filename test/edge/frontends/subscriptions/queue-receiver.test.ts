@@ -1,7 +1,7 @@
 // Tests queue receivers over WebSocket.
 
 import { withLimits } from '../../../sim/small-limits.ts'
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../../src/core/foundation/base/index.ts'
 import { type FakeSocket, type ReceivedPushMessage, PushRig } from './push-rig.ts'
 
@@ -107,3 +107,19 @@ test('a record whose visibility was set frees its credit and stays hidden after 
   second.hangUp()
   rig.settle()
 })
+
+test('a socket buffers one large job at a time, and the wait costs the next job no attempt', () =>
+  withLimits({ BATCH_BYTES_MAX: 100_000 }, () => {
+    // A large job waits for turns of the event loop, which does not run during a simulation.
+    using _ = spyOn(globalThis, 'setImmediate').mockImplementation(((run: () => void) => run()) as typeof setImmediate)
+    const rig = createRigWithQueue()
+    const socket = rig.connect()
+    for (const id of ['a', 'b']) socket.ask({ op: 'receive', id, topic: 'jobs', queue: 'q', credit: 1 })
+    socket.roomBytes = 0
+    for (const letter of 'xy') rig.produce('jobs', [letter.repeat(200_000)])
+    rig.pass(100)
+    expect(socket.bufferedBytes).toBeWithin(200_000, 400_000)
+    socket.read(1_000_000)
+    rig.pass(100)
+    expect(deliveredTo(socket).map(({ attempt }) => attempt)).toEqual([1, 1])
+  }))

@@ -255,6 +255,9 @@ export class PushQueueReceiver implements ActiveSubscription {
     if (large !== undefined) await waitForParseTurn()
     const records = decoder.decode(out.view())
     if (large !== undefined) await waitForParseTurn()
+    // The socket buffers only one large job, and another receiver may have sent one since this job was requested.
+    if (large !== undefined && !this.#outlet.isWritable)
+      return void this.#applySettlement(receiptsOf({ parts }), RELEASE)
     for (const { partition, lease, leasedUntil, attempts } of parts) {
       const leaseToken = formatLeaseToken(lease, this.#holder)
       for (const offset of attempts.keys()) {
