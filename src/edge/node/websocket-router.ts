@@ -14,7 +14,7 @@ import { type PushServer, type PushSocketData, createWebSocketSettings } from '.
 import { Problem } from '../wire/index.ts'
 
 type RawSocket = Bun.ServerWebSocket<PushSocketData | PeerSocketData>
-type Handler = Pick<Bun.WebSocketHandler<unknown>, 'open' | 'message' | 'drain' | 'close'>
+type Handler = Pick<Bun.WebSocketHandler<unknown>, 'open' | 'message' | 'drain' | 'ping' | 'close'>
 
 export class WebSocketRouter {
   readonly websocket: Bun.WebSocketHandler<unknown>
@@ -32,6 +32,7 @@ export class WebSocketRouter {
       open: (raw) => handlerFor(raw).open!(raw),
       message: (raw, message) => handlerFor(raw).message!(raw, message),
       drain: (raw) => handlerFor(raw).drain?.(raw),
+      ping: (raw, data) => handlerFor(raw).ping?.(raw, data),
       close: (raw, code, reason) => handlerFor(raw).close!(raw, code, reason),
     }
     this.websocket = handler as Bun.WebSocketHandler<unknown>

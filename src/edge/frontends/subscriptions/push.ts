@@ -281,6 +281,7 @@ export class PushServer {
       },
       message: (raw, message) => raw.data.socket!.onMessage(typeof message === 'string' ? message : null),
       drain: (raw) => raw.data.socket!.onDrained(),
+      ping: (raw) => raw.data.socket!.onPing(),
       close: (raw) => {
         this.#onSocketClosed(raw.data.socket!)
       },

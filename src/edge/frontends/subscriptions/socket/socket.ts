@@ -162,6 +162,11 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     for (const subscription of this.#subscriptions.values()) subscription.resume()
   }
 
+  /** Bun answers pings by itself, so unread pongs never stall the send queue. They must not fill the room for a large job. */
+  onPing(): void {
+    if (!this.#sendQueue.isStalled && this.#raw.getBufferedAmount() > UNREAD_RESPONSE_BYTES_MAX) this.disconnect()
+  }
+
   /** Releases the socket's subscriptions and resources. Called when either side closes the connection. */
   onClosed(): void {
     if (this.#isClosed) return
