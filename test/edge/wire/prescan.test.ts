@@ -169,3 +169,16 @@ test.each([
   expect(await escapeLargeText(bytes.with(-1, 0xff), bunCodec)).toBeNull()
   expect(writeJsonStringContent(out, bytes.with(-1, 0xff), 0, bytes.length, new Int32Array(0), bunCodec)).toBe(false)
 })
+
+test('a prescan of any part of a buffer answers for any other part as a direct scan does, or not at all', async () => {
+  const memory = bytesOf('  [["a\\n"],{"b":12}]')
+  const positions = [...Array(memory.length + 1).keys()]
+  for (const scanEnd of positions) {
+    const prescan = await JsonPrescan.of(memory.subarray(1, scanEnd), [], 1)
+    for (const view of [memory, memory.subarray(2)])
+      for (const end of positions.slice(0, view.length + 1)) {
+        const direct = positions.slice(0, end).map((start) => skipJsonValue(view, start, end))
+        expect(direct.map((result, start) => prescan.skip(view, start, end, 2) ?? result)).toEqual(direct)
+      }
+  }
+})
