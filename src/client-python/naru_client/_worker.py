@@ -213,8 +213,8 @@ class _Worker:
         if self._timeout_ms is not None:
             timer = asyncio.get_running_loop().call_later(self._timeout_ms / 1000, run.interrupt, "timeout")
         await run.wait_for(ended)
-        while writes and not run.abandoned.done():
-            await run.wait_for(writes.pop())
+        for write in list(writes):  # A task that outlives the handler may keep adding writes.
+            await run.wait_for(write)
         if timer is not None:
             timer.cancel()
         # An aborted handler may return without having finished its work.
