@@ -15,7 +15,7 @@ class FaultyProxy(ThreadingHTTPServer):
         self.broker = urlsplit(broker).netloc
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.paths = []
-        # Called with the path of each request. It may block, and returns "refuse", "lose" or None.
+        # Called with the path of each request. It may block, and returns "refuse", "lose", "html" or None.
         self.fault = lambda path: None
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
@@ -41,6 +41,8 @@ class _Handler(BaseHTTPRequestHandler):
         fault = self.server.fault(self.path)
         connection = http.client.HTTPConnection(self.server.broker)
         with contextlib.suppress(OSError), contextlib.closing(connection):
+            if fault == "html":
+                return self.send_error(200)
             if fault != "refuse":
                 connection.request(self.command, self.path, body, dict(self.headers))
                 response = connection.getresponse()

@@ -83,15 +83,16 @@ def test_a_broken_worker_stops_and_returns_its_job_without_a_counted_attempt(sta
     assert stage.counts("completed", "failed", "leased") == [0, 0, 0]
 
 
-def test_a_result_is_stored_and_one_that_cannot_be_kills_only_its_own_job(stage):
+def test_a_result_is_stored_and_one_that_cannot_be_kills_only_its_own_job(stage, proxy):
     stage.create_topic(topic=stage.output, keyIndex="on", recordBytesMax=2_000)
     stage.create_queue(results=stage.output)
-    values = [{"width": 640}, None, {1}, "x" * 5_000, "x" * 2**21]
+    values = [{"width": 640}, None, {1}, "x" * 2**21, *["x" * 5_000] * 4]
     stage.produce([0], headers={"job-id": "a/b"})
-    jobs = ["a/b", *stage.produce(range(1, 5))]
+    jobs = ["a/b", *stage.produce(range(1, 8))]
     store = KeyStore(stage.output, key=stage.key("read"))
     assert store.wait_for_result(stage.topic, stage.group, "a/b", wait_ms=10) is None
-    stage.work(lambda job: values[job.value], AsyncWorker, concurrency=5)
+    proxy.once("/ack", lambda: time.sleep(0.3))  # The other acknowledgements then share a request.
+    stage.work(lambda job: values[job.value], AsyncWorker, brokers=proxy.url, concurrency=10)
     results = [store.wait_for_result(stage.topic, stage.group, job) for job in jobs]
     assert results[:2] == [JobResult("completed", value) for value in values[:2]]
     assert {(one.attempts, one.reason.split(":")[0]) for one in results[2:]} == {(1, "the result cannot be stored")}
@@ -105,7 +106,7 @@ def test_a_job_is_acknowledged_although_its_queue_has_stopped_storing_results(st
     assert ann.values == [0]
 
 
-@pytest.mark.parametrize("fault", ["lose", "refuse"])
+@pytest.mark.parametrize("fault", ["lose", "refuse", "html"])
 def test_a_failed_acknowledgement_is_repeated(stage, proxy, fault):
     stage.create_queue(1)
     ann = stage.work(lambda job: proxy.once("/receive", lambda: fault), brokers=proxy.url)
@@ -205,11 +206,13 @@ def test_the_last_send_of_a_cancelled_handler_is_stored_before_its_successor_sta
         jobs.append(job)
         await stage.producer(AsyncProducer, brokers=proxy.url).send(stage.output, job.value)
 
-    ann = stage.work(handle, AsyncWorker, extend_interval_ms=100)
+    ann = stage.work(handle, AsyncWorker, brokers=proxy.url, extend_interval_ms=100)
     arrived.wait(WAIT_S)
     stage.admin.cancel_job(stage.topic, stage.group, first)
     jobs[0].signal.wait(WAIT_S)
-    time.sleep(0.5)
+    extensions = proxy.count("/extend")
+    until(lambda: proxy.count("/extend") > extensions + 3 or proxy.count("/release"))
+    assert proxy.count("/release") == 0
     resume.set()
     until(lambda: ann.values)
     assert stage.stored(stage.output) == [0, 1]

@@ -54,7 +54,9 @@ class _Admin:
         if isinstance(body, bytes):
             headers = {"content-type": "application/octet-stream", **(headers or {})}
         is_idempotent = idempotent or method not in ("POST", "PATCH")
-        request = Request(method, path, body, query or {}, headers or {}, self._timeout_ms, is_idempotent)
+        request = Request(
+            method, path, body, query or {}, headers or {}, self._timeout_ms, is_idempotent, expects_object=False
+        )
         sending = self._brokers.call(request, self._timeout_ms / 1000)
         return await (sending if method == "GET" else await_write(spawn(sending)))
 

@@ -49,6 +49,8 @@ class Request:
     # How long the broker may hold the request.
     wait_ms: int = 0
     is_idempotent: bool = True
+    # If true, any other successful response, such as a proxy's maintenance page, counts as no response.
+    expects_object: bool = True
 
 
 @dataclass
@@ -100,7 +102,8 @@ class Brokers:
                 # A large upload can delay the health check too, which must not abort every attempt.
                 detects_hang = len(self._urls) > 1 and not (is_uncertain and len(body or b"") > LARGE_BODY_BYTES)
                 response = await self._attempt(self._urls[index], request, body, deadline, detects_hang)
-                if response.status < 300 or response.status == 304:
+                is_expected = isinstance(response.body, dict) or not request.expects_object
+                if is_expected and (response.status < 300 or response.status == 304):
                     self._failing_since, self._is_outage_reported = None, False
                     return response
                 error = _error_of_response(self._urls[index], response)

@@ -58,7 +58,8 @@ class _KeyStore:
         while True:
             left_ms = max(0, round((deadline - monotonic()) * 1000))
             poll_ms = min(left_ms, LONG_POLL_MS)
-            request = Request("GET", path, query={"keyEncoding": "base64url", "wait": f"{poll_ms}ms"}, wait_ms=poll_ms)
+            query = {"keyEncoding": "base64url", "wait": f"{poll_ms}ms"}
+            request = Request("GET", path, query=query, wait_ms=poll_ms, expects_object=False)
             try:
                 response = await self._brokers.send(request, (left_ms + self._timeout_ms) / 1000)
                 break
