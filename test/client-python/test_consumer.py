@@ -245,7 +245,7 @@ def test_a_member_stays_in_the_group_although_its_batch_outlasts_a_timeout(stage
 def test_a_member_that_is_cut_off_stops_delivering_when_its_session_ends(stage, proxy):
     stage.create_topic(1_000)
     ann = start(stage, lambda _: time.sleep(0.1), brokers=proxy.url, session_ms=6_000)
-    until(stage.committed)
+    until(lambda: proxy.count("/heartbeat") > 1)
     proxy.fault = lambda _: "refuse"
     until(lambda: not stage.members())
     count = len(ann.values)
@@ -253,3 +253,29 @@ def test_a_member_that_is_cut_off_stops_delivering_when_its_session_ends(stage, 
     proxy.fault = lambda _: None
     assert len(ann.values) <= count + 1
     stop(ann)
+
+
+@pytest.mark.nightly
+def test_a_slow_commit_does_not_undo_a_later_one(stage, proxy):
+    stage.create_topic(3)
+    arrived, resume = proxy.hold("/offsets")
+    ann = start(stage, lambda value: value and arrived.wait(WAIT_S), brokers=proxy.url)
+    until(lambda: len(ann.values) == 3)
+    time.sleep(1)
+    resume.set()
+    time.sleep(1)
+    assert (stop(ann), stage.committed()) == ([0, 1, 2], 3)
+
+
+@pytest.mark.nightly
+def test_a_close_during_the_join_leaves_no_member(stage, proxy):
+    stage.create_topic()
+    arrived, resume = proxy.hold("/members/")
+    consumer = stage.member(brokers=proxy.url)
+    reading = in_thread(list, consumer)
+    arrived.wait(WAIT_S)
+    consumer.stop()
+    time.sleep(1)
+    resume.set()
+    reading.result(WAIT_S)
+    assert stage.members() == []
