@@ -317,3 +317,12 @@ def test_the_only_worker_runs_an_isolated_job_alone_although_jobs_keep_coming(st
     expire()
     until(lambda: 0 in ann.values)
     assert [values for values in seen if 0 in values] == [{0}]
+
+
+@pytest.mark.nightly
+def test_a_lease_survives_extensions_that_take_longer_than_their_interval(stage, proxy):
+    stage.create_queue(1, leaseMs=12_000)
+    proxy.fault = lambda path: time.sleep(4.5 if "/extend" in path else 0)
+    ann = stage.work(lambda job: job.signal.wait(15), brokers=proxy.url)
+    until(lambda: ann.values or ann.failures)
+    assert ann.failures == []

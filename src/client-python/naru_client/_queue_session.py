@@ -43,6 +43,7 @@ class Lease:
         # Set if the job may have crashed an earlier worker, and must therefore run alone.
         self.is_exclusive: bool = delivery.get("alone", False)
         self.signal = AbortSignal()
+        self.extended_at = -math.inf
         self.expiry = self.expire_after(lease_ms / 1000)
 
     def expire_after(self, seconds: float) -> asyncio.TimerHandle:
@@ -128,20 +129,34 @@ class QueueSession:
             self._extending = spawn(self._extend_leases())
 
     async def _extend_leases(self) -> None:
-        while True:
-            sent_at, lease_ms, leases = monotonic(), self._lease_ms, list(self.leases)
-            if leases:
-                body = {"receipts": [lease.receipt for lease in leases], "leaseMs": lease_ms}
-                # After a failure, each lease is lost when its own timer expires.
-                with contextlib.suppress(NaruError):
-                    response = await self._post("extend", body, timeout_s=lease_ms / 3000)
-                    for lease in self.leases.intersection(leases):
-                        lease.expiry.cancel()
-                        if loss := lease.find_loss(response):
-                            lease.signal._abort(loss.reason)
-                        else:
-                            lease.expiry = lease.expire_after(sent_at + lease_ms / 1000 - monotonic())
-            await asyncio.sleep(sent_at + min(lease_ms / 3, self._extend_interval_ms) / 1000 - monotonic())
+        """Extends all leases regularly. A slow request stays in flight, but does not delay the next one."""
+        requests: set[asyncio.Task[None]] = set()
+        try:
+            while True:
+                started_at, interval_s_max = monotonic(), self._lease_ms / 3000
+                if self.leases:
+                    request = spawn(self._extend(list(self.leases)))
+                    requests.add(request)
+                    request.add_done_callback(requests.discard)
+                    await asyncio.wait([request], timeout=interval_s_max)
+                await asyncio.sleep(started_at + min(interval_s_max, self._extend_interval_ms / 1000) - monotonic())
+        finally:
+            for request in requests:
+                request.cancel()
+
+    async def _extend(self, leases: list[Lease]) -> None:
+        sent_at, lease_s = monotonic(), self._lease_ms / 1000
+        body = {"receipts": [lease.receipt for lease in leases], "leaseMs": self._lease_ms}
+        try:
+            response = await self._post("extend", body, timeout_s=lease_s)
+        except NaruError:
+            return  # Each lease is lost when its own timer expires.
+        for lease in self.leases.intersection(leases):
+            if loss := lease.find_loss(response):
+                lease.signal._abort(loss.reason)
+            elif sent_at > lease.extended_at:
+                lease.expiry.cancel()
+                lease.extended_at, lease.expiry = sent_at, lease.expire_after(sent_at + lease_s - monotonic())
 
     async def ack(self, lease: Lease, result: bytes | None) -> Exception | None:
         """Acknowledges a job. Returns the reason if the acknowledgement failed."""
