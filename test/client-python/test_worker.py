@@ -326,3 +326,11 @@ def test_a_lease_survives_extensions_that_take_longer_than_their_interval(stage,
     ann = stage.work(lambda job: job.signal.wait(15), brokers=proxy.url)
     until(lambda: ann.values or ann.failures)
     assert ann.failures == []
+
+
+def test_a_job_keeps_its_slot_until_its_callback_has_returned(stage):
+    stage.create_queue(2)
+    events = []
+    stage.work(lambda job: events.append("ran"), on_completed=lambda *_: time.sleep(0.3) or events.append("reported"))
+    until(lambda: len(events) == 4)
+    assert events == ["ran", "reported"] * 2

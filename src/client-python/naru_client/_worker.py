@@ -89,6 +89,8 @@ class _Worker:
         self._on_completed = on_completed
         self._on_failed = on_failed or _log_failure
         self._runs: dict[_Run, asyncio.Task[None]] = {}
+        # An acknowledgement can fetch the next job, which must wait until the acknowledged job has been reported.
+        self._slots = asyncio.Semaphore(concurrency)
         # Set by `run`. It differs from the current runtime in a forked child.
         self._runtime: Runtime | None = None
         self._abandoning = asyncio.Event()
@@ -190,7 +192,8 @@ class _Worker:
 
     async def _process(self, run: _Run) -> None:
         try:
-            await self._settle(run, await self._run_handler(run))
+            async with self._slots:
+                await self._settle(run, await self._run_handler(run))
         except Exception as error:
             self._fail(error)
         finally:
