@@ -3,6 +3,7 @@
 // seed fixes the schedule and the handlers' choices, but not the timing, so a failure prints the path of its history.
 //
 //   NARU_HISTORY_SEEDS=1-20     these seeds, with long schedules, instead of one short history
+//   NARU_HISTORY_CLIENT=python  the Python client instead of the TypeScript client
 
 import { expect } from 'bun:test'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -10,6 +11,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { SimRandom } from '../../sim/random.ts'
 import { createScratchFolder } from '../../support/broker-process.ts'
+import { PYTHON } from '../../support/python.ts'
 import { testRequiring } from '../../support/requirements.ts'
 import { SecuredBrokers } from '../contract/harness.ts'
 import { range, Stage, until } from '../contract/stage.ts'
@@ -17,6 +19,7 @@ import { type ActorSetup, ATTEMPTS_MAX, CRASH_EXIT_CODE, type HistoryEvent, type
 import { type ActorHistory, findViolations, type History } from './rules.ts'
 
 const SELECTED_SEEDS = process.env['NARU_HISTORY_SEEDS']?.split('-').map(Number)
+const IS_PYTHON = process.env['NARU_HISTORY_CLIENT'] === 'python'
 const SEEDS = SELECTED_SEEDS === undefined ? [0] : range(SELECTED_SEEDS[0], SELECTED_SEEDS.at(-1)! + 1)
 /** Each round injects every fault once, in a random order. */
 const ROUNDS = Number(process.env['NARU_ROUNDS'] ?? (SELECTED_SEEDS === undefined ? 1 : 3))
@@ -41,7 +44,8 @@ class Actor {
     this.setup = setup
     this.#file = join(folder, `actor-${setup.id}.jsonl`)
     writeFileSync(this.#file, '')
-    const command = [runtime, join(folder, 'actor.mjs'), JSON.stringify(setup), this.#file]
+    const program = IS_PYTHON ? [PYTHON, join(import.meta.dir, 'actor.py')] : [runtime, join(folder, 'actor.mjs')]
+    const command = [...program, JSON.stringify(setup), this.#file]
     this.process = Bun.spawn(command, { stdin: 'pipe', stdout: 'inherit', stderr: 'pipe' })
     void this.process.exited.then(() => (this.#endedAt = Date.now()))
   }
