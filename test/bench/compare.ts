@@ -47,6 +47,7 @@ import {
   compareReplicatedKafkaListener,
 } from './scenarios/kafka-listener.ts'
 import { measureKafkaSteps } from './scenarios/kafka-steps.ts'
+import { comparePythonJobs } from './scenarios/python-jobs.ts'
 import { compareSqs } from './scenarios/sqs.ts'
 import { measurePrivateFeeds } from './scenarios/private-feeds.ts'
 import { compareDiskFaults } from './scenarios/disk-faults.ts'
@@ -65,6 +66,7 @@ const FEATURE_SCENARIOS: Scenarios = {
   'kafka-steps': measureKafkaSteps,
   'large-record-steps': measureLargeRecordSteps,
   sqs: compareSqs,
+  python: comparePythonJobs,
   memory: measureObjectMemory,
   'many-scheduled': measureDelayedRecordMemory,
   'private-feeds': measurePrivateFeeds,

@@ -4,7 +4,14 @@ import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { runCommand } from './processes.ts'
 
-export const VERSIONS = { kafka: '4.4.0', nats: '2.15.3', redis: '8.8.0', bullmq: '6.7.6', ioredis: '6.2.0' } as const
+export const VERSIONS = {
+  kafka: '4.4.0',
+  nats: '2.15.3',
+  redis: '8.8.0',
+  bullmq: '6.7.6',
+  ioredis: '6.2.0',
+  celery: '5.7.0',
+} as const
 
 export type Peer = 'kafka' | 'nats' | 'redis'
 
