@@ -5,7 +5,7 @@
 // If an offset cannot be read, the reader reports a reset and continues at the nearest readable offset. If the topic
 // has been deleted, the reader ends.
 
-import { type Borrowed, type TopicId, limits } from '../../../../core/foundation/base/index.ts'
+import { type Borrowed, type TopicId, limits, WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
 import type {
   FetchPosition,
   OutOfRangeOffsetReset,
@@ -44,6 +44,7 @@ const SCAN_BYTES_MAX = 2 * 1024 * 1024
 /** Maximum bytes decompressed for one chunk. This takes a few milliseconds. */
 const INFLATED_BYTES_MAX = 1024 * 1024
 const POOLED_BUFFERS_MAX = 16
+const LARGE_DRAFTS_MAX = 2
 /**
  * Minimum size of a read that is sent as stored batches. A smaller read is always sent as JSON, which is cheaper to
  * decode if there are only a few records.
@@ -110,6 +111,8 @@ export class SharedChunkEncodingResources {
   /** Maximum size of a chunk. Only a chunk with a single oversized record exceeds it. */
   readonly chunkBytesMax: number
   readonly chunkCache = new ChunkCache()
+  /** Limits the readers that encode a large record at once, because no budget counts it until it is sent. */
+  readonly largeDrafts = new WeightedSemaphore('drafts of large records', LARGE_DRAFTS_MAX)
   readonly #freeBuffers: ByteWriter[] = []
 
   constructor(records: RecordsJsonWriter, chunkBytesMax: number) {
@@ -189,6 +192,7 @@ export class ChunkReader {
   /** Cache key of the chunk being built, made from the reader's key and the start cursor. Null for a sole reader. */
   #cacheKey: string | null = null
   #large: LargeBatch | null = null
+  #isClosed = false
 
   constructor(
     drafts: SharedChunkEncodingResources,
@@ -270,9 +274,23 @@ export class ChunkReader {
     if (this.#session.skipsRecords) this.#cursor = null
     this.#previousOffsets = this.#session.positions.map(({ offset }) => offset)
     const step = this.#nextResetOrEnd()
-    if (step !== null || this.#session.ready() === null) return step
+    const position = step === null ? this.#session.ready() : null
+    if (position === null) return step
     this.#cacheKey = this.#drafts.chunkCache.isShared(this.key) ? this.key + this.cursor : null
-    return this.#takeFromCache() ?? this.#gather(this.#drafts.acquire())
+    const cached = this.#takeFromCache()
+    if (cached !== null) return cached
+    const isLarge = position.reader.bytesBetween(position.offset, position.offset + 1) > limits.BATCH_BYTES_MAX
+    return isLarge ? this.#gatherInTurn() : this.#gather(this.#drafts.acquire())
+  }
+
+  async #gatherInTurn(): Promise<ChunkReadResult | null> {
+    const { largeDrafts } = this.#drafts
+    await largeDrafts.wait(1).taken
+    try {
+      return this.#isClosed ? null : await this.#gather(this.#drafts.acquire())
+    } finally {
+      largeDrafts.release(1)
+    }
   }
 
   /** Moves past the records that the filter has excluded since the last read. No read may be in progress. */
@@ -304,6 +322,7 @@ export class ChunkReader {
 
   /** Closes the underlying fetch session. */
   close(): void {
+    this.#isClosed = true
     this.#guard = null
     this.#session.close()
   }
