@@ -133,6 +133,11 @@ export class ScheduledPartitionDelivery {
         await this.#backOff()
         continue
       }
+      if (batches.some(({ bytes }) => bytes.length > limits.BATCH_BYTES_MAX)) {
+        // Copying a large record and appending it are separate steps.
+        await yieldToEventLoop(host.clock)
+        if (host.isOver) return
+      }
       const lossEpoch = lossEpochOf(host.routes.image.losses(this.#name.topicId, this.#name.partition))
       const outcomes = await this.#append(batches)
       // If a later batch failed, its records stay assigned to this partition and form the first batch of the next

@@ -21,6 +21,7 @@ import {
   bodyErrorToProblem,
   scheduleRefusalToProblem,
   type StoredDelayedRecords,
+  waitForParseTurn,
 } from '../../wire/index.ts'
 import type { Intake } from '../intake/intake.ts'
 import type { Broker } from '../broker.ts'
@@ -83,6 +84,8 @@ export async function scheduleDelayedRecords<Taken extends string>(
   if (session.refusal !== null) return scheduleRefusalToProblem(session.refusal, topic)
   const { records, nowMs, created } = session
   intake.hold(records.bytes)
+  // Copying a large record and appending it are separate steps. A WebSocket operation, whose order matters, is smaller.
+  if (body.length > limits.SOCKET_FRAME_BYTES_MAX) await waitForParseTurn()
   let positions: readonly number[] = []
   const store = async (): Promise<DelayedProduceRefusal | DeliveryTimes> => {
     if (sink.pastTimeProblem !== null || records.count === 0)
