@@ -6,6 +6,7 @@ import type { LogReadResult } from '../../../../src/core/storage/log/index.ts'
 import { keepAllUnsynced } from '../../../sim/disk.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { testSeeds } from '../../../sim/seeds.ts'
+import { withLimits } from '../../../sim/small-limits.ts'
 import {
   type KeyedBatchInput,
   type KeyedRecordInput,
@@ -446,4 +447,19 @@ test('resetting the log at any point during compaction discards the compaction o
     else expect(compact(rig)).toBe('done')
     if (!isThrough) twin.check(rig, 0)
   }
+})
+
+test('compaction rewrites a batch of several records that is already above the usual size limit', () => {
+  const rig = LogRig.fresh(COMPACTED_CONFIG)
+  const twin = new KeyedLogModel()
+  for (let i = 0; i < 4; i++)
+    twin.append(rig, {
+      records: [
+        { key: `k${i}`, value: 'x'.repeat(500) },
+        { key: `k${i - 1}`, value: null },
+        { key: `other${i}`, value: null },
+      ],
+    })
+  rig.settle()
+  expect(withLimits({ BATCH_BYTES_MAX: 100 }, () => compact(rig))).toBe('done')
 })
