@@ -81,6 +81,16 @@ forEachTarget(
       }
     })
 
+    test.each(['scheduleId=s', 'debounce=d'])('the largest delayed record replaces another one with %s', async (id) => {
+      const topic = await createTopic()
+      for (const value of ['replaced', VALUE]) {
+        const stored = await sendPost(target(), `${records(topic)}?delay=1h&${id}`, value)
+        expect(stored.status, stored.text).toBe(202)
+      }
+      const { json } = await sendGet(target(), `/v1/topics/${topic}/scheduled`)
+      expect((json['scheduled'] as { value: string }[]).map(({ value }) => value.length)).toEqual([VALUE.length])
+    })
+
     test('a list of delayed records omits none around a large one', async () => {
       const topic = await createTopic()
       for (const [i, value] of ['a', VALUE, 'abc'].entries())

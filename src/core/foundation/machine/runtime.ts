@@ -15,7 +15,7 @@
 import { assert, Deque } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
 import { SnapshotDiscardedError, type StateLog, type StateLogListener, type StateLogRefusal } from './state-log.ts'
-import { totalRecordBytes, countRecordOffsets, fitsInOneBatch, StateLogWriter } from './state-log-writer.ts'
+import { totalRecordBytes, isDecisionWithinLimits, StateLogWriter } from './state-log-writer.ts'
 import { MachineTimers } from './machine-timers.ts'
 import {
   type StateMachineDecision,
@@ -365,10 +365,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
   #encode(records: readonly Rec[]): readonly StoredRecord[] {
     if (records.length === 0) return NO_RECORDS
     const encoded = records.map((record) => this.#options.records.encode(record))
-    assert(
-      fitsInOneBatch(countRecordOffsets(encoded), totalRecordBytes(encoded)),
-      'a decision fits one batch; what does not is decided in steps',
-    )
+    assert(isDecisionWithinLimits(encoded), 'a decision fits one batch; what does not is decided in steps')
     return encoded
   }
 

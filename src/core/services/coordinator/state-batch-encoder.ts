@@ -1,7 +1,7 @@
 // Encodes state machine records into batches. All state logs of a broker share one encoder, because a batch is built
 // and used synchronously.
 
-import { assert } from '../../foundation/base/index.ts'
+import { assert, limits } from '../../foundation/base/index.ts'
 import type { StoredRecord, ConsecutiveRecordsVisitor } from '../../foundation/machine/index.ts'
 import type { Clock, Codec } from '../../foundation/ports/index.ts'
 import { BatchBuilder, RecordAttribute, RecordFieldSpans } from '../../storage/record/index.ts'
@@ -17,7 +17,7 @@ export class StateBatchEncoder {
   constructor(codec: Codec, clock: Clock) {
     this.codec = codec
     this.#clock = clock
-    this.#builder = new BatchBuilder(codec)
+    this.#builder = new BatchBuilder(codec, limits.LARGE_BATCH_BYTES_MAX)
   }
 
   /** Encodes all records of one decision as a single batch. The runtime limits their size, so they always fit. */
