@@ -19,7 +19,7 @@ import {
   type StateLagGuard,
   StateSession,
 } from '../../../../core/data/fetch/index.ts'
-import { hasTtl } from '../../../../core/storage/record/index.ts'
+import { batchBytesOf, hasTtl } from '../../../../core/storage/record/index.ts'
 import {
   ByteWriter,
   fetchSessionCursor,
@@ -103,6 +103,8 @@ interface ChunkDraft {
   isFull: boolean
   /** True if some records have a TTL. Such a chunk is not cached, because it could be delivered after they expire. */
   hasTtl: boolean
+  /** True if the reader holds a place in `largeDrafts`. */
+  readonly hasTurn: boolean
 }
 
 /** The encoder, cache and output buffers that all chunk readers share. Encoding is synchronous, so sharing is safe. */
@@ -121,7 +123,7 @@ export class SharedChunkEncodingResources {
   }
 
   /** Returns an empty message to fill with records, reusing a pooled output buffer if one is available. */
-  acquire(): ChunkDraft {
+  acquire(hasTurn = false): ChunkDraft {
     return {
       out: this.acquireBuffer(),
       sections: null,
@@ -135,6 +137,7 @@ export class SharedChunkEncodingResources {
       inflatedBytes: 0,
       isFull: false,
       hasTtl: false,
+      hasTurn,
     }
   }
 
@@ -192,6 +195,8 @@ export class ChunkReader {
   /** Cache key of the chunk being built, made from the reader's key and the start cursor. Null for a sole reader. */
   #cacheKey: string | null = null
   #large: LargeBatch | null = null
+  /** True if a read has found a large batch, and has left it to the next chunk. */
+  #isAtLargeBatch = false
   #isClosed = false
 
   constructor(
@@ -279,15 +284,19 @@ export class ChunkReader {
     this.#cacheKey = this.#drafts.chunkCache.isShared(this.key) ? this.key + this.cursor : null
     const cached = this.#takeFromCache()
     if (cached !== null) return cached
-    const isLarge = position.reader.bytesBetween(position.offset, position.offset + 1) > limits.BATCH_BYTES_MAX
+    // The estimate only saves a read. It can be an average, which hides a large record among small ones.
+    const isLarge =
+      this.#isAtLargeBatch ||
+      position.reader.bytesBetween(position.offset, position.offset + 1) > limits.BATCH_BYTES_MAX
     return isLarge ? this.#gatherInTurn() : this.#gather(this.#drafts.acquire())
   }
 
   async #gatherInTurn(): Promise<ChunkReadResult | null> {
     const { largeDrafts } = this.#drafts
+    this.#isAtLargeBatch = false
     await largeDrafts.wait(1).taken
     try {
-      return this.#isClosed ? null : await this.#gather(this.#drafts.acquire())
+      return this.#isClosed ? null : await this.#gather(this.#drafts.acquire(true))
     } finally {
       largeDrafts.release(1)
     }
@@ -380,6 +389,10 @@ export class ChunkReader {
       if (taken !== 'batches') this.#large = null
       if (taken === 'nothing') break
     }
+    if (this.#isAtLargeBatch && draft.scannedBytes === 0) {
+      this.#drafts.release(draft)
+      return this.#gatherInTurn()
+    }
     return draft.out.length > limits.SOCKET_FRAME_BYTES_MAX ? this.#finishLarge(draft) : this.#finish(draft)
   }
 
@@ -402,6 +415,11 @@ export class ChunkReader {
   }
 
   #appendBatches(draft: ChunkDraft, position: FetchPosition, bytes: Borrowed<Uint8Array>): undefined {
+    const admitsLarge = this.#large !== null || (draft.hasTurn && draft.scannedBytes === 0)
+    if (!admitsLarge && batchBytesOf(bytes, 0) > limits.BATCH_BYTES_MAX) {
+      this.#isAtLargeBatch = true
+      return this.#endBefore(draft, position)
+    }
     const { topic } = position
     const { out } = draft
     if (draft.topicId === null) {
@@ -416,6 +434,8 @@ export class ChunkReader {
       this.#appendJson(draft, position, copiedBytes === 0 ? bytes : bytes.subarray(copiedBytes))
     draft.scannedBytes += readCostOf(bytes)
     draft.hasTtl ||= hasTtl(bytes)
+    // Ending the chunk here would leave the reader with a copy of the batch after its turn.
+    if (draft.hasTurn && this.#large?.inflated === null) return
     draft.isFull ||=
       payloadBytes(draft) + draft.storedRecordCount * RECORD_FIELDS_BYTES >= CHUNK_TARGET_BYTES ||
       draft.scannedBytes >= SCAN_BYTES_MAX ||
@@ -458,8 +478,7 @@ export class ChunkReader {
     // record must wait for the next chunk instead.
     if (draft.storedRecordCount > 0 && payloadBytes(draft) > chunkBytesMax) {
       out.length = lengthBefore
-      draft.isFull = true
-      return
+      return this.#endBefore(draft, position)
     }
     // If a frame ends in the middle of a large batch, the batch is retained for the next frame.
     if (written.largeBatch !== null) this.#large = { position, batch: written.largeBatch, inflated: null }
@@ -468,6 +487,13 @@ export class ChunkReader {
     draft.recordCount += written.recordCount
     this.#session.advance(position, written)
     draft.isFull = written.isFull
+    if (written.isFull && written.recordCount === 0) this.#endBefore(draft, position)
+  }
+
+  /** A record that does not fit starts the next chunk. Otherwise another partition could keep it out of every chunk. */
+  #endBefore(draft: ChunkDraft, position: FetchPosition): undefined {
+    draft.isFull = true
+    this.#session.returnTo(position)
   }
 
   /** Completes the frame and returns the chunk. A chunk with no matching records still advances the cursor. */
