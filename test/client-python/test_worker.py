@@ -1,6 +1,7 @@
 """The promises of the guide for both kinds of worker."""
 
 import asyncio
+import contextlib
 import threading
 import time
 
@@ -334,3 +335,29 @@ def test_a_job_keeps_its_slot_until_its_callback_has_returned(stage):
     stage.work(lambda job: events.append("ran"), on_completed=lambda *_: time.sleep(0.3) or events.append("reported"))
     until(lambda: len(events) == 4)
     assert events == ["ran", "reported"] * 2
+
+
+@pytest.mark.parametrize(
+    ("look", "completed"),
+    [
+        (lambda signal: None, 1),
+        (lambda signal: signal.aborted, 0),
+        (lambda signal: signal.reason, 0),
+        (lambda signal: signal.wait(), 0),
+        (lambda signal: in_thread(signal.raise_if_aborted).exception(), 0),
+        (lambda signal: asyncio.sleep(WAIT_S), 0),
+    ],
+)
+def test_a_job_that_lost_its_lease_is_acknowledged_unless_its_handler_noticed(stage, look, completed):
+    async def handle(job):
+        ann.worker.stop()
+        job.signal._abort("lease-lost")  # As the timer of the lease does.
+        if asyncio.iscoroutine(seen := look(job.signal)):
+            with contextlib.suppress(asyncio.CancelledError):
+                await seen
+
+    stage.create_queue()
+    ann = stage.work(handle, AsyncWorker)
+    stage.produce([0])
+    ann.done.result(WAIT_S)
+    assert stage.counts("completed") == [completed]

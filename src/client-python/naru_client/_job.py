@@ -12,9 +12,17 @@ class AbortSignal:
     """Aborts if the job is cancelled, loses its lease, exceeds `timeout_ms` or outlasts the deadline of `close`."""
 
     def __init__(self) -> None:
-        self.reason: AbortReason | None = None
+        self._reason: AbortReason | None = None
+        # Whether the application has learned of the abort, and may therefore have left its work unfinished.
+        self._is_noticed = False
         self._event = threading.Event()
         self._on_abort: Callable[[], object] | None = None
+
+    @property
+    def reason(self) -> AbortReason | None:
+        if (reason := self._reason) is not None:
+            self._is_noticed = True
+        return reason
 
     @property
     def aborted(self) -> bool:
@@ -26,11 +34,11 @@ class AbortSignal:
 
     def wait(self, seconds: float | None = None) -> bool:
         """Blocks like `time.sleep`, but returns True as soon as the signal aborts."""
-        return self._event.wait(seconds)
+        return self._event.wait(seconds) and self.aborted
 
     def _abort(self, reason: AbortReason) -> None:
-        if self.reason is None:
-            self.reason = reason
+        if self._reason is None:
+            self._reason = reason
             self._event.set()
             if self._on_abort is not None:
                 self._on_abort()

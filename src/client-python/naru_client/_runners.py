@@ -91,12 +91,16 @@ class TaskRunner:
             ended.get_loop().call_soon_threadsafe(ended.set_result, returned)
 
         def cancel() -> None:
+            if signal is not None and ended in self._tasks and self._tasks[ended].cancel():
+                signal._is_noticed = True
+
+        def cancel_soon() -> None:
             with contextlib.suppress(RuntimeError):  # The application has closed its loop.
-                self._loop.call_soon_threadsafe(lambda: ended in self._tasks and self._tasks[ended].cancel())
+                self._loop.call_soon_threadsafe(cancel)
 
         self._loop.call_soon_threadsafe(begin)
         if signal is not None:
-            signal._on_abort = cancel
+            signal._on_abort = cancel_soon
         return ended
 
     def close(self) -> None:

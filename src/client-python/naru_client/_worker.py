@@ -220,6 +220,9 @@ class _Worker:
             await run.wait_for(write)
         if timer is not None:
             timer.cancel()
+        has_returned = ended.done() and ended.result().error is None
+        if has_returned and signal._reason == "lease-lost" and not signal._is_noticed:
+            return ended.result()  # The work is complete, and the broker may accept a late acknowledgement.
         # An aborted handler may return without having finished its work.
         return ended.result() if signal.reason is None else Returned(error=JobAbortedError(signal.reason))
 
