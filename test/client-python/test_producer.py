@@ -218,3 +218,17 @@ def test_an_error_can_cross_to_another_process():
 def test_an_invalid_argument_is_named(call, message):
     with pytest.raises((TypeError, ValueError), match=message):
         call()
+
+
+@pytest.mark.parametrize("closes_explicitly", [False, True])
+def test_close_stores_the_sends_whose_tasks_have_not_started(stage, closes_explicitly):
+    async def main():
+        async with stage.producer(AsyncProducer) as producer:
+            sends = [asyncio.create_task(producer.send(stage.topic, value)) for value in range(3)]
+            if closes_explicitly:
+                await producer.close()
+        assert stage.stored() == [0, 1, 2]
+        await asyncio.gather(*sends)
+
+    stage.create_topic()
+    asyncio.run(main())

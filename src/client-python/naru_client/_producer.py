@@ -13,7 +13,7 @@ from ._arguments import api_path, check_integer
 from ._brokers import Brokers, BrokerUrls, KeySource, Request
 from ._errors import NaruError
 from ._records import ProducerRecord, Sent, encode_record
-from ._runtime import Operation, await_write, awaitable, blocking, spawn
+from ._runtime import Operation, await_write, awaitable, blocking, call_async, spawn
 from ._send_queue import REQUEST_RECORDS_MAX, SendQueue, count_fitting
 
 T = TypeVar("T")
@@ -198,13 +198,14 @@ class _Producer:
         if self._writes.tasks:
             await asyncio.wait(self._writes.tasks, timeout=None if timeout_ms is None else timeout_ms / 1000)
 
-    async def _exit(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        # Ctrl-C or a cancellation must not wait for an unreachable broker.
-        await self._close(timeout_ms=None if isinstance(error, Exception | None) else 0)
-
     def _check_open(self) -> None:
         if self._is_closed:
             raise NaruError("closed", "The producer is closed")
+
+
+def _exit_timeout_ms(error: BaseException | None) -> int | None:
+    """Ctrl-C or a cancellation must not wait for an unreachable broker."""
+    return None if isinstance(error, Exception | None) else 0
 
 
 def _encode(record: ProducerRecord) -> bytes:
@@ -222,7 +223,9 @@ class Producer(_Producer):
     schedule = blocking(_Producer._schedule)
     cancel = blocking(_Producer._cancel)
     close = blocking(_Producer._close)
-    __exit__ = blocking(_Producer._exit)
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self.close(timeout_ms=_exit_timeout_ms(error))
 
     def __enter__(self) -> "Producer":
         return self
@@ -235,8 +238,14 @@ class AsyncProducer(_Producer):
     send_batch = awaitable(_Producer._send_batch)
     schedule = awaitable(_Producer._schedule)
     cancel = awaitable(_Producer._cancel)
-    close = awaitable(_Producer._close)
-    __aexit__ = awaitable(_Producer._exit)
+
+    async def close(self, *, timeout_ms: int | None = None) -> None:
+        """Rejects further writes, and waits up to `timeout_ms` for those in progress."""
+        await asyncio.sleep(0)  # A send that was just passed to `create_task` must start first.
+        await call_async(self._close(timeout_ms=timeout_ms))
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await self.close(timeout_ms=_exit_timeout_ms(error))
 
     async def __aenter__(self) -> "AsyncProducer":
         return self
