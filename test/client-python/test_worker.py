@@ -361,3 +361,11 @@ def test_a_job_that_lost_its_lease_is_acknowledged_unless_its_handler_noticed(st
     stage.produce([0])
     ann.done.result(WAIT_S)
     assert stage.counts("completed") == [completed]
+
+
+def test_a_slow_callback_blocks_only_its_own_slot(stage):
+    stage.create_queue(20)
+    resume = threading.Event()
+    stage.cleanup.callback(resume.set)
+    stage.work(concurrency=2, on_completed=lambda _, job: job.value or resume.wait())
+    until(lambda: stage.counts("completed") == [20])

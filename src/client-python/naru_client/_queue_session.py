@@ -29,6 +29,8 @@ DELAY_MS_MAX = 30 * 86_400_000
 REASON_CHARS_MAX = 200
 DETAIL_BYTES_MAX = 8_000
 SETTINGS_CACHE_S = 30
+# How long an acknowledgement waits for a receive request to become possible.
+ACK_WAIT_S = 0.02
 # How long a stopping worker keeps retrying a request that settles a job.
 SETTLE_RETRY_S = 30
 
@@ -87,6 +89,16 @@ class QueueSession:
     @property
     def has_waiting_acks(self) -> bool:
         return self._has_backlog and bool(self._acks)
+
+    async def wait_for_change(self) -> None:
+        """Waits for `changed`. A slow callback can delay it, so waiting acknowledgements are then sent alone."""
+        self.changed.clear()
+        timer = asyncio.get_running_loop().call_later(ACK_WAIT_S, self.flush_acks) if self.has_waiting_acks else None
+        try:
+            await self.changed.wait()
+        finally:
+            if timer is not None:
+                timer.cancel()
 
     async def receive(self, free_slots: int, wait_ms: int) -> list[Lease]:
         """Receives a job for each free slot, and for each acknowledgement that the request carries."""

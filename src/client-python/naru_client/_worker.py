@@ -163,8 +163,7 @@ class _Worker:
         while not session.stopping.is_set():
             free_slots = self._concurrency - len(self._runs)
             if free_slots < 0 or (free_slots == 0 and not session.has_waiting_acks):
-                session.changed.clear()
-                await session.changed.wait()
+                await session.wait_for_change()
                 continue
             leases = await session.receive(free_slots, POLL_WAIT_MS)
             is_exclusive = any(lease.is_exclusive for lease in leases)
