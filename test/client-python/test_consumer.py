@@ -279,3 +279,19 @@ def test_a_close_during_the_join_leaves_no_member(stage, proxy):
     resume.set()
     reading.result(WAIT_S)
     assert stage.members() == []
+
+
+@pytest.mark.parametrize("iterate", [aiter, AsyncConsumer.batches])
+def test_an_iterator_continues_after_a_wait_that_timed_out(stage, iterate):
+    async def consume():
+        async with stage.member(kind=AsyncConsumer) as consumer:
+            iterator = iterate(consumer)
+            for value in range(2):
+                with pytest.raises(asyncio.TimeoutError):
+                    await asyncio.wait_for(anext(iterator), 0.05)
+                stage.produce([value])
+                delivered = await anext(iterator)
+                assert (delivered if iterate is aiter else delivered[0]).value == value
+
+    stage.create_topic()
+    asyncio.run(consume())

@@ -3,8 +3,9 @@
 import asyncio
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from concurrent.futures import Future
 from ssl import SSLContext
-from typing import Any
+from typing import Any, TypeVar
 
 from ._arguments import api_path, check_integer, to_filter, to_list
 from ._brokers import LONG_POLL_MS, Brokers, BrokerUrls, KeySource
@@ -12,7 +13,9 @@ from ._errors import warn
 from ._feed import CursorFeed
 from ._group_feed import GroupFeed
 from ._records import ConsumedRecord, ValueFormat, check_value_format, decode_record, without_none
-from ._runtime import Runtime, awaitable, blocking, call, call_async, get_runtime, run_until, spawn
+from ._runtime import Runtime, awaitable, blocking, call, call_async, get_runtime, run_until, spawn, submit
+
+T = TypeVar("T")
 
 
 def _log_reset(reset: dict[str, Any]) -> None:
@@ -169,23 +172,54 @@ class Consumer(_Consumer):
         self.close()
 
 
+class _AsyncLoop(AsyncIterator[T]):
+    """Iterates over a consumer. Unlike a generator, it continues after a cancelled wait, such as one that timed out."""
+
+    def __init__(self, consumer: "AsyncConsumer", deliver_page: Callable[[], Iterator[T]]) -> None:
+        self._consumer = consumer
+        self._deliver_page = deliver_page
+        self._rest: Iterator[T] = iter(())
+        self._is_waiting = False
+
+    async def __anext__(self) -> T:
+        if self._is_waiting:
+            raise RuntimeError("Another task is reading this consumer. Create one consumer for each task")
+        self._is_waiting = True
+        try:
+            while (item := next(self._rest, None)) is None:
+                if not await self._consumer._await_page():
+                    raise StopAsyncIteration
+                self._rest = self._deliver_page()
+            return item
+        finally:
+            self._is_waiting = False
+
+
 class AsyncConsumer(_Consumer):
     """The `Consumer` for asyncio. Use it with `async with` and `async for`."""
 
+    # Belongs to the application's thread.
+    _fetching: Future[bool] | None = None
+
     close = awaitable(_Consumer._close)
 
-    async def __aiter__(self) -> AsyncIterator[ConsumedRecord]:
-        token = self._loop_token = object()
-        while await call_async(self._advance()):
-            for (record,) in self._deliver(token, is_batched=False):
-                yield record
+    async def _await_page(self) -> bool:
+        """A cancelled wait leaves its requests to the next wait. A later commit could overtake an aborted one."""
+        fetching = self._fetching = self._fetching or submit(self._advance())
+        try:
+            return await asyncio.shield(asyncio.wrap_future(fetching))
+        finally:
+            if fetching.done() and self._fetching is fetching:
+                self._fetching = None
 
-    async def batches(self) -> AsyncIterator[list[ConsumedRecord]]:
+    def __aiter__(self) -> AsyncIterator[ConsumedRecord]:
+        token = self._loop_token = object()
+        return _AsyncLoop(self, lambda: (record for (record,) in self._deliver(token, is_batched=False)))
+
+    def batches(self) -> AsyncIterator[list[ConsumedRecord]]:
         """Yields lists of up to `prefetch_records` records."""
         token = self._loop_token = object()
-        while await call_async(self._advance()):
-            for batch in self._deliver(token, is_batched=True):
-                yield batch
+        return _AsyncLoop(self, lambda: self._deliver(token, is_batched=True))
 
     async def __aenter__(self) -> "AsyncConsumer":
         await call_async(self._open())
