@@ -369,3 +369,14 @@ def test_a_slow_callback_blocks_only_its_own_slot(stage):
     stage.cleanup.callback(resume.set)
     stage.work(concurrency=2, on_completed=lambda _, job: job.value or resume.wait())
     until(lambda: stage.counts("completed") == [20])
+
+
+def test_a_worker_continues_while_the_refresh_of_its_settings_fails(stage, proxy, monkeypatch):
+    monkeypatch.setattr("naru_client._queue_session.SETTINGS_CACHE_S", 0)
+    stage.create_queue(3)
+    proxy.fault = lambda path: "refuse" if path == stage.queue_path and len(proxy.paths) > 1 else None
+    ann = stage.work(brokers=proxy.url)
+    until(lambda: len(ann.values) == 3)
+    stage.admin.request("PUT", stage.queue_path, {"leaseMs": 400_000})
+    proxy.fault = lambda _: None
+    until(lambda: proxy.count("lease=400000ms"))

@@ -71,8 +71,11 @@ class QueueSession:
         self._brokers = brokers
         self._path = path
         self._name = name
-        self._lease_ms = lease_ms or 0
-        self._settings_expire_at = math.inf if lease_ms else -math.inf
+        # The option, or else the queue's setting once it is known.
+        self._wanted_lease_ms = lease_ms
+        # The length in use. It changes only between receive requests, so that new leases are extended in time.
+        self._lease_ms = 0
+        self._refreshing: asyncio.Task[None] | None = None
         self._extend_interval_ms = extend_interval_ms or math.inf
         self._extending: asyncio.Task[None] | None = None
         self._acknowledging: asyncio.Task[None] | None = None
@@ -102,10 +105,11 @@ class QueueSession:
 
     async def receive(self, free_slots: int, wait_ms: int) -> list[Lease]:
         """Receives a job for each free slot, and for each acknowledgement that the request carries."""
-        if monotonic() > self._settings_expire_at:
+        if self._wanted_lease_ms is None:
             await run_until(self.stopping, self._load_settings())
+            self._refreshing = spawn(self._refresh_settings())
             return []
-        self._extending = self._extending or spawn(self._extend_leases())
+        self._use_lease(self._wanted_lease_ms)
         self._name = self._name or f"{socket.gethostname()}:{os.getpid()}"
         acks = self._take_acks() if self._has_backlog else []
         is_refill = self._has_backlog
@@ -132,8 +136,15 @@ class QueueSession:
         return leases
 
     async def _load_settings(self) -> None:
-        lease_ms = (await self._brokers.call(Request("GET", self._path)))["leaseMs"]
-        self._settings_expire_at = monotonic() + SETTINGS_CACHE_S
+        self._wanted_lease_ms = (await self._brokers.call(Request("GET", self._path)))["leaseMs"]
+
+    async def _refresh_settings(self) -> None:
+        while True:
+            await asyncio.sleep(SETTINGS_CACHE_S)
+            with contextlib.suppress(NaruError):  # The previous value stays in use.
+                await self._load_settings()
+
+    def _use_lease(self, lease_ms: int) -> None:
         if lease_ms != self._lease_ms:
             self._lease_ms = lease_ms
             if self._extending is not None:
@@ -280,7 +291,7 @@ class QueueSession:
         self.leases.discard(lease)
 
     def close(self) -> None:
-        for task in (self._extending, self._acknowledging):
+        for task in (self._extending, self._acknowledging, self._refreshing):
             if task is not None:
                 task.cancel()
 
