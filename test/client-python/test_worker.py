@@ -380,3 +380,13 @@ def test_a_worker_continues_while_the_refresh_of_its_settings_fails(stage, proxy
     stage.admin.request("PUT", stage.queue_path, {"leaseMs": 400_000})
     proxy.fault = lambda _: None
     until(lambda: proxy.count("lease=400000ms"))
+
+
+def test_an_integer_that_python_refuses_to_parse_is_delivered_as_a_string(stage):
+    stage.create_queue()
+    digits = "9" * 5_000
+    body, headers = f'{{"value":[1,{digits}]}}'.encode(), {"content-type": "application/json"}
+    stage.admin.request("POST", f"/v1/topics/{stage.topic}/records", body, headers=headers)
+    ann = stage.work()
+    until(lambda: ann.values or ann.done.done())
+    assert ann.values == stage.stored() == [[1, digits]]

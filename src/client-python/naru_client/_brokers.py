@@ -17,7 +17,7 @@ from urllib.parse import urlencode, urlsplit
 import aiohttp
 
 from ._errors import NaruError, error_of, warn
-from ._records import encode_json, without_none
+from ._records import decode_json, encode_json, without_none
 from ._runtime import get_runtime, spawn
 
 BrokerUrls = str | Sequence[str] | None
@@ -186,7 +186,7 @@ class Brokers:
             ) as response:
                 content = await response.read()
                 is_json = content and response.content_type.endswith(("/json", "+json"))
-                return Response(response.status, response.headers, json.loads(content) if is_json else content)
+                return Response(response.status, response.headers, decode_json(content) if is_json else content)
         except (aiohttp.ClientError, OSError, asyncio.TimeoutError, json.JSONDecodeError) as cause:
             error = _unreachable(url, str(cause) or type(cause).__name__)
             if isinstance(cause, aiohttp.ClientConnectorCertificateError):

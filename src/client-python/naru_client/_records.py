@@ -60,6 +60,21 @@ def encode_json(value: Any) -> bytes:
     return _encoder.encode(value).encode()
 
 
+def decode_json(content: bytes) -> Any:
+    try:
+        return json.loads(content)
+    except ValueError:
+        return json.loads(content, parse_int=_parse_integer)
+
+
+def _parse_integer(digits: str) -> int | str:
+    """Python limits the digits of an integer. One record that exceeds the limit must not stop all of its readers."""
+    try:
+        return int(digits)
+    except ValueError:
+        return digits
+
+
 def without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
