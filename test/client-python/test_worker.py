@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import pickle
 import threading
 import time
 
@@ -390,3 +391,12 @@ def test_an_integer_that_python_refuses_to_parse_is_delivered_as_a_string(stage)
     ann = stage.work()
     until(lambda: ann.values or ann.done.done())
     assert ann.values == stage.stored() == [[1, digits]]
+
+
+@each_kind
+def test_a_job_can_be_pickled_for_another_process(stage, kind):
+    stage.create_queue(1)
+    copies = []
+    ann = stage.work(lambda job: copies.append(pickle.loads(pickle.dumps(job))), kind)
+    until(lambda: ann.values or ann.failures)
+    assert [(job.value, job.attempt, job.signal.aborted) for job in copies] == [(0, 1, False)]

@@ -36,6 +36,10 @@ class AbortSignal:
         """Blocks like `time.sleep`, but returns True as soon as the signal aborts."""
         return self._event.wait(seconds) and self.aborted
 
+    def __reduce__(self) -> tuple[type["AbortSignal"], tuple[()]]:
+        """Lets a job be copied, or passed to another process. The signal of the copy never aborts."""
+        return AbortSignal, ()
+
     def _abort(self, reason: AbortReason) -> None:
         if self._reason is None:
             self._reason = reason
