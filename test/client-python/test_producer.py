@@ -3,6 +3,7 @@
 import asyncio
 import pickle
 import socket
+import threading
 import time
 
 import pytest
@@ -203,6 +204,7 @@ def test_an_error_can_cross_to_another_process():
     ("call", "message"),
     [
         (lambda: Producer(brokers="localhost:7070"), "brokers"),
+        (lambda: AsyncProducer(key=asyncio.sleep), "key"),
         (lambda: Producer().send(".."), "name"),
         (lambda: Producer().schedule("t"), "delay_ms"),
         (lambda: Producer().send_batch("t", [1]), "ProducerRecord"),
@@ -232,3 +234,13 @@ def test_close_stores_the_sends_whose_tasks_have_not_started(stage, closes_expli
 
     stage.create_topic()
     asyncio.run(main())
+
+
+def test_a_key_function_that_hangs_is_called_again(stage, monkeypatch):
+    monkeypatch.setattr("naru_client._brokers.KEY_TIMEOUT_S", 0.5)
+    stage.create_topic()
+    key, resume = stage.key("write"), threading.Event()
+    stage.cleanup.callback(resume.set)
+    hangs = [resume.wait]
+    producer = Producer(key=lambda: hangs.pop()() if hangs else key)
+    assert in_thread(producer.send, stage.topic).result(WAIT_S).offset == 0

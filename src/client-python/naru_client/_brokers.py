@@ -1,6 +1,7 @@
 """Sends requests and retries them. Any broker accepts any request, so a retry goes to the next broker in the list."""
 
 import asyncio
+import inspect
 import io
 import json
 import math
@@ -33,6 +34,7 @@ PROBE_TIMEOUT_S = 3
 RETRY_AFTER_S_MAX = 30
 OUTAGE_WARNING_S = 2
 KEY_RENEWAL_WAIT_S = 1
+KEY_TIMEOUT_S = 30
 LARGE_BODY_BYTES = 256 * 1024
 # The length of a long poll. It is below the idle timeout of common proxies.
 LONG_POLL_MS = 20_000
@@ -70,8 +72,8 @@ def backoff_delays() -> Iterator[float]:
 
 class Brokers:
     def __init__(self, urls: BrokerUrls, key: KeySource, ssl: SSLContext | None) -> None:
-        if not (key is None or isinstance(key, str) or callable(key)):
-            raise TypeError("key must be a string, or a function that returns one")
+        if not (key is None or isinstance(key, str) or callable(key)) or inspect.iscoroutinefunction(key):
+            raise TypeError("key must be a string, or a function that returns one and is not async")
         self._urls = _parse_urls(urls)
         self._index = 0
         self._key: KeySource | Path = key
@@ -208,10 +210,11 @@ def _format_target(request: Request) -> str:
 async def _read_key(source: str | Path | Callable[[], str]) -> str:
     try:
         if callable(source):
-            return (await asyncio.to_thread(source)).strip()
+            return (await asyncio.wait_for(asyncio.to_thread(source), KEY_TIMEOUT_S)).strip()
         return (source.read_text() if isinstance(source, Path) else source).strip()
     except Exception as cause:
-        raise NaruError("unreachable", f"The API key could not be read: {cause}", retryable=True) from cause
+        message = f"The API key could not be read: {str(cause) or type(cause).__name__}"
+        raise NaruError("unreachable", message, retryable=True) from cause
 
 
 def _unreachable(url: str, cause: str) -> NaruError:
