@@ -400,3 +400,10 @@ def test_a_job_can_be_pickled_for_another_process(stage, kind):
     ann = stage.work(lambda job: copies.append(pickle.loads(pickle.dumps(job))), kind)
     until(lambda: ann.values or ann.failures)
     assert [(job.value, job.attempt, job.signal.aborted) for job in copies] == [(0, 1, False)]
+
+
+def test_a_job_that_waits_for_a_slot_does_not_start_after_stop(stage):
+    stage.create_queue(3)
+    started = []
+    stage.work(lambda job: started.append(job.value), on_completed=lambda *_: 1 / 0).done.exception(WAIT_S)
+    assert (started, stage.counts("completed", "failed", "leased")) == ([0], [1, 0, 0])

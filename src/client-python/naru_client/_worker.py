@@ -192,7 +192,10 @@ class _Worker:
     async def _process(self, run: _Run) -> None:
         try:
             async with self._slots:
-                await self._settle(run, await self._run_handler(run))
+                if self._session.stopping.is_set():
+                    await self._session.release([run.lease])
+                else:
+                    await self._settle(run, await self._run_handler(run))
         except Exception as error:
             self._fail(error)
         finally:
