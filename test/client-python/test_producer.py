@@ -244,3 +244,10 @@ def test_a_key_function_that_hangs_is_called_again(stage, monkeypatch):
     hangs = [resume.wait]
     producer = Producer(key=lambda: hangs.pop()() if hangs else key)
     assert in_thread(producer.send, stage.topic).result(WAIT_S).offset == 0
+
+
+def test_schedule_accepts_a_time_that_was_computed_from_seconds(stage):
+    stage.create_topic()
+    at = int(time.time() + 3_600) * 1000
+    assert stage.producer().schedule(stage.topic, deliver_at=at + 0.25).deliver_at == at + 1
+    assert stage.producer().schedule(stage.topic, delay_ms=7_200_000.5).deliver_at > at

@@ -1,6 +1,7 @@
 """Sends records, at once or after a delay."""
 
 import asyncio
+import math
 import os
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
@@ -135,11 +136,11 @@ class _Producer:
         topic: str,
         value: Any = None,
         *,
-        delay_ms: int | None = None,
-        deliver_at: int | None = None,
+        delay_ms: float | None = None,
+        deliver_at: float | None = None,
         schedule_id: str | None = None,
         debounce: str | None = None,
-        delay_max_ms: int | None = None,
+        delay_max_ms: float | None = None,
         key: str | bytes | None = None,
         headers: Mapping[str, str] | None = None,
         tags: Sequence[str] | None = None,
@@ -154,6 +155,7 @@ class _Producer:
         if schedule_id is None:
             schedule_id = secrets.token_hex(16)
         timing = {"delayMs": delay_ms, "deliverAt": deliver_at, "debounce": debounce, "delayMaxMs": delay_max_ms}
+        timing |= {name: math.ceil(ms) for name, ms in timing.items() if isinstance(ms, float)}
         record = ProducerRecord(value, key=key, headers=headers, tags=tags, ttl_ms=ttl_ms)
         body = encode_record(record, {"scheduleId": schedule_id, **timing})
         names = {(topic, name) for name in (schedule_id, debounce) if name is not None}
