@@ -211,6 +211,7 @@ def test_an_error_can_cross_to_another_process():
         (lambda: Consumer("t", record_keys=[]), "record_keys"),
         (lambda: Consumer("t", group="g", record_keys=["k"]), "record_keys"),
         (lambda: Admin().create_ticket("t", keys=[]), "keys"),
+        (lambda: Admin().find_job("t", "q", object()), "job-id"),
         (lambda: Admin().request("GET", "v1/topics"), "path"),
         (lambda: Worker("t", "q", lease_ms=30), "lease_ms"),
         (lambda: Worker("t", "q").run(lambda job: (yield)), "generator"),

@@ -62,6 +62,8 @@ class _Admin:
 
     async def _find_job(self, topic: str, queue: str, id: str) -> dict[str, Any]:
         """Returns the API's description of the newest job with an id: `job`, `result`, `history` and more."""
+        if not isinstance(id, str):
+            raise TypeError(f"id must be the string in the job's job-id header, got {type(id).__name__}")
         return dict(await self._request("GET", api_path("topics", topic, "queues", queue, "job"), query={"id": id}))
 
     async def _cancel_job(self, topic: str, queue: str, job: str | Sent | ConsumedRecord, *, all: bool = False) -> bool:
