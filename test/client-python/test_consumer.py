@@ -11,6 +11,7 @@ from urllib.request import urlopen
 
 import pytest
 from naru_client import Admin, AsyncConsumer, KeyStore, NaruError
+from naru_client._runtime import get_runtime
 from stage import WAIT_S, in_thread, until
 
 
@@ -295,3 +296,21 @@ def test_an_iterator_continues_after_a_wait_that_timed_out(stage, iterate):
 
     stage.create_topic()
     asyncio.run(consume())
+
+
+def test_a_member_leaves_although_its_close_is_cancelled(stage):
+    """The cancel scopes of AnyIO, which FastAPI uses, also cancel each wait during the cleanup."""
+
+    async def consume():
+        async with stage.member(kind=AsyncConsumer, session_ms=300_000) as consumer:
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(anext(aiter(consumer)), 0.05)
+            get_runtime().loop.call_soon_threadsafe(resume.wait, WAIT_S)
+            asyncio.current_task().cancel()
+
+    resume = threading.Event()
+    stage.create_topic()
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(consume())
+    resume.set()
+    until(lambda: not stage.members())

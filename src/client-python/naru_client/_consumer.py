@@ -13,7 +13,7 @@ from ._errors import warn
 from ._feed import CursorFeed
 from ._group_feed import GroupFeed
 from ._records import ConsumedRecord, ValueFormat, check_value_format, decode_record, without_none
-from ._runtime import Runtime, awaitable, blocking, call, call_async, get_runtime, run_until, spawn, submit
+from ._runtime import Runtime, blocking, call, call_async, get_runtime, run_until, spawn, submit
 
 T = TypeVar("T")
 
@@ -201,7 +201,9 @@ class AsyncConsumer(_Consumer):
     # Belongs to the application's thread.
     _fetching: Future[bool] | None = None
 
-    close = awaitable(_Consumer._close)
+    async def close(self) -> None:
+        """Commits the processed records and leaves the group. If this call is cancelled, both still happen."""
+        await asyncio.shield(asyncio.wrap_future(submit(self._close())))
 
     async def _await_page(self) -> bool:
         """A cancelled wait leaves its requests to the next wait. A later commit could overtake an aborted one."""
