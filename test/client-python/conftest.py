@@ -6,7 +6,14 @@ import socket
 
 import pytest
 from faulty_proxy import FaultyProxy
+from patience import raise_time_limits
 from stage import Stage
+
+
+@pytest.fixture(autouse=True)
+def time_limits(request, monkeypatch):
+    if request.node.get_closest_marker("nightly") is None:
+        raise_time_limits(monkeypatch.setattr)
 
 
 @pytest.fixture

@@ -105,12 +105,14 @@ class Stage:
         prelude = f"""
             import asyncio, os, signal, sys, threading, time
             from naru_client import *
+            from patience import raise_time_limits
+            raise_time_limits()
             signal.signal(signal.SIGINT, signal.default_int_handler)
             topic, group = {json.dumps([self.topic, self.group])}
         """
         command = [sys.executable, "-uc", textwrap.dedent(prelude) + textwrap.dedent(code)]
         pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
-        child = self.cleanup.enter_context(subprocess.Popen(command, text=True, **pipes))
+        child = self.cleanup.enter_context(subprocess.Popen(command, text=True, cwd=os.path.dirname(__file__), **pipes))
         self.cleanup.callback(child.kill)
         return child
 
