@@ -1,5 +1,5 @@
 // Tests the producer, consumer and worker of a language's guide. They run with the keys of their roles,
-// against a broker with TLS. The only edits are a delay in the handlers and, in the short form, shorter timeouts.
+// against a broker with TLS. The only edit is a delay in the handlers.
 
 import { expect } from 'bun:test'
 import { writeFileSync } from 'node:fs'
@@ -22,8 +22,6 @@ const LANGUAGES = {
     path: (name: string) => `${name}.py`,
     slowed: (code: string) =>
       code.replace(/(\w+\.value).*flush=True\)/, '$&; __import__("time").sleep($1.get("seconds", 0))'),
-    timed: (code: string, seconds: number) =>
-      code.replace('group="billing"', `$&, session_ms=${seconds}_000`).replace('"ship"', `$&, lease_ms=${seconds}_000`),
     build: `'${PYTHON}' -c 'import naru_client'`,
     command: (role: Role) => [PYTHON, `${role}.py`],
   },
@@ -36,21 +34,20 @@ const LANGUAGES = {
       code
         .replace('Item string', '$&; Seconds float64')
         .replace('order.Item)', '$&; time.Sleep(time.Duration(order.Seconds * 1e9))'),
-    timed: (code: string, seconds: number) => code.replace(/Seconds = \d+/, `Seconds = ${seconds}`),
     build: 'go mod init example && CGO_ENABLED=0 go build -buildvcs=false -o bin/ ./...',
     command: (role: Role) => [`bin/${role}`],
   },
 }
 
-/** In both forms, the long record outlasts the session and the lease, and the backlog outlasts a commit interval. */
+/** In the full form, the long record outlasts the session and the lease, and the backlog outlasts a commit interval. */
 const FORMS = {
-  short: { timeoutSeconds: 8, longSeconds: 10, backlog: 40, backlogSeconds: 0.15 },
-  full: { timeoutSeconds: null, longSeconds: 50, backlog: 1000, backlogSeconds: 0.05 },
+  short: { longSeconds: 1, backlog: 40, backlogSeconds: 0.15 },
+  full: { longSeconds: 50, backlog: 1000, backlogSeconds: 0.05 },
 }
 
 export function testLanguagePrograms(name: keyof typeof LANGUAGES, form: keyof typeof FORMS): void {
   const language = LANGUAGES[name]
-  const { timeoutSeconds, longSeconds, backlog, backlogSeconds } = FORMS[form]
+  const { longSeconds, backlog, backlogSeconds } = FORMS[form]
   const { beforeAll, afterAll, test } = suiteRequiring(language.program, 'openssl')
   const cleanups: (() => unknown)[] = []
   const until = (probe: () => boolean | Promise<boolean>) => pollUntilTrue(Date.now() + 150_000, async () => probe())
@@ -90,8 +87,7 @@ export function testLanguagePrograms(name: keyof typeof LANGUAGES, form: keyof t
     cleanups.push(scratch.remove, () => broker?.kill())
     for (const file of [...language.sharedFiles, ...Object.keys(ROLES)]) {
       const code = language.slowed(readDocExample(`${name}-${file}`))
-      const timed = timeoutSeconds === null ? code : language.timed(code, timeoutSeconds)
-      await Bun.write(join(folder, language.path(file)), timed)
+      await Bun.write(join(folder, language.path(file)), code)
     }
     await Bun.$`sh -c ${language.build}`.cwd(folder).quiet()
     const authority = await TestCertificateAuthority.make(folder, 'ca')
@@ -173,7 +169,7 @@ export function testLanguagePrograms(name: keyof typeof LANGUAGES, form: keyof t
     expect([await consumer.exited, consumer.err]).toEqual([0, ''])
     expect((await admin('GET', '/groups/billing')).members).toEqual([])
     const successor = start('consumer')
-    await until(async () => (await isSettled()) && itemsOf(successor).includes(items.at(-1)!))
+    await until(async () => (await isSettled()) && itemsOf(consumer, successor).includes(items.at(-1)!))
     const all = ['tea', 'rope', 'long', ...items]
     expect(itemsOf(consumer, successor)).toEqual(all)
     expect(itemsOf(worker, otherWorker).toSorted()).toEqual(all.toSorted())
