@@ -5,6 +5,9 @@ import pickle
 import socket
 import threading
 import time
+from datetime import datetime, timezone
+from decimal import Decimal
+from uuid import UUID
 
 import pytest
 from naru_client import Admin, AsyncProducer, Consumer, NaruError, Producer, ProducerRecord, Worker
@@ -34,6 +37,11 @@ def test_send_batch_returns_the_position_of_each_record(stage):
     sent = stage.produce(range(5_500))
     values = {(one.partition, one.offset): one.value for one in stage.reader(follow=False)}
     assert [values[at.partition, at.offset] for at in sent] == list(range(5_500))
+
+
+def test_dates_decimals_and_uuids_are_stored_as_strings(stage):
+    stage.produce([[datetime(2026, 1, 2, tzinfo=timezone.utc), Decimal("1.10"), UUID(int=1)]])
+    assert stage.stored() == [["2026-01-02T00:00:00+00:00", "1.10", "00000000-0000-0000-0000-000000000001"]]
 
 
 def test_concurrent_sends_share_a_request_and_close_stores_them_in_order(stage, proxy):

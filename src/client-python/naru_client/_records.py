@@ -4,14 +4,27 @@ import json
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
+from datetime import date, time
+from decimal import Decimal
 from typing import Any, Literal
+from uuid import UUID
 
 from ._arguments import to_list
 from ._errors import NaruError
 
 ValueFormat = Literal["auto", "bytes"]
 
-_encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+def _to_text(value: object) -> str:
+    """Encodes the standard types that JSON lacks, as JavaScript encodes a `Date`."""
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    if isinstance(value, (Decimal, UUID)):
+        return str(value)
+    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+
+
+_encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_to_text)
 
 
 @dataclass(frozen=True)
