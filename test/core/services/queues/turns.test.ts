@@ -2,6 +2,7 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import type { QueueSettings } from '../../../../src/core/services/queues/index.ts'
+import { QueueRecordPrefetcher } from '../../../../src/core/services/queues/delivery/queue-record-prefetcher.ts'
 import { QueuePartition } from '../../../../src/core/services/queues/machine/queue-partition.ts'
 import { QueueTurns } from '../../../../src/core/services/queues/scheduling/queue-turns.ts'
 import { RateLimiter } from '../../../../src/core/services/queues/scheduling/rate-limiter.ts'
@@ -126,4 +127,17 @@ test('an exception in a delivery or a bulk operation is logged and answered, and
   using _step = spyOn(QueuePartition.prototype, 'stepEnd').mockImplementationOnce(fail)
   expect(rig.run(rig.broker.queues.retryNow(JOBS_QUEUE))).toMatchObject({ kind: 'undecidable' })
   expect(rig.complaints).toEqual(['queue-task-failed', 'queue-task-failed'])
+})
+
+test('waiting receivers get large jobs one after another, so that the broker does not hold all at once', () => {
+  const rig = new QueueRig().start()
+  const config = { recordBytesMax: 3 << 20 }
+  rig.run(rig.broker.submit({ kind: 'create-topic', name: 'jobs', partitions: 1, config }))
+  rig.put().produce('jobs', Array<string>(3).fill('x'.repeat(2_200_000)))
+  using reads = spyOn(QueueRecordPrefetcher.prototype, 'findUnread')
+  const readCounts = [1, 2, 3].map(async () => {
+    expect(await rig.receiving(1)).toMatchObject({ parts: [{ partition: 0 }] })
+    return reads.mock.calls.length
+  })
+  expect(rig.run(Promise.all(readCounts))).toEqual([1, 2, 3])
 })

@@ -4,6 +4,7 @@
 // are available, or while the queue is paused or at its rate or in-flight limit.
 
 import { assert, InvariantViolationError, limits } from '../../../foundation/base/index.ts'
+import { hasOneLargeRecord } from '../../../storage/record/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
 import type { Clock, EventLogger, Random } from '../../../foundation/ports/index.ts'
 import { buildLeaseId } from '../machine/lease-name.ts'
@@ -214,6 +215,8 @@ export class QueueDispatcher {
       for (const { take, slice } of found) left -= Math.min(countUnexpired(slice), take.recordsMax)
       assert(left >= 0, 'a round stays within the rate and the in-flight limit')
       leasing.push(this.#lease(receiver, source, found, nowMs))
+      // A round holds its jobs until their leases are committed, and no budget counts a large one before that.
+      if (found.some(({ slice }) => slice.batches.some((batch) => hasOneLargeRecord(batch, 0)))) break
     }
     if (leasing.length === 0) return this.#endEmptyRound(round)
     return (await Promise.all(leasing)).find((one) => one !== null) ?? null
