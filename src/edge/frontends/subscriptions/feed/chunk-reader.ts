@@ -115,6 +115,8 @@ export class SharedChunkEncodingResources {
   readonly chunkCache = new ChunkCache()
   /** Limits the readers that encode a large record at once, because no budget counts it until it is sent. */
   readonly largeDrafts = new WeightedSemaphore('drafts of large records', LARGE_DRAFTS_MAX)
+  /** The same for queue receivers. Their leases are running, so they must not wait for a reader of the archive. */
+  readonly largeJobs = new WeightedSemaphore('frames of large jobs', LARGE_DRAFTS_MAX)
   readonly #freeBuffers: ByteWriter[] = []
 
   constructor(records: RecordsJsonWriter, chunkBytesMax: number) {

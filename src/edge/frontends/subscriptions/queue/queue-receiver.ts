@@ -6,7 +6,7 @@
 // the queue isolates such a record, it goes only to a receiver that has no other record, and that receiver gets no other
 // until it settles it.
 
-import { limits } from '../../../../core/foundation/base/index.ts'
+import { type WeightedSemaphore, limits } from '../../../../core/foundation/base/index.ts'
 import {
   receiptsOf,
   CONNECTION_LOST_REASON,
@@ -76,6 +76,7 @@ export class PushQueueReceiver implements ActiveSubscription {
   readonly #broker: Broker
   readonly #queues: QueueCoordinatorClient
   readonly #records: RecordsJsonWriter
+  readonly #largeJobs: WeightedSemaphore
   readonly #outlet: QueueDeliverySink
   readonly #holder: ResourceOwner
   /** Unacknowledged records, keyed by receipt text. */
@@ -110,6 +111,7 @@ export class PushQueueReceiver implements ActiveSubscription {
     this.#broker = broker
     this.#queues = queues
     this.#records = drafts.records
+    this.#largeJobs = drafts.largeJobs
     this.#outlet = outlet
     this.#holder = holder
     this.#credit = op.credit
@@ -230,9 +232,18 @@ export class PushQueueReceiver implements ActiveSubscription {
         if (!this.#isClosed) this.#outlet.sendEnd(this, queueRefusalToProblem(delivery, topic))
         break
       }
-      await this.#deliver(delivery)
+      await (findLargeJob(delivery.parts) === undefined ? this.#deliver(delivery) : this.#deliverInTurn(delivery))
     }
     this.#isRunning = false
+  }
+
+  async #deliverInTurn(delivery: QueueDelivery): Promise<void> {
+    await this.#largeJobs.wait(1).taken
+    try {
+      await this.#deliver(delivery)
+    } finally {
+      this.#largeJobs.release(1)
+    }
   }
 
   /** Only a large job makes this wait, between the copies of its value. */
