@@ -40,25 +40,61 @@ const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
   '--from': ['--from-beginning', '--offset', '--since', '--last', '--tail'],
   '--follow': ['-f', '--watch'],
   '--limit': ['-n', '--count', '--max-messages'],
-  '--yes': ['-y', '-f', '--force'],
+  '--yes': ['-y', '--force'],
+  '--delay': ['--delay-ms', '--delay-seconds'],
   '--attempts-max': ['--retries', '--max-attempts', '--attempts'],
   '--replication-factor': ['--replicas'],
   '--config': ['--retention', '--compact'],
   '--data': ['--data-dir', '--dir'],
 }
 
+/** The guesses whose meaning depends on their command. They take precedence over synonyms and similar spellings. */
+const PHRASES: readonly (readonly [RegExp, string])[] = [
+  [/^naru apply (?:-f|--file|--filename)$/, 'naru apply FILE'],
+  [/^naru produce (?:-f|--file)$/, 'naru produce TOPIC FILE'],
+  [/^naru group (?:create|add|new|join)$/, 'naru consume TOPIC --group GROUP'],
+  [/^naru schedule cancel$/, 'naru schedule delete or naru queue cancel'],
+  [/^naru backup .*\//, 'naru backup create LOCATION'],
+  [/^naru restore [^-]/, 'naru backup restore LOCATION'],
+]
+
 const UNKNOWN_WORD = /^unknown (?:command|option) '([^'=]+)[^']*'/
 
 /** Returns Commander's error message for `command`, with a better suggestion if there is one. */
 export function explainGuess(command: Command, message: string): string {
+  if (message.startsWith('too many arguments'))
+    return message + formatMeanings(findPhraseMeanings(command, command.args[0]))
   const match = UNKNOWN_WORD.exec(message)
   if (match === null) return message
   const [complaint, word] = match
   const meanings = findMeanings(command, word)
-  return meanings.length === 0 ? message : `${complaint} (Did you mean ${meanings.join(' or ')}?)`
+  return meanings.length === 0 ? message : complaint + formatMeanings(meanings)
+}
+
+/** Returns a message if Commander has answered `args` with the help of a parent of the command that they name. */
+export function explainParentHelp(program: Command, args: readonly string[]): string | null {
+  let command = program
+  for (const word of args.filter((arg) => arg !== 'help')) {
+    if (word.startsWith('-') || command.commands.length === 0) break
+    const subcommand = command.commands.find((one) => one.name() === word || one.aliases().includes(word))
+    if (subcommand === undefined) return `unknown command '${word}'${formatMeanings(findMeanings(command, word))}`
+    command = subcommand
+  }
+  if (args[0] !== 'help' || command === program || command.parent === program) return null
+  return `this is the help of naru ${args[1]}${formatMeanings([`${pathOf(command)} --help`])}`
+}
+
+function formatMeanings(meanings: readonly string[]): string {
+  return meanings.length === 0 ? '' : ` (Did you mean ${meanings.join(' or ')}?)`
+}
+
+function findPhraseMeanings(command: Command, word: string): string[] {
+  return PHRASES.filter(([guess]) => guess.test(`${pathOf(command)} ${word}`)).map(([, meaning]) => meaning)
 }
 
 function findMeanings(command: Command, word: string): string[] {
+  const phrases = findPhraseMeanings(command, word)
+  if (phrases.length > 0) return phrases
   const synonyms = Object.keys(SYNONYMS).filter((meaning) => SYNONYMS[meaning].includes(word))
   const option = synonyms.find((meaning) => command.options.some(({ long }) => long === meaning))
   if (option !== undefined) return [option]

@@ -11,7 +11,7 @@ import { CommandError, EXIT_CODES, OUTPUT_FORMATS, UsageError, setOutputFormat, 
 import { parseDurationOption } from './duration.ts'
 import { BrokerResponseError, profileOf } from './api-client.ts'
 import { loadCommands } from './command-modules.ts'
-import { explainGuess } from './guesses.ts'
+import { explainGuess, explainParentHelp } from './guesses.ts'
 import { groupCommandsInHelp } from './help-groups.ts'
 import { warnOfRepeatedOptions } from './repeated-options.ts'
 
@@ -80,7 +80,11 @@ export async function runProgram(args: readonly string[], version: string): Prom
     await program.parseAsync(applyOutputOption(args), { from: 'user' })
     return Number(process.exitCode ?? 0)
   } catch (error) {
-    if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
+    if (error instanceof CommanderError) {
+      const hint = error.code.startsWith('commander.help') ? explainParentHelp(program, args) : null
+      if (hint !== null) warn(escapeControlChars(hint))
+      return error.exitCode === 0 ? 0 : 2
+    }
     printError(error)
     return error instanceof CommandError ? error.exitCode : EXIT_CODES.failed
   }

@@ -27,7 +27,8 @@ test.each([
   ['queue --help', 'Manage queues:\n  create'],
   ['cluster --help', 'Inspect:\n  health'],
 ])('"%s" lists every command under a task', async (line, firstGroup) => {
-  const { out } = await naru(line)
+  const { out, err } = await naru(line)
+  expect(err).toBe('')
   expect(out).toContain(firstGroup)
   expect(out).not.toMatch(/commands:$/im)
 })
@@ -45,8 +46,31 @@ test.each([
   ['key delete a', 'naru key revoke'],
   ['consume orders --key a', '--record-key'],
   ['topic list --key=a', '--key-file'],
+  ['apply -f naru.yaml', 'naru apply FILE'],
+  ['produce orders --file a.csv', 'naru produce TOPIC FILE'],
+  ['produce orders --delay-ms 5', '--delay'],
+  ['group create billing', 'naru consume TOPIC --group GROUP'],
+  ['schedule cancel a', 'naru schedule delete or naru queue cancel'],
+  ['backup /mnt/backups', 'naru backup create LOCATION'],
+  ['restore /mnt/backups', 'naru backup restore LOCATION'],
 ])('"%s" fails and suggests %s', async (line, meaning) => {
   expect(await naru(line)).toEqual({ code: 2, out: '', err: expect.stringContaining(`Did you mean ${meaning}?`) })
+})
+
+test.each([
+  ['help tail', 2, 'naru consume --follow'],
+  ['queue alter --help', 0, 'naru queue create'],
+  ['help queue cancel', 0, 'naru queue cancel --help'],
+])('"%s" prints the help of a parent, exits with %d and suggests %s', async (line, code, meaning) => {
+  expect(await naru(line)).toMatchObject({ code, err: expect.stringContaining(`Did you mean ${meaning}?`) })
+})
+
+test.each([
+  ['produce mail hello', 'standard input'],
+  ['queue cancel mail send 0:1', '--record 0:1'],
+])('"%s" says how to pass that kind of argument', async (line, hint) => {
+  await broker.call('PUT', '/v1/topics/mail/queues/send', {})
+  expect(await naru(line)).toEqual({ code: 1, out: '', err: expect.stringContaining(hint) })
 })
 
 test.each([

@@ -93,6 +93,12 @@ export function addJobCommands(
     })
 }
 
+function hintForUnknownId(id: string): string {
+  return /^\d+:\d+$/.test(id)
+    ? `To cancel by position, pass --record ${id}`
+    : 'To cancel by scheduleId, use DELETE /v1/topics/{topic}/scheduled/{scheduleId}'
+}
+
 async function cancelJob(path: string, id: string | undefined, options: CancelOptions): Promise<void> {
   if ((id === undefined) === (options.record === undefined))
     throw new UsageError('pass either the id of a job or --record')
@@ -104,9 +110,7 @@ async function cancelJob(path: string, id: string | undefined, options: CancelOp
   const result = pages.find(({ isCancelled }) => isCancelled)
   if (result === undefined) {
     if (pages.some(({ job }) => job !== null)) throw new CommandError('the job has already finished')
-    const hint =
-      id === undefined ? '' : '. To cancel by scheduleId, use DELETE /v1/topics/{topic}/scheduled/{scheduleId}'
-    throw new CommandError(`the queue has no such job${hint}`)
+    throw new CommandError(`the queue has no such job${id === undefined ? '' : `. ${hintForUnknownId(id)}`}`)
   }
   if (result.leavesDelayed) warn('another job with this id is delayed and will run. To cancel it too, pass --all')
   const count = options.all === true ? pages.reduce((sum, page) => sum + page.count!, 0) : undefined

@@ -95,7 +95,9 @@ export class ProduceInput {
       if (stats.isDirectory()) throw new Error('it is a directory')
       this.#totalBytes = stats.isFile() ? stats.size : null
     } catch (error) {
-      throw new CommandError(`cannot read ${path ?? 'standard input'}: ${(error as Error).message}`)
+      const { code, message } = error as NodeJS.ErrnoException
+      const hint = code === 'ENOENT' ? '. The arguments name files. To send a value, pipe it to standard input' : ''
+      throw new CommandError(`cannot read ${path ?? 'standard input'}: ${message}${hint}`)
     }
   }
 
