@@ -1,4 +1,4 @@
-// Names the route that a client probably means by a path that matches none.
+// Names the route that a client probably means by a request that matches none.
 
 import type { Router } from './router.ts'
 
@@ -6,7 +6,9 @@ import type { Router } from './router.ts'
 const CORRECTIONS: readonly (readonly [RegExp, string])[] = [
   [/\/$/, ''],
   [/^(?:\/api)?(?:\/v\d+)?\/(healthz|readyz|metrics|docs|openapi\.json)$/, '/$1'],
-  [/^\/(?:ping|live|livez)$/, '/healthz'],
+  [/^\/(?:ping|live|livez|healthcheck)$/, '/healthz'],
+  [/^\/(?:console|ui|admin|dashboard)$/, '/'],
+  [/^\/(?:openapi|swagger\.json)$/, '/openapi.json'],
   [/^\/ready$/, '/readyz'],
   [/^\/(?:api|v1|swagger|swagger-ui|api-docs)$/, '/docs'],
   [/^(?:\/api)?(?:\/v\d+)?\//, '/v1/'],
@@ -23,12 +25,27 @@ const CORRECTIONS: readonly (readonly [RegExp, string])[] = [
   [/\/(?:stream|subscribe|sse|tail)$/, '/records/stream'],
   [/\/records\/(\d+)$/, '/partitions/{partition}/records/$1'],
 ]
+/** The guesses whose meaning depends on their method. They take precedence over the corrections of a path. */
+const REQUEST_CORRECTIONS: readonly (readonly [RegExp, string])[] = [
+  [/^POST \/v1\/topics$/, 'PUT /v1/topics/{topic}'],
+  [/^POST (\/v1\/topics\/[^/]+)(?:\/queues\/[^/]+(?:\/(?:jobs?|records|messages))?)?$/, 'POST $1/records'],
+  [/^GET (\/v1\/topics\/[^/]+\/queues\/[^/]+)\/dead$/, 'GET $1/jobs?state=dead'],
+  [/^DELETE (\/v1\/topics\/[^/]+\/queues\/[^/]+)\/(?:job|jobs?\/[^/]+)$/, 'POST $1/cancel'],
+]
 const PATH_LENGTH_MAX = 1_024
 
-/** Returns the path of an existing route, with placeholders for the parts that the client must add, or null. */
-export function findIntendedPath(router: Pick<Router, 'methodsAt'>, path: string): string | null {
+/**
+ * Returns the path of an existing route, with placeholders for the parts that the client must add, or null. The path
+ * follows a method if that matters.
+ */
+export function findIntendedRoute(router: Pick<Router, 'methodsAt'>, method: string, path: string): string | null {
   // The path of a webhook is a secret, and must not be repeated in a message.
   if (path.length > PATH_LENGTH_MAX || path.includes('/hooks/')) return null
+  const request = `${method} ${path}`
+  for (const [guess, correction] of REQUEST_CORRECTIONS) {
+    if (guess.test(request)) return request.replace(guess, correction)
+  }
+  if (router.methodsAt(path).length > 0) return null
   let corrected = path
   for (const [guess, correction] of CORRECTIONS) {
     if (!guess.test(corrected)) continue

@@ -74,6 +74,9 @@ test.each([
 })
 
 test.each([
+  ['/console', '/'],
+  ['/healthcheck', '/healthz'],
+  ['/openapi', '/openapi.json'],
   ['/health', '/v1/health'],
   ['/ready', '/readyz'],
   ['/v1/metrics', '/metrics'],
@@ -89,6 +92,21 @@ test.each([
   const response = await fetch(broker.url + path)
   const { detail } = await response.json()
   expect([response.status, /Did you mean (\S+)\? /.exec(detail)?.[1]]).toEqual([404, meaning])
+})
+
+test.each([
+  ['GET', '/v1/topics/a/queues/q/dead', 405, 'GET /v1/topics/a/queues/q/jobs?state=dead'],
+  ['POST', '/v1/topics', 405, 'PUT /v1/topics/{topic}'],
+  ['POST', '/v1/topics/a', 405, 'POST /v1/topics/a/records'],
+  ['POST', '/v1/topics/a/queues/q', 405, 'POST /v1/topics/a/records'],
+  ['POST', '/v1/topics/a/queues/q/jobs', 405, 'POST /v1/topics/a/records'],
+  ['POST', '/v1/topics/a/queues/q/messages', 404, 'POST /v1/topics/a/records'],
+  ['DELETE', '/v1/topics/a/queues/q/jobs/7', 404, 'POST /v1/topics/a/queues/q/cancel'],
+  ['DELETE', '/v1/topics', 405, undefined],
+])('%s %s returns %d and suggests %s', async (method, path, status, meaning) => {
+  const response = await fetch(broker.url + path, { method })
+  const { detail } = await response.json()
+  expect([response.status, /Did you mean (.+)\?/.exec(detail)?.[1]]).toEqual([status, meaning])
 })
 
 async function receiveJob(topic: string, settings: object) {
