@@ -280,6 +280,21 @@ test('a user enables push, sees the state of the endpoint, and gets a working si
   await page.getByRole('heading', { name: 'Push delivery is not configured for this queue' }).waitFor()
 })
 
+test('asks before an edit removes the credential of a push queue', async () => {
+  using endpoint = new PushEndpoint()
+  const queue = '/v1/topics/guarded/queues/out'
+  await call('PUT', queue, { push: { url: endpoint.url, headers: { authorization: 'Bearer a' } } })
+  await open('queues/guarded/out/push')
+  await click('Edit…')
+  await page.getByLabel('Stored headers').selectOption('replace')
+  await click('Save')
+  await page.getByText('Requests no longer have the header authorization.').waitFor()
+  expect(await call<object>('GET', queue)).toMatchObject({ push: { headerNames: ['authorization'] } })
+  await click('Save anyway')
+  await page.getByRole('dialog').waitFor({ state: 'hidden' })
+  expect(await call<object>('GET', queue)).toMatchObject({ push: { headerNames: [] } })
+})
+
 test('a user creates an inbound webhook, sees its URL once, rotates the URL and revokes the webhook', async () => {
   const readUrl = async (): Promise<string> => {
     const url = await page.getByLabel('The webhook URL', { exact: true }).innerText()

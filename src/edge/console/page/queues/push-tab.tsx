@@ -198,6 +198,7 @@ function PushDialog({ queue, onSaved, onClose }: PushDialogProps) {
       title="Push to a URL"
       button="Save"
       curl={url === '' || !isValid ? null : buildJsonCurlCommand('PUT', queuePath(queue), body)}
+      {...(push !== undefined && isValid && { change: ['PUT', queuePath(queue), body] })}
       onSubmit={submit}
       onClose={onClose}
     >
