@@ -329,6 +329,17 @@ test('a user creates an inbound webhook, sees its URL once, rotates the URL and 
   expect(await isAccepted(second)).toBe(false)
 })
 
+test('shows the warning of the broker with the URL of a new webhook', async () => {
+  await call('PUT', '/v1/topics/compacted', { config: { cleanup: 'compact' } })
+  await open('topics/compacted/webhooks')
+  await click('New webhook')
+  await fill('Name', 'keyless')
+  await click('Create')
+  await page.getByText('It is shown only once.').waitFor()
+  expect(await page.getByRole('dialog').innerText()).toContain('refuses every delivery without a key')
+  await click('Done')
+})
+
 test('the Connect commands authenticate with the key in the environment, and the topic then lists the group they join', async () => {
   await call('PUT', '/v1/groups/unrelated/members/one', { topics: ['events'] })
   await open('topics/mail/connect')

@@ -2,27 +2,32 @@
 
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
+import type { Effect } from '../../../../../openapi/client/types.gen.ts'
 import { buildJsonCurlCommand } from '../api/curl.ts'
 import { sendJson } from '../api/request.ts'
 import { CodeSnippet } from './code-line.tsx'
 import { Dialog } from './dialog.tsx'
+import { EffectList } from './effects.tsx'
 import { FormDialog } from './form-dialog.tsx'
 import { FormField } from './form-field.tsx'
 
 interface SecretDialogProps {
   readonly title: string
   readonly secret: string
+  /** The effects of the change that created the credential. */
+  readonly effects?: readonly Effect[]
   readonly onClose: () => void
   /** Explains how to use the credential. */
   readonly children: ComponentChildren
 }
 
-export function SecretDialog({ title, secret, onClose, children }: SecretDialogProps) {
+export function SecretDialog({ title, secret, effects = [], onClose, children }: SecretDialogProps) {
   return (
     <Dialog title={`New ${title}`} onClose={onClose}>
       <p class="notice warn">Copy the {title} now. It is shown only once.</p>
       <CodeSnippet text={secret} label={`The ${title}`} />
       <p>{children}</p>
+      <EffectList effects={effects} />
       <button type="button" class="primary" onClick={onClose}>
         Done
       </button>

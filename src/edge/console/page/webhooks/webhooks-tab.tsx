@@ -2,7 +2,7 @@
 // shows their recent rejections.
 
 import { useState } from 'preact/hooks'
-import type { Webhook, WebhookList } from '../../../../../openapi/client/types.gen.ts'
+import type { Effect, Webhook, WebhookList } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { usePolledResource } from '../api/polling.ts'
@@ -20,7 +20,7 @@ import { CreateWebhookDialog, SIGNATURE_SCHEMES } from './webhook-dialog.tsx'
 type OpenDialog =
   | { readonly kind: 'create' }
   | { readonly kind: 'rotate' | 'revoke'; readonly name: string }
-  | { readonly kind: 'url'; readonly url: string }
+  | { readonly kind: 'url'; readonly url: string; readonly effects: readonly Effect[] }
 
 export function WebhooksTab({ topic }: { topic: string }) {
   const { answer, problem, reload } = usePolledResource<WebhookList>(apiPath`v1/topics/${topic}/webhooks`)
@@ -33,9 +33,9 @@ export function WebhooksTab({ topic }: { topic: string }) {
   const inspected = names.find((name) => name === currentRoute.value.query.get('rejections')) ?? names.at(0)
   const close = (): void => setDialog(null)
   const pathOf = (name: string): string => apiPath`v1/topics/${topic}/webhooks/${name}`
-  const showUrl = ({ url }: Webhook): void => {
+  const showUrl = ({ url, effects = [] }: Webhook): void => {
     // The broker returns an absolute path. Resolving it as a relative one keeps the path prefix of a proxy.
-    setDialog(url === undefined ? null : { kind: 'url', url: toAbsoluteUrl(`.${url}`) })
+    setDialog(url === undefined ? null : { kind: 'url', url: toAbsoluteUrl(`.${url}`), effects })
     reload()
   }
   const columns: readonly TableColumn<Webhook>[] = [
@@ -114,7 +114,7 @@ export function WebhooksTab({ topic }: { topic: string }) {
         </ConfirmDialog>
       )}
       {dialog?.kind === 'url' && (
-        <SecretDialog title="webhook URL" secret={dialog.url} onClose={close}>
+        <SecretDialog title="webhook URL" secret={dialog.url} effects={dialog.effects} onClose={close}>
           Enter this URL in the service that sends the events. The URL is a credential for writing to this topic.
         </SecretDialog>
       )}
