@@ -349,7 +349,7 @@ test('the Connect commands authenticate with the key in the environment, and the
   expect(await Bun.spawn(['sh', '-c', command], { env, stderr: 'ignore' }).stdout.text()).toContain('"to":"ann"')
   await page.getByRole('navigation', { name: 'Topic sections' }).getByRole('link', { name: 'Groups' }).click()
   await rows().first().waitFor()
-  expect(await rows().locator('td.name').allInnerTexts()).toEqual(['billing'])
+  expect(await rows().locator('td.name').allInnerTexts()).toEqual(['console-example'])
   await open('topics/mail/settings')
   await page.getByText('How long records are retained.').waitFor()
 })

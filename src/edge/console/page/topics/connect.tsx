@@ -33,6 +33,8 @@ export function ConnectionExamples({ topic }: { topic: string }) {
   )
 }
 
+/** The group and queue of the snippets. A snippet takes the work of any application that uses the same name. */
+const EXAMPLE_NAME = 'console-example'
 const CLIENT_SPECIFIER = "'naru-client'"
 
 function importFromClient(names: string): string {
@@ -41,7 +43,7 @@ function importFromClient(names: string): string {
 
 function buildSnippets(topic: string): readonly Snippet[] {
   const records = apiPath`v1/topics/${topic}/records`
-  const member = apiPath`v1/groups/billing/members/worker-1`
+  const member = apiPath`v1/groups/${EXAMPLE_NAME}/members/worker-1`
   const stream = toAbsoluteUrl(`${records}/stream`)
   const needsKey = isAuthenticationRequired()
   const keyOption = needsKey ? `, key: process.env.${API_KEY_VARIABLE}` : ''
@@ -81,8 +83,8 @@ function buildSnippets(topic: string): readonly Snippet[] {
         importFromClient('Admin, Worker'),
         '',
         connection,
-        `await new Admin(connection).putQueue('${topic}', 'jobs', {})`,
-        `const worker = new Worker({ ...connection, topic: '${topic}', queue: 'jobs' })`,
+        `await new Admin(connection).putQueue('${topic}', '${EXAMPLE_NAME}', {})`,
+        `const worker = new Worker({ ...connection, topic: '${topic}', queue: '${EXAMPLE_NAME}' })`,
         'await worker.run(async ({ value }) => console.log(value))',
       ].join('\n'),
     },
