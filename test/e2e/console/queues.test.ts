@@ -395,6 +395,17 @@ test('shows what a change would do to waiting jobs and lets the user back out, a
   await call('DELETE', topic)
 })
 
+test('asks before it deletes a delayed job for every queue of its topic', async () => {
+  await call('PUT', '/v1/topics/shared/queues/q')
+  await call('POST', '/v1/topics/shared/records', { value: 1, delayMs: 3_600_000 })
+  await open('queues/shared/q/delayed')
+  await rows().getByRole('button', { name: 'Cancel' }).click()
+  await page.getByText('This deletes the record for every queue').waitFor()
+  expect(await call<object>('GET', '/v1/topics/shared/scheduled')).toMatchObject({ scheduled: [{ value: 1 }] })
+  await click('Delete record')
+  await page.getByRole('heading', { name: 'No delayed jobs' }).waitFor()
+})
+
 test('discards the delayed records of a topic and purges its queue after the user has typed their names', async () => {
   const topic = '/v1/topics/stale'
   await call('PUT', `${topic}/queues/old`)

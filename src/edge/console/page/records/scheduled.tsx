@@ -8,10 +8,10 @@ import { usePolledResource } from '../api/polling.ts'
 import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { recordKeyText, parseRecordsResponse, type ConsoleRecord } from '../api/record.ts'
-import { useAsyncAction } from '../parts/action.ts'
 import { liveNow } from '../parts/clock.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { ConfirmDialog } from '../parts/confirm.tsx'
+import { FormDialog } from '../parts/form-dialog.tsx'
 import {
   escapeBidiControls,
   formatCountWithNoun,
@@ -38,8 +38,9 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
     undefined,
     parseScheduled,
   )
+  const [cancelling, setCancelling] = useState<string | null>(null)
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
-  if (answer.scheduled.length === 0) return <NothingScheduled topic={topic} noun={noun} />
+  if (answer.scheduled.length === 0 && cancelling === null) return <NothingScheduled topic={topic} noun={noun} />
   const columns: readonly TableColumn<DelayedRecord>[] = [
     { title: `Delivery time (${timeZoneLabel()})`, cell: ({ deliverAt }) => formatDateTime(deliverAt).slice(0, -4) },
     { title: 'Due in', kind: 'number', cell: ({ deliverAt }) => formatDuration(Math.max(deliverAt - liveNow(), 0)) },
@@ -67,25 +68,38 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
       ? [
           {
             title: <span class="unseen">Actions</span>,
-            cell: ({ id }: DelayedRecord) => <CancelButton at={`${at}/${encodeURIComponent(id)}`} onDone={reload} />,
+            cell: ({ id }: DelayedRecord) => (
+              <button type="button" class="link" onClick={() => setCancelling(id)}>
+                Cancel…
+              </button>
+            ),
           },
         ]
       : []),
   ]
   return (
-    <DataTable
-      label={`Delayed ${noun}s`}
-      columns={columns}
-      rows={answer.scheduled}
-      keyOf={({ id }) => id}
-      fills
-      foot={
-        <div class="foot">
-          {answer.after !== null && <TruncationNote at={at} shownCount={answer.scheduled.length} />}{' '}
-          {isAllowedOnTopic('alter', topic) && <CancelAllButton topic={topic} at={at} onDone={reload} />}
-        </div>
-      }
-    />
+    <>
+      <DataTable
+        label={`Delayed ${noun}s`}
+        columns={columns}
+        rows={answer.scheduled}
+        keyOf={({ id }) => id}
+        fills
+        foot={
+          <div class="foot">
+            {answer.after !== null && <TruncationNote at={at} shownCount={answer.scheduled.length} />}{' '}
+            {isAllowedOnTopic('alter', topic) && <CancelAllButton topic={topic} at={at} onDone={reload} />}
+          </div>
+        }
+      />
+      {cancelling !== null && (
+        <CancelDialog
+          at={`${at}/${encodeURIComponent(cancelling)}`}
+          onDone={reload}
+          onClose={() => setCancelling(null)}
+        />
+      )}
+    </>
   )
 }
 
@@ -120,8 +134,8 @@ function CancelAllButton({ topic, at, onDone }: { topic: string; at: string; onD
           onClose={() => setOpen(false)}
         >
           <p>
-            The records are cancelled and never delivered. Recurring schedules and the retries of consumer groups are
-            not affected.
+            The records are never delivered to any queue, consumer group or reader of the topic. Recurring schedules and
+            the retries of consumer groups are not affected.
           </p>
         </ConfirmDialog>
       )}
@@ -129,15 +143,26 @@ function CancelAllButton({ topic, at, onDone }: { topic: string; at: string; onD
   )
 }
 
-function CancelButton({ at, onDone }: { at: string; onDone: () => void }) {
-  const { isBusy, error, run } = useAsyncAction(async () => {
+function CancelDialog({ at, onDone, onClose }: { at: string; onDone: () => void; onClose: () => void }) {
+  const cancel = async (): Promise<void> => {
     await sendJson('DELETE', at)
+    onClose()
     onDone()
-  })
+  }
   return (
-    <button type="button" class="link" disabled={isBusy} onClick={run} title={error?.message}>
-      {error === null ? 'Cancel' : 'Cancel failed. Retry'}
-    </button>
+    <FormDialog
+      title="Cancel this delayed record"
+      button="Delete record"
+      isDestructive
+      curl={buildCurlCommand(at, { method: 'DELETE' })}
+      onSubmit={cancel}
+      onClose={onClose}
+    >
+      <p>
+        This deletes the record for every queue, consumer group and reader of the topic. To cancel a job in only one
+        queue, pass its id to <code>naru queue cancel</code>.
+      </p>
+    </FormDialog>
   )
 }
 
