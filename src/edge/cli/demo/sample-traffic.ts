@@ -11,7 +11,8 @@ const STATE_TOPIC = 'last-orders'
 const ORDER_INTERVAL_MS = 50
 const UNACKNOWLEDGED_MAX = 1_000
 const READ_TIMEOUT_MS = 2_000
-const CUSTOMERS = ['ann', 'bo', 'chen', 'dara', 'emil', 'farah', 'gita', 'hugo']
+/** The record keys. Each partition of the topic gets some of them. */
+const CUSTOMERS = ['ann', 'bo', 'chen', 'dev', 'emil', 'finn', 'greta', 'hugo']
 const ITEMS = ['tea', 'coffee', 'cocoa', 'juice', 'water']
 /** One order in this many fails permanently, beginning with the first, so that the console has failures to show. */
 const FAILING_ORDER_PERIOD = 200
