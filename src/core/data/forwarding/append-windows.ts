@@ -1,8 +1,10 @@
 // Limits the unacknowledged bytes of forwarded batches per destination broker. The channel shared with replication has
 // a bounded buffer, and a slow leader must delay only its own batches. Large batches have a separate window, because
 // each would otherwise stop all small ones until it is committed.
+//
+// The reservations of one partition are granted in order. While one waits, later ones use its window at any size.
 
-import { WeightedSemaphore, limits } from '../../foundation/base/index.ts'
+import { WeightedSemaphore, limits, type TopicId } from '../../foundation/base/index.ts'
 
 /** A batch's reservation in a send window. It is granted immediately or in FIFO order. */
 export interface SendWindowReservation {
@@ -11,17 +13,32 @@ export interface SendWindowReservation {
   end(): void
 }
 
+interface TargetPartition {
+  readonly topicId: TopicId
+  readonly partition: number
+}
+
 export class AppendSendWindows {
   readonly #windows = new Map<number, WeightedSemaphore>()
   readonly #largeBatchWindows = new Map<number, WeightedSemaphore>()
+  /** The window in which a partition's reservations wait, and their number, which is never zero. */
+  readonly #waiting = new Map<string, { readonly window: WeightedSemaphore; count: number }>()
 
   /**
    * Reserves bytes in the window of broker `to`. If the reservation has to wait, `onTaken` is called when it is
    * granted.
    */
-  take(to: number, bytes: number, onTaken: () => void): SendWindowReservation {
-    const window = this.#windowFor(to, bytes)
-    return window.tryTake(bytes) ? new Reservation(window, bytes, true) : Reservation.queued(window, bytes, onTaken)
+  take(to: number, bytes: number, onTaken: () => void, target: TargetPartition): SendWindowReservation {
+    const earlier = this.#waiting.size === 0 ? undefined : this.#waiting.get(keyOf(to, target))
+    const window = earlier?.window ?? this.#windowFor(to, bytes)
+    if (window.tryTake(bytes)) return new Reservation(window, bytes, true)
+    const key = keyOf(to, target)
+    const waiting = earlier ?? { window, count: 0 }
+    waiting.count++
+    this.#waiting.set(key, waiting)
+    return Reservation.queued(window, bytes, onTaken, () => {
+      if (--waiting.count === 0) this.#waiting.delete(key)
+    })
   }
 
   #windowFor(to: number, bytes: number): WeightedSemaphore {
@@ -33,6 +50,10 @@ export class AppendSendWindows {
     }
     return window
   }
+}
+
+function keyOf(to: number, { topicId, partition }: TargetPartition): string {
+  return `${to} ${topicId} ${partition}`
 }
 
 class Reservation implements SendWindowReservation {
@@ -48,11 +69,14 @@ class Reservation implements SendWindowReservation {
     this.isTaken = isTaken
   }
 
-  static queued(window: WeightedSemaphore, bytes: number, onTaken: () => void): Reservation {
+  static queued(window: WeightedSemaphore, bytes: number, onTaken: () => void, onWaitEnded: () => void): Reservation {
     const share = new Reservation(window, bytes, false)
     const waiter = window.wait(bytes)
     share.#stopWaiting = () => waiter.end()
-    void waiter.taken.then((isTaken) => share.#taken(isTaken, onTaken))
+    void waiter.taken.then((isTaken) => {
+      onWaitEnded()
+      share.#taken(isTaken, onTaken)
+    })
     return share
   }
 

@@ -226,7 +226,7 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
       this.#pipeTo = to
       this.#nextNumber = 0
     }
-    batch.reservation ??= windows.take(to, batch.bytes.length, () => this.#pump())
+    batch.reservation ??= windows.take(to, batch.bytes.length, () => this.#pump(), this)
     if (!batch.reservation.isTaken) return false
     batch.state = 'sent'
     batch.to = to
