@@ -81,6 +81,14 @@ export class PeerMessageAssembler {
     return this.#subject !== null
   }
 
+  /** Whether the message in progress is known to exceed `ORDINARY_MESSAGE_BYTES_MAX`, by its size or its small frames. */
+  get isInLargeMessage(): boolean {
+    if (this.#subject === null) return false
+    if (this.#bytes > ORDINARY_MESSAGE_BYTES_MAX) return true
+    const hasSmallFrames = this.#parts[0].length < SMALL_FRAME_BYTES_MAX
+    return hasSmallFrames && LARGE_FRAME_SUBJECTS.has(PEER_MESSAGE_SUBJECTS[this.#subject])
+  }
+
   /** Adds a frame. The assembler keeps a reference to its bytes, so the caller must not reuse them. */
   addFrame(frame: Uint8Array): FrameAssemblyResult {
     if (frame.length > PEER_FRAME_BYTES_MAX)

@@ -277,6 +277,19 @@ describe('peer socket', () => {
       expect([socket.isCongested(3_000), socket.isCongested(8_000)]).toEqual([isCongested, false])
   })
 
+  test.each([
+    ['raft', 1, 3, false],
+    ['repair', 2, 7, false],
+    ['replication', 3, 1, false],
+    ['replication', 10, 1, true],
+    ['repair', 10, 13, true],
+  ] as const)('a %s message of %d MiB that stalls after %d frames congests the link: %p', (subject, mib, count, is) => {
+    const { socket } = createEstablishedSocket(new FakeRawSocket())
+    const frames = Array.from(encodePeerFrames(subject, [new Uint8Array(mib << 20)]), (frame) => frame.slice())
+    for (const frame of frames.slice(0, count)) socket.onBinary(frame, 0)
+    expect(socket.isCongested(1_000)).toBe(is)
+  })
+
   test('a peer socket closes with code 1013 if the underlying WebSocket drops an outgoing frame', () => {
     const raw = new FakeRawSocket()
     const { socket, closes } = createEstablishedSocket(raw)
