@@ -1,15 +1,16 @@
-// Tests subscriptions to topics that have a large record among small ones.
+// Tests continuous reads of topics that have a large record among small ones.
 
 import { expect, test } from 'bun:test'
 import type { FetchSession } from '../../../../src/core/data/fetch/index.ts'
 import type { ProduceSession } from '../../../../src/core/data/produce/index.ts'
+import { FetchResponseBuilder } from '../../../../src/edge/frontends/api/records/fetch/fetch-response-builder.ts'
 import {
   ChunkReader,
   SharedChunkEncodingResources,
 } from '../../../../src/edge/frontends/subscriptions/feed/chunk-reader.ts'
 import type { RecordChunk } from '../../../../src/edge/frontends/subscriptions/feed/chunk.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
-import { RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
+import { ByteWriter, RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
 import { addRecordsToSession, buildProduceRequest } from '../../../support/broker-rig.ts'
 import { PushRig } from './push-rig.ts'
 
@@ -37,7 +38,7 @@ function openReader(smallRecordsBefore: number, largeBytes = LARGE_BYTES) {
   const session = clock.run(Promise.resolve(opening)) as FetchSession
   const resources = new SharedChunkEncodingResources(new RecordsJsonWriter(bunCodec), 1 << 20)
   const reader = new ChunkReader(resources, session, null, { key: 'k', sub: 's' })
-  return { rig, reader, turns: resources.largeDrafts }
+  return { rig, reader, session, turns: resources.largeDrafts }
 }
 
 async function run<Result>(rig: PushRig, task: Result | Promise<Result>): Promise<Result> {
@@ -73,3 +74,16 @@ test.each([LARGE_BYTES / 2, LARGE_BYTES])(
     expect(reader.positions.map(({ offset }) => offset)).toEqual([5, 4])
   },
 )
+
+test('the next response of a session starts with the record that did not fit', async () => {
+  const { rig, session } = openReader(1)
+  type Arguments = ConstructorParameters<typeof FetchResponseBuilder>
+  const call = { form: 'records', tags: null, match: null, request: {} } as Arguments[1]
+  const memory = { set(_bytes: number) {} } as Arguments[4]
+  for (let i = 0; i < 4; i++) {
+    rig.produce('t', [i], 1)
+    const builder = new FetchResponseBuilder(session, call, new RecordsJsonWriter(bunCodec), new ByteWriter(), memory)
+    await run(rig, builder.fill({ recordsMax: 100, bytesMax: 1 << 20 }))
+  }
+  expect(session.positions.map(({ offset }) => offset)).toEqual([5, 4])
+})

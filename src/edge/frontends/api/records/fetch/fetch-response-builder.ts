@@ -243,6 +243,8 @@ export class FetchResponseBuilder {
     this.#session.advance(position, written)
     this.#isFull = written.isFull && !isStepFull
     this.#isStepFull = isStepFull
+    // A large record fits only at the start of a response, which a busy partition would otherwise always take.
+    if (this.#isFull && written.recordCount === 0) this.#session.returnTo(position)
   }
 
   #addTopicCounts(topic: string, records: number, bytes: number): void {
