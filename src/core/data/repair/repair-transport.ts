@@ -1,6 +1,6 @@
 // Sends repair requests to other brokers, pairs the responses with them, and passes incoming requests to a handler.
 
-import { PendingRequests, GROWING_TIMEOUTS, GrowingTimeout } from '../../foundation/base/index.ts'
+import { PendingRequests, GROWING_TIMEOUTS, GrowingTimeout, limits } from '../../foundation/base/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import {
   type Peer,
@@ -14,6 +14,8 @@ export interface RepairReply {
   readonly body: RepairResponse
   readonly payload: Uint8Array
 }
+
+const SEND_RETRY_INTERVAL_MS = 20
 
 export const NO_PAYLOAD = new Uint8Array(0)
 export const REPAIR_UNAVAILABLE_REPLY: RepairReply = { body: { kind: 'unavailable' }, payload: NO_PAYLOAD }
@@ -67,10 +69,20 @@ export class RepairTransport implements PeerListener {
     const { id, body, payload } = message
     if ('topicId' in body && (body.kind === 'read' || body.kind === 'verify')) {
       const reply = await this.#handle(body)
-      if (!this.#isClosed) this.#peers.send(nodeId, 'bulk', 'repair', encodeRepairMessage({ id, ...reply }))
-      return
+      return this.#sendReply(nodeId, id, reply)
     }
     this.#pending.matchResponse(nodeId, id)?.resolve({ body: body as RepairResponse, payload })
+  }
+
+  /** The channel takes one large message at a time, so a large reply waits for up to the shortest request timeout. */
+  async #sendReply(to: number, id: number, reply: RepairReply): Promise<void> {
+    const parts = encodeRepairMessage({ id, ...reply })
+    const waitMs = reply.payload.length > limits.BATCH_BYTES_MAX ? GROWING_TIMEOUTS.repairRead.minMs : 0
+    const deadlineMs = this.#timers.nowMs() + waitMs
+    while (!this.#isClosed) {
+      if (this.#peers.send(to, 'bulk', 'repair', parts) || this.#timers.nowMs() >= deadlineMs) return
+      await this.#timers.sleep(SEND_RETRY_INTERVAL_MS)
+    }
   }
 
   onDown({ nodeId }: Peer): void {
