@@ -32,4 +32,9 @@ export class CatchUpThrottle {
     if (this.#bytesPerS > 0)
       this.#nextSendAtMs = Math.max(this.#nextSendAtMs, nowMs) + (bytes * 1_000) / this.#bytesPerS
   }
+
+  /** Takes back the charge for bytes that could not be sent. */
+  refund(bytes: number): void {
+    if (this.#bytesPerS > 0) this.#nextSendAtMs -= (bytes * 1_000) / this.#bytesPerS
+  }
 }

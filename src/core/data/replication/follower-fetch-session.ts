@@ -113,6 +113,8 @@ export class FollowerFetchSession {
   #responseCount = 0
   /** Bytes sent to out-of-sync replicas and not yet confirmed as synced. */
   #catchUpBytesInFlight = 0
+  /** The bytes of the response being built that have been charged to the catch-up throttle. */
+  #chargedBytes = 0
   #busyUntilMs = 0
   #brokerEpoch = 0
   /** The sequence number of the fetch request that is waiting for a response, or 0 if there is none. */
@@ -332,12 +334,14 @@ export class FollowerFetchSession {
     const count = this.#isStreamed ? this.#responseCount + 1 : 0
     if (this.#context.send(this.#follower, { kind: 'answer', session, number: this.#parked, count, entries })) {
       this.#responseCount = count
+      for (const entry of entries) if (entry.kind === 'batches') this.sentBytes += totalByteLength(entry.pieces)
       if (this.#isStreamed) this.#advanceStream(prepared)
       else this.#sent(prepared)
       return
     }
     // The channel is full, so retry later. If the connection fails meanwhile, the follower starts a new session.
     this.#requeue(prepared.map(({ entry }) => entry))
+    this.#context.throttle.refund(this.#chargedBytes)
     const { timers } = this.#context
     timers.at(timers.nowMs() + SEND_RETRY_INTERVAL_MS, { expire: () => this.#scheduleResponse() })
   }
@@ -365,6 +369,7 @@ export class FollowerFetchSession {
   }
 
   async #gather(includesOffsets: boolean): Promise<PreparedPartitionResponse[]> {
+    this.#chargedBytes = 0
     const ready = this.#ready
     const gathered: PreparedPartitionResponse[] = []
     const lagging = new Set<FollowerPartitionState>()
@@ -412,6 +417,7 @@ export class FollowerFetchSession {
       }
       const bytes = put(await this.#read(entry, Math.min(left, pace.bytesMax), includesOffsets, false))
       pace.recordSent(bytes, timers.nowMs())
+      this.#chargedBytes += bytes
       left -= bytes
     }
     return gathered
@@ -532,7 +538,6 @@ export class FollowerFetchSession {
     }
     const ends = live.leaderEnds
     entry.recordSent(ends, pieces.length > 0 ? end : null)
-    this.sentBytes += totalByteLength(pieces)
     return { ...topicPartitionIdOf(entry), kind: 'batches', ends, pieces }
   }
 

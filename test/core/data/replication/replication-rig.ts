@@ -40,6 +40,8 @@ export class ReplicaHost {
 }
 
 export class ReplicationRig {
+  /** Whether the leader's sends fail. */
+  isChannelFull = false
   readonly world = new SimWorld()
   readonly leader: ReplicaHost
   readonly faults: string[] = []
@@ -88,6 +90,7 @@ export class ReplicationRig {
       localPartition: () => leader.held,
       yieldToEventLoop: (run) => leader.bench.clock.yieldToEventLoop(run),
       send: (_, sent) => {
+        if (this.isChannelFull) return false
         return deliver(sent, (message: ReplicaMessage) => {
           if (message.kind === 'answer') side.bench.commits.commitImmediately(() => link.onResponse(message))
           else if (message.kind === 'unknown') link.onUnknown(message)
@@ -118,6 +121,10 @@ export class ReplicationRig {
     link.follow(side.held)
     link.up()
     return side
+  }
+
+  sentBytesTo(nodeId: number): number {
+    return this.#feeds.get(nodeId)!.sentBytes
   }
 
   /** Moves a follower to a new leader epoch within its existing session. */

@@ -272,3 +272,18 @@ test.each([true, false])(
     expect(side.bench.partition.following!.hasAllCommitted).toBe(true)
   },
 )
+
+test('a response that the channel refuses counts neither as sent nor toward the catch-up rate', () => {
+  const rig = new ReplicationRig({}, 100_000)
+  rig.lead([1], [1, 2])
+  rig.leader.bench.append(['x'.repeat(900_000)])
+  rig.isChannelFull = true
+  const { partition: copy } = rig.follow(2).bench
+  rig.pass(200)
+  expect(rig.sentBytesTo(2)).toBe(0)
+  rig.isChannelFull = false
+  rig.pass(200)
+  expect(copy.syncedEnd).toBe(1)
+  expect(rig.sentBytesTo(2)).toBeWithin(900_000, 901_000)
+  expect(rig.pace.waitMs(rig.leader.timers.nowMs())).toBeGreaterThan(5_000)
+})
