@@ -11,7 +11,9 @@ consumer.assign([TopicPartition(source, 0, 0)])
 record = consumer.poll(60)
 assert record.error() is None, record.error()
 errors = []
-producer = Producer({**settings, "message.max.bytes": 11_000_000, "compression.type": "zstd"})
+producer = Producer(
+    {**settings, "message.max.bytes": 11_000_000, "compression.type": "zstd", "enable.idempotence": True}
+)
 producer.produce(target, record.value(), on_delivery=lambda error, _: errors.append(error))
 producer.flush(60)
 assert errors == [None], errors

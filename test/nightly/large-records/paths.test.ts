@@ -11,6 +11,7 @@ import { listFiles } from '../../e2e/backup/support.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
+import { PYTHON } from '../../support/python.ts'
 import { hashOf, randomValue, readHashes, recordBytesMax } from './values.ts'
 
 const IDS = [1, 2, 3]
@@ -32,6 +33,22 @@ const startBroker = (id: number) => cluster.startBroker(id, ['--kafka-port', Str
 const anyBroker = () => cluster.broker(cluster.up[0])
 const call = <Body>(method: string, path: string, body?: object) => anyBroker().call<Body>(method, `/v1/${path}`, body)
 const cli = (...args: string[]) => run(binaryPath(), ...args, '--server', anyBroker().url)
+const allUrls = () => IDS.map((id) => cluster.urlOf(id)).join()
+const kafkaBrokers = kafkaPorts.map((port) => `127.0.0.1:${port}`).join()
+
+/** The commands that copy a record. Their remaining arguments are the CA file, the source and the target. */
+const COPIERS: Record<string, () => string[]> = {
+  java: () => [
+    'java',
+    '-XX:TieredStopAtLevel=1',
+    '-cp',
+    `${TOOLS}/libs/*`,
+    join(import.meta.dir, 'Copy.java'),
+    kafkaBrokers,
+  ],
+  librdkafka: () => ['python3', join(import.meta.dir, 'copy_record.py'), kafkaBrokers],
+  python: () => [PYTHON, join(import.meta.dir, 'copy_with_client.py'), allUrls()],
+}
 
 async function run(...command: string[]): Promise<string> {
   const child = Bun.spawn(command, { stderr: 'pipe', env: { ...process.env, PYTHONPATH: `${TOOLS}/python` } })
@@ -44,9 +61,9 @@ function createTopic(topic: string, config: object = {}): Promise<TopicView> {
   return call('PUT', `topics/${topic}`, { partitions: 1, config: { recordBytesMax, ...config } })
 }
 
-function upload(path: string, id = cluster.up[0]): Promise<string> {
+function upload(path: string, id = cluster.up[0], ...extra: string[]): Promise<string> {
   const options = ['-sS', '--fail-with-body', '--cacert', CA, '-H', 'content-type: application/octet-stream']
-  return run('curl', ...options, '--data-binary', `@${file}`, `${cluster.urlOf(id)}/v1/topics/${path}`)
+  return run('curl', ...options, ...extra, '--data-binary', `@${file}`, `${cluster.urlOf(id)}/v1/topics/${path}`)
 }
 
 async function expectHashes(topic: string, hashes = [hash]): Promise<void> {
@@ -95,15 +112,34 @@ describe('a record of 10 MiB keeps its hash', () => {
     await expectHashes('cli', [hashOf(line)])
   })
 
-  test.each([
-    ['java', ['java', '-XX:TieredStopAtLevel=1', '-cp', `${TOOLS}/libs/*`, join(import.meta.dir, 'Copy.java')]],
-    ['librdkafka', ['python3', join(import.meta.dir, 'copy_record.py')]],
-  ])('through the Kafka client %s', async (name, command) => {
+  test.each(Object.keys(COPIERS))('through the client %s', async (name) => {
     for (const source of ['curl', 'cli']) {
       await createTopic(`${name}-${source}`)
-      await run(...command, `127.0.0.1:${kafkaPorts[0]}`, CA, source, `${name}-${source}`)
+      await run(...COPIERS[name](), CA, source, `${name}-${source}`)
       await expectHashes(`${name}-${source}`, checked.get(source)!.slice(0, 1))
     }
+  })
+
+  test('through curl, the CLI and those clients, while each broker is killed', async () => {
+    await createTopic('killed')
+    const written: string[] = []
+    for (const id of IDS) {
+      const survivor = (id % IDS.length) + 1
+      const retries = ['--retry', '30', '--retry-delay', '1', '--retry-all-errors', '-H', `idempotency-key: ${id}`]
+      const writes = [
+        upload('killed/records', survivor, ...retries),
+        run(binaryPath(), 'produce', 'killed', `${file}.txt`, '--server', cluster.urlOf(survivor)),
+        ...Object.values(COPIERS).map((command) => run(...command(), CA, 'curl', 'killed')),
+      ]
+      written.push(hash, ...checked.get('cli')!, ...Object.keys(COPIERS).map(() => hash))
+      // The first kill meets all clients as they start. The others come when the fastest client has finished.
+      if (id !== IDS[0]) await Promise.race(writes)
+      await Promise.all([...writes, cluster.kill(id)])
+      await startBroker(id)
+      await waitUntilInSync()
+    }
+    const stored = await readHashes({ brokers: anyBroker().url, topics: 'killed' }, written.length)
+    expect(stored.sort()).toEqual(written.sort())
   })
 
   test('through delays', async () => {
