@@ -94,7 +94,9 @@ export class ChangeService {
   report(name: string, effects: readonly Effect[], cause = 'A Kafka or SQS client'): void {
     const { image, events, timers } = this.#context
     const harmful = effects.filter(({ kind }) => kind !== 'note')
-    for (const { message } of harmful) events.warn('harmful-change', { topic: name, why: message })
+    // A Kafka tool can raise the record size without the operator's knowledge, and older backup tools then fail.
+    const sizeNotes = effects.filter(({ code, subject }) => code === 'large-records' && subject.kind === 'topic')
+    for (const { message } of [...harmful, ...sizeNotes]) events.warn('harmful-change', { topic: name, why: message })
     const known = harmful.find(({ subject }) => subject.kind !== 'topic')
     const topic = image().topicNamed(name)
     if (known !== undefined && topic !== null)

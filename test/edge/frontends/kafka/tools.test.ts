@@ -78,6 +78,19 @@ test.each([
   expect([bytes + 1, bytes].map((size) => rig.write('t', ['x'.repeat(size)]))).toEqual(['MESSAGE_TOO_LARGE', 0])
 })
 
+test.each([
+  [1_048_588, 1_048_588, [false, false]],
+  [1_048_588, 5_000_000, [false, true]],
+  [5_000_000, 5_000_000, [true, false]],
+])('max.message.bytes=%d and then %d logs a warning only when the limit rises', (first, second, expected) => {
+  const countWarnings = (): number => rig.complaints.filter((event) => event === 'harmful-change').length
+  create({ 'max.message.bytes': String(first) })
+  const afterCreation = countWarnings()
+  const configs = [{ name: 'max.message.bytes', value: String(second) }]
+  rig.send('IncrementalAlterConfigs', { resources: [{ ...resource, configs }] })
+  expect([afterCreation > 0, countWarnings() > afterCreation]).toEqual(expected)
+})
+
 test('with LogAppendTime, acknowledgements, fetches and searches have the time of the append', () => {
   using _ = override(rig.broker.codec, { compressAsync: async (_: string, bytes: Uint8Array) => gzipSync(bytes) })
   rig.listen({ fetchCompression: 'gzip' })
