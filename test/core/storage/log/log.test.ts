@@ -387,9 +387,9 @@ function appendMegabytes(rig: LogRig, count: number): void {
 test('a large append is written over several ticks, but only a bounded part of it waits', () => {
   const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, segmentBytes: 1 << 30, flush: 'os' })
   const acknowledged = spyOn(rig, 'onDurable')
-  appendMegabytes(rig, 12)
+  appendMegabytes(rig, 14)
   rig.settle()
-  expect(acknowledged.mock.calls.flat()).toEqual([4, 6, 8, 10, 12])
+  expect(acknowledged.mock.calls.flat()).toEqual([4, 6, 8, 10, 12, 14])
 })
 
 test.each([4_096, 1 << 30])(
