@@ -98,9 +98,9 @@ class TaskRunner:
             with contextlib.suppress(RuntimeError):  # The application has closed its loop.
                 self._loop.call_soon_threadsafe(cancel)
 
-        self._loop.call_soon_threadsafe(begin)
         if signal is not None:
             signal._on_abort = cancel_soon
+        self._loop.call_soon_threadsafe(begin)
         return ended
 
     def close(self) -> None:
