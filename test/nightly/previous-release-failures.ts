@@ -3,6 +3,8 @@
 
 export const EXPECTED_FAILURES: Record<'conformance' | 'client', Record<string, string>> = {
   conformance: {
+    'executable > a guide shows the contents of the example files that it links to':
+      'It expects the text of the Python example that ignored cancellations, which the Python client has replaced.',
     'executable > the broker serves the AsyncAPI document from the repository, including WebSocket messages and stream events':
       'It expects the exact document of its own version, which rules out the new problem code topic-protected.',
     'executable > the broker serves the OpenAPI document from the repository and has a route for each documented operation':
