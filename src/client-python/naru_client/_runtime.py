@@ -11,7 +11,7 @@ import functools
 import os
 import threading
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar
 from typing import Any, ParamSpec, TypeVar
 
@@ -121,8 +121,12 @@ def submit(operation: Operation[T]) -> Future[T]:
 
 def block_on(future: Future[T]) -> T:
     """Wakes regularly, because a signal that reaches another thread does not interrupt the wait for a lock."""
-    while not future.done():
-        wait([future], SIGNAL_CHECK_S)
+    # A signal handler may block in `close()` during this wait, which must therefore not hold the future's own lock.
+    ended = threading.Lock()
+    ended.acquire()
+    future.add_done_callback(lambda _: ended.release())
+    while not ended.acquire(timeout=SIGNAL_CHECK_S):
+        pass
     return future.result()
 
 
