@@ -72,7 +72,11 @@ forEachTarget(
       ['the request for a schedule', 'a reference', () => schedule(text(1))],
       ['a line for another topic', 'recordBytesMax', () => send('POST', '/v1/topics/other/records?split=lines', LARGE)],
     ])('%s that is too large is refused with the advice "%s"', async (_, advice, request) => {
-      const { status, detail, message } = await request()
+      // The broker closes the connection if a busy client pauses in the middle of a refused body.
+      const { status, detail, message } = await request().catch((error) => {
+        if (!['ECONNRESET', 'EPIPE'].includes(error.code)) throw error
+        return request()
+      })
       expect(status).toBeWithin(400, 500)
       expect(detail ?? message).toContain(advice)
       expect((await send('GET', `${TOPIC}/records?preview=10B`)).records).toHaveLength(1)
