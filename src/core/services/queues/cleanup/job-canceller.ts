@@ -27,6 +27,7 @@ import { candidateOf, chooseJob, outranksAllDelayed } from '../inspection/job-ch
 type FoundJob = RecordLocation & Pick<JobRecord, 'keyHash'> & Partial<Pick<JobRecord, 'batch' | 'isCancelled'>>
 /** `moved` means that the job has changed its place since it was found, so the request must start again. */
 type Outcome = JobCancelResult | QueueServiceRefusal | typeof MOVED
+type DelayedLookup = Promise<readonly DelayedJob[] | null>
 
 /** The queue as it was before a search. */
 interface Target {
@@ -42,8 +43,9 @@ const MOVED = { kind: 'moved' } as const
 const MOVING_WAIT_MS = 5_000
 /** How long the cancellation of a job in the topic waits for the coordinator of the delayed jobs. */
 const DELAYED_WAIT_MS = 200
-/** How long it waits if the choice depends on them. */
-const DELAYED_WAIT_MS_MAX = 5_000
+/** How long it waits if the choice depends on them. That is longer than a failover, and shorter than a forwarded request. */
+const DELAYED_WAIT_MS_MAX = 12_000
+const DELAYED_RETRY_MS = 1_000
 const NOT_FOUND: JobCancelResult = { job: null, isCancelled: false }
 const HIDDEN: QueueServiceRefusal = { kind: 'job-hidden' }
 const UNREADABLE: QueueServiceRefusal = { kind: 'unreadable', refusal: { kind: 'loading' } }
@@ -126,11 +128,28 @@ export class JobCanceller {
       return { record, delayed }
     if (delayed === undefined) {
       // A job may become due before a late reply, so the topic is searched again.
-      const late = await timers.within(DELAYED_WAIT_MS_MAX, lookup)
+      const late = await this.#awaitDelayed(finder, lookup)
       return late ? this.#findCandidates(search, late) : UNREADABLE
     }
     if ((record === null || hasRun(state, record)) && (await finder.isHidden())) return HIDDEN
     return record === null ? withContinuation(NOT_FOUND, finder) : { record, delayed }
+  }
+
+  /**
+   * Resolves to the first successful lookup of the delayed jobs, or to null after a timeout. It starts further lookups
+   * while it waits, because a coordinator that hangs never responds, whereas its successor does.
+   */
+  async #awaitDelayed(finder: JobFinder, first: DelayedLookup): DelayedLookup {
+    const { timers } = this.#context
+    const found = Promise.withResolvers<readonly DelayedJob[]>()
+    const deadlineMs = timers.nowMs() + DELAYED_WAIT_MS_MAX
+    for (let lookup = first; ; lookup = finder.findDelayed()) {
+      lookup.then((jobs) => {
+        if (jobs !== null) found.resolve(jobs)
+      }, found.reject)
+      const jobs = await timers.within(DELAYED_RETRY_MS, found.promise)
+      if (jobs !== null || timers.nowMs() >= deadlineMs) return jobs
+    }
   }
 
   /** Stores that a finished job precedes the cancellation of a delayed one, unless their times show that. */

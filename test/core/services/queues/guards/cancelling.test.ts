@@ -103,6 +103,39 @@ test('without the coordinator of delayed jobs, a waiting job is cancelled, but n
   )
 })
 
+const FAILOVER_MS = 7_000
+
+test.each(
+  ['hangs', 'refuses', 'is slow'].flatMap((fault) =>
+    ['c', 'sc', 'scc', 'dc', 'dcc', 'dscc', 'scdc', 'srdc'].map((steps) => [steps, fault]),
+  ),
+)('the steps %s end alike if the coordinator of delayed jobs %s during the last one', (steps, fault) => {
+  const [healthy, impaired] = [false, true].map((isImpaired) => {
+    const rig = GuardRig.with()
+    const actions = {
+      s: () => send(rig, 1),
+      d: () => send(rig, 60_000),
+      r: () => rig.settle(rig.receive(1)),
+      c: () => cancel(rig, { id: 'j' }),
+    }
+    for (const step of steps.slice(0, -1)) actions[step]()
+    const { schedules } = rig.broker
+    const serve = schedules.serveJobs.bind(schedules)
+    const recoveryMs = rig.clock.monotonic() + FAILOVER_MS
+    schedules.serveJobs = (command) => {
+      if (!isImpaired || command.kind !== 'find-delayed-jobs') return serve(command)
+      if (fault === 'is slow') return new Promise((resolve) => rig.clock.wakeAt(rig.clock.monotonic() + FAILOVER_MS, () => resolve(serve(command))))
+      if (rig.clock.monotonic() >= recoveryMs) return serve(command)
+      return fault === 'hangs' ? new Promise(() => {}) : Promise.resolve({ kind: 'coordinator-loading' })
+    }
+    const result = actions.c()
+    const isPrompt = rig.clock.monotonic() < recoveryMs + 2_000
+    rig.pass(70_000)
+    return { result, isPrompt, delivered: offsetsOf(rig.receive(9)) }
+  })
+  expect(impaired).toEqual(healthy)
+})
+
 test.each([
   [{ kind: 'too-many-scheduled' }, { kind: 'too-many-cancelled', isDelayed: true }],
   [{ kind: 'no-space' }, { kind: 'no-space' }],
