@@ -128,6 +128,20 @@ test('rejects changes that a cluster cannot make', () => {
   expect(change(`\n  other: {${schedules}}`, schedules)).toThrow('in use for topic other')
 })
 
+test.each([
+  ['recordBytesMax: 5MiB', '', { recordBytesMax: 5 << 20 }],
+  ['recordBytesMax: 5MiB', 'recordBytesMax: 1MiB', { recordBytesMax: 1 << 20 }],
+  ['recordBytesMax: 1MiB', '', {}],
+  ['recordBytesMax: 100', '', {}],
+  ['retentionBytes: 5GiB', '', {}],
+  ['protected: on', '', { protected: 'on' }],
+  ['protected: off', '', {}],
+  ['keyIndex: on', '', {}],
+])('a topic with {%s} that is declared with {%s} gets the settings %j', (stored, declared, expected) => {
+  const [step] = planChanges(readTopic(`config: {${declared}}`), readTopic(`config: {${stored}}`))
+  expect(step.resource.settings.config).toEqual(expected)
+})
+
 test('keeps a setting of a newer broker', () => {
   const [topic] = readTopic('partitions: 1')
   const stored = { ...topic, settings: { partitions: 1, config: { laterSetting: 1 } } }

@@ -1,7 +1,8 @@
 // The settings that a manifest changes only if it names them, because a broker or the SQS API chose them, or because
-// they protect a topic.
+// the manifest may be older than they are.
 
 import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/metadata/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { filterSettings, groupOf, labelOf, losesPartitions, type Resource, differingSettings } from './resources.ts'
 
 const SQS_TOPIC_CONFIG = ['retentionMs', 'retentionBytes', 'segmentMs', 'cleanup', 'recordBytesMax', 'idempotencyMs']
@@ -26,6 +27,12 @@ export function isDeclarable(name: string): boolean {
   return TOPIC_CONFIG_KEYS.some((key) => key === name)
 }
 
+/** Whether a manifest for version 0.6.0 cannot declare the value. Its omission therefore does not ask for a reset. */
+function isNewerThanManifests(name: string, value: unknown): boolean {
+  if (name === 'recordBytesMax') return Number(value) > limits.RECORD_BYTES_MAX
+  return name === 'protected' && value === 'on'
+}
+
 /** Gives those settings their current values instead of their defaults, if the declaration omits them. */
 export function withKeptSettings(declared: Resource, existing: ReadonlyMap<string, Resource>): Resource {
   const found = existing.get(labelOf(declared))
@@ -47,7 +54,7 @@ export function withKeptSettings(declared: Resource, existing: ReadonlyMap<strin
     groupOf(current, 'config')!,
     (value, name) =>
       (isKeptIfOmitted(name, value) && groupOf(given, 'config')?.[name] === undefined) ||
-      (name === 'protected' && value === 'on') ||
+      isNewerThanManifests(name, value) ||
       (keepsReplicas && pinnedDefaults.includes(name)) ||
       (isSqs && SQS_TOPIC_CONFIG.includes(name)),
   )
