@@ -40,6 +40,7 @@ type Search = Target &
   JobFindRequest & { readonly settings: QueueSettings; readonly before?: readonly RecordLocation[] | undefined }
 
 const MOVED = { kind: 'moved' } as const
+/** How long a request is repeated after its job has first moved. */
 const MOVING_WAIT_MS = 5_000
 /** How long the cancellation of a job in the topic waits for the coordinator of the delayed jobs. */
 const DELAYED_WAIT_MS = 200
@@ -68,7 +69,8 @@ export class JobCanceller {
   ): Promise<JobCancelResult | QueueServiceRefusal> {
     const { timers } = this.#context
     const { job, topic } = request
-    for (const deadlineMs = timers.nowMs() + MOVING_WAIT_MS; timers.nowMs() < deadlineMs;) {
+    let deadlineMs = Infinity
+    while (timers.nowMs() < deadlineMs) {
       const queue = this.#coordinator.queue(name)
       if (queue === null) return { kind: 'coordinator-loading' }
       const target = { route, state: queue, rewinds: queue.rewinds }
@@ -79,6 +81,7 @@ export class JobCanceller {
         outcome = await (job.all === true ? this.#cancelAll(search) : this.#cancelNewest(search))
       }
       if (!('kind' in outcome) || outcome.kind !== 'moved') return outcome
+      deadlineMs = Math.min(deadlineMs, timers.nowMs() + MOVING_WAIT_MS)
       await timers.sleep(SEARCH_RETRY_MS)
     }
     return UNREADABLE
@@ -179,7 +182,7 @@ export class JobCanceller {
   }
 
   async *#cancelEach(search: Search, finder: JobFinder): AsyncGenerator<Outcome> {
-    let jobs = search.before === undefined ? await finder.findDelayed() : []
+    let jobs = search.before === undefined ? await this.#awaitDelayed(finder, finder.findDelayed()) : []
     for (; jobs?.length !== 0; jobs = await finder.findDelayed(jobs.at(-1)!.place)) {
       if (jobs === null) return yield UNREADABLE
       const outcome = await this.#cancelDelayed(search, jobs)

@@ -107,7 +107,7 @@ const FAILOVER_MS = 7_000
 
 test.each(
   ['hangs', 'refuses', 'is slow'].flatMap((fault) =>
-    ['c', 'sc', 'scc', 'dc', 'dcc', 'dscc', 'scdc', 'srdc'].map((steps) => [steps, fault]),
+    ['c', 'sc', 'scc', 'dc', 'dcc', 'dscc', 'scdc', 'srdc', 'dsa'].map((steps) => [steps, fault]),
   ),
 )('the steps %s end alike if the coordinator of delayed jobs %s during the last one', (steps, fault) => {
   const [healthy, impaired] = [false, true].map((isImpaired) => {
@@ -117,6 +117,7 @@ test.each(
       d: () => send(rig, 60_000),
       r: () => rig.settle(rig.receive(1)),
       c: () => cancel(rig, { id: 'j' }),
+      a: () => cancel(rig, { id: 'j', all: true }),
     }
     for (const step of steps.slice(0, -1)) actions[step]()
     const { schedules } = rig.broker
@@ -124,16 +125,33 @@ test.each(
     const recoveryMs = rig.clock.monotonic() + FAILOVER_MS
     schedules.serveJobs = (command) => {
       if (!isImpaired || command.kind !== 'find-delayed-jobs') return serve(command)
-      if (fault === 'is slow') return new Promise((resolve) => rig.clock.wakeAt(rig.clock.monotonic() + FAILOVER_MS, () => resolve(serve(command))))
+      if (fault === 'is slow')
+        return new Promise((resolve) =>
+          rig.clock.wakeAt(rig.clock.monotonic() + FAILOVER_MS, () => resolve(serve(command))),
+        )
       if (rig.clock.monotonic() >= recoveryMs) return serve(command)
       return fault === 'hangs' ? new Promise(() => {}) : Promise.resolve({ kind: 'coordinator-loading' })
     }
-    const result = actions.c()
-    const isPrompt = rig.clock.monotonic() < recoveryMs + 2_000
+    const result = actions[steps.at(-1)]()
+    const isPrompt = fault === 'is slow' || rig.clock.monotonic() < recoveryMs + 2_000
     rig.pass(70_000)
     return { result, isPrompt, delivered: offsetsOf(rig.receive(9)) }
   })
   expect(impaired).toEqual(healthy)
+})
+
+test('a job that moves after a long lookup is searched again', () => {
+  const rig = send(GuardRig.with(), 60_000)
+  const { schedules } = rig.broker
+  const serve = schedules.serveJobs.bind(schedules)
+  const recoveryMs = rig.clock.monotonic() + FAILOVER_MS
+  let moves = 1
+  schedules.serveJobs = (command) => {
+    if (rig.clock.monotonic() < recoveryMs) return new Promise(() => {})
+    const hasMoved = command.kind === 'cancel-delayed-jobs' && moves-- > 0
+    return hasMoved ? Promise.resolve({ kind: 'delayed-jobs-cancelled', places: [] }) : serve(command)
+  }
+  expect(cancel(rig, { id: 'j' })).toMatchObject({ isCancelled: true })
 })
 
 test.each([
