@@ -321,6 +321,7 @@ export function decodeBatchRecords(bytes: Uint8Array, from = 0): DecodedTestReco
 export async function drainFetchSession(
   session: FetchSession,
   bytesMax = 1 << 20,
+  onBatches?: (bytes: Uint8Array) => void,
 ): Promise<Map<number, DecodedTestRecord[]>> {
   const read = new Map<number, DecodedTestRecord[]>()
   for (;;) {
@@ -331,6 +332,7 @@ export async function drainFetchSession(
       continue
     }
     if (slice === null) break
+    onBatches?.(slice.bytes)
     const { position } = slice
     const { partition } = position.reader
     const within = decodeBatchRecords(slice.bytes, position.offset).filter(

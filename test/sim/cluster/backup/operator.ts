@@ -9,7 +9,13 @@ import {
 import { isInternalName } from '../../../../src/core/foundation/base/index.ts'
 import type { TopicPartitionId } from '../../../../src/core/cluster/metadata/index.ts'
 import { FetchSession } from '../../../../src/core/data/fetch/index.ts'
-import { buildFetchRequest, type DecodedTestRecord, drainFetchSession } from '../../../support/broker-rig.ts'
+import { appendedAtOf, batchBytesOf, ttlMsOf } from '../../../../src/core/storage/record/index.ts'
+import {
+  buildFetchRequest,
+  decodeBatchRecords,
+  type DecodedTestRecord,
+  drainFetchSession,
+} from '../../../support/broker-rig.ts'
 import { assertGuarantee } from '../../broker/ledger.ts'
 import { SimClock } from '../../clock.ts'
 import type { SimRandom } from '../../random.ts'
@@ -24,6 +30,8 @@ export interface ServedPartition {
   /** Whether some of the records are only in the archive. */
   readonly isPartlyArchived: boolean
   readonly records: readonly DecodedTestRecord[]
+  /** When each record with a TTL expires, by offset. */
+  readonly expiryTimes: ReadonlyMap<number, number>
 }
 
 interface ObservedCut {
@@ -51,11 +59,23 @@ export function readPartition(cluster: ClusterSimulation, id: TopicPartitionId):
     if (!(session instanceof FetchSession)) return null
     const startOffset = session.positions[0].offset
     const isPartlyArchived = startOffset < replica.localStartOffset
-    const read = await drainFetchSession(session).catch(() => null)
+    const expiryTimes = new Map<number, number>()
+    const read = await drainFetchSession(session, undefined, (bytes) => noteExpiryTimes(bytes, expiryTimes)).catch(
+      () => null,
+    )
     return read === null || replica.hasEnded
       ? null
-      : { startOffset, leaderEpoch, isPartlyArchived, records: read.get(partition) ?? [] }
+      : { startOffset, leaderEpoch, isPartlyArchived, records: read.get(partition) ?? [], expiryTimes }
   })
+}
+
+function noteExpiryTimes(bytes: Uint8Array, times: Map<number, number>): void {
+  for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
+    const ttlMs = ttlMsOf(bytes, at)
+    if (ttlMs === 0) continue
+    for (const { offset } of decodeBatchRecords(bytes.subarray(at, at + batchBytesOf(bytes, at))))
+      times.set(offset, appendedAtOf(bytes, at) + ttlMs)
+  }
 }
 
 export class BackupOperator {

@@ -209,7 +209,9 @@ export class RestoredCluster {
     )
     if (served !== undefined) {
       const from = Math.max(served.startOffset, restored.startOffset)
-      const [found, expected] = [restored, served].map(({ records }) =>
+      const nowMs = this.#clock.now()
+      const unexpired = served.records.filter(({ offset }) => (served.expiryTimes.get(offset) ?? Infinity) > nowMs)
+      const [found, expected] = [restored.records, unexpired].map((records) =>
         formatRecords(
           records.filter(({ offset }) => offset >= from && offset < stableOffset),
           config.cleanup === 'compact',

@@ -4,6 +4,7 @@
 //
 //   B1  A cut includes every record that was acknowledged before it was requested.
 //   B2  A restored partition serves what the source served at the cut, also after retention and compaction have run.
+//       It serves no record whose TTL has passed since then.
 //   B3  The record counts of create, verify and restore match the records that can be read after the restore.
 //   B4  A transaction is restored with all of its records and offsets, or not at all.
 //   B5  Queues, groups and delayed records continue where they were at the cut.
