@@ -19,6 +19,30 @@ test.each([{}, { fair: true }])('a released isolated job is offered once more be
   expect(offsets).toEqual([0, 0, 1, 0, 0, 2])
 })
 
+test('a rate per key does not starve an isolated job that a busy worker releases', () => {
+  const rig = new QueueRig()
+    .start()
+    .create('jobs')
+    .put({ fair: true, ratePerKeyPerS: 1, attemptsMax: 2, backoffMs: [0] })
+    .add(1, () => 'suspect')
+  rig.receive(1, { leaseMs: 1_000 })
+  let running = rig.add(200, (i) => String(i % 20)).receive(1)
+  let releases = 0
+  rig.pass(2_000)
+  // The worker receives each job before it finishes the previous one, and runs the isolated job only when it is idle.
+  for (let turn = 0; turn < 100 && running[0]?.offset !== 0; turn++) {
+    const jobs = rig.receive(1)
+    const mustRelease = jobs[0].offset === 0 && running.length > 0
+    if (mustRelease) rig.settle(jobs, { kind: 'release' })
+    releases += Number(mustRelease)
+    if (running.length > 0) rig.settle(running)
+    running = mustRelease ? [] : jobs
+    rig.pass(100)
+  }
+  expect(releases).toBe(1)
+  expect(running).toMatchObject([{ offset: 0, attempt: 2 }])
+})
+
 test('redriven jobs take turns by key although they died in a plain queue', () => {
   const rig = new QueueRig()
     .start()
