@@ -8,7 +8,8 @@
 //   L4  At the end, the settings are intact and the resumed queue delivers its backlog.
 //   L5  A pause with an end keeps that time, and then ends by itself.
 //
-// In some runs, all records have one key, and the same limits are set per key on a fair queue.
+// In some runs, all records have one key, and the same limits are set per key on a fair queue. A rate per key
+// counts an isolated job once, however often workers release it, because the job would otherwise starve.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { QUEUES_TOPIC } from '../../../src/core/cluster/metadata/index.ts'
@@ -55,6 +56,8 @@ export class QueueControlClients {
   readonly #nowMs: () => number
   /** The time at which the request of each delivered record was sent. */
   readonly #requestTimes: number[] = []
+  /** The attempts that a worker received alone and released, and that have not been delivered again. */
+  readonly #releasedAlone = new Set<string>()
   readonly #leases = new Set<ObservedLease>()
   /** The time at which a pause succeeded, or infinity if a resume request has been sent since. */
   #pausedAt = Infinity
@@ -139,7 +142,9 @@ export class QueueControlClients {
     }))
     for (const lease of leases) this.#leases.add(lease)
     this.#checkInFlight()
-    this.#requestTimes.push(...receipts.map(() => askedAt))
+    const attempt = `${receipts[0].partition}/${receipts[0].offset}/${receipts[0].attempt}`
+    const isRepeatedOffer = delivery.isAlone && this.#releasedAlone.delete(attempt)
+    if (!this.#isFair || !isRepeatedOffer) this.#requestTimes.push(...receipts.map(() => askedAt))
     this.#checkRate()
     // Some workers crash and never settle. Quick workers are limited by the rate, and slow ones by `inFlightMax`.
     if (this.#random.chance(0.05)) return
@@ -147,6 +152,7 @@ export class QueueControlClients {
     for (const lease of leases) this.#leases.delete(lease)
     const nack = { kind: 'nack', delayMs: null, isDead: false, reason: null } as const
     const settlement = this.#random.pick<QueueSettlement>([{ kind: 'ack' }, { kind: 'ack' }, { kind: 'release' }, nack])
+    if (delivery.isAlone && settlement.kind === 'release') this.#releasedAlone.add(attempt)
     await broker.queues.settle({ ...QUEUE, receipts, settlement })
   }
 
