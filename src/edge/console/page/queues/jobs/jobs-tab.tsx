@@ -20,7 +20,7 @@ import { DeadJobActions } from './dead-job-actions.tsx'
 import { chosenReason, DeadReasonFilter } from './dead-reasons.tsx'
 import { RetryNowButton } from './retry-now.tsx'
 import { type Job, type JobPages, useJobs } from './use-jobs.ts'
-import { jobPreviewSize, useJobPreviewFallback } from './use-job-preview.ts'
+import { listPreviewSize, useListPreviewFallback } from '../../api/list-preview.ts'
 
 type ListedState = Exclude<JobState, 'delayed'>
 
@@ -37,12 +37,12 @@ export function JobsTab({ queue, state, onChange }: { queue: Queue; state: Liste
   const [isOrderKnown, setOrderKnown] = useState(true)
   const order = state === 'dead' && q === '' && isOrderKnown ? 'newest' : undefined
   const pages = useJobs(
-    withQueryParams(`${queuePath(queue)}/jobs`, { state, q, order, preview: jobPreviewSize.value }) + byReason,
+    withQueryParams(`${queuePath(queue)}/jobs`, { state, q, order, preview: listPreviewSize.value }) + byReason,
     version,
   )
-  useJobPreviewFallback(pages.problem)
+  useListPreviewFallback(pages.problem)
   if (
-    jobPreviewSize.value === undefined &&
+    listPreviewSize.value === undefined &&
     pages.problem instanceof ApiError &&
     pages.problem.problem.code === 'unknown-parameter'
   )

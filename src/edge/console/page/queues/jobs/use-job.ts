@@ -9,7 +9,7 @@ import { fetchShownRecord } from '../../records/merged-reader.ts'
 import { queuePath } from '../queue-paths.ts'
 import type { JobState } from '../queue-state.tsx'
 import type { Job } from './use-jobs.ts'
-import { jobPreviewSize, useJobPreviewFallback } from './use-job-preview.ts'
+import { listPreviewSize, useListPreviewFallback } from '../../api/list-preview.ts'
 
 export const JOB_POLL_INTERVAL_MS = 3_000
 
@@ -44,11 +44,11 @@ export function useJob(queue: Queue, partition: number, offset: number): Followe
       partition,
       offset,
       limit: 1,
-      preview: jobPreviewSize.value,
+      preview: listPreviewSize.value,
     })
     const isPossible = (counts?.[name] ?? 0) > 0
     const poll = usePolledResource(isPossible ? path : null, JOB_POLL_INTERVAL_MS, parseRecordsResponse)
-    useJobPreviewFallback(poll.problem)
+    useListPreviewFallback(poll.problem)
     const held = poll.answer?.records.find((record) => record.offset === offset) as Job | undefined
     return { ...poll, state, held, isPending: isPossible && poll.answer === null }
   })

@@ -2,14 +2,14 @@
 
 import { signal } from '@preact/signals'
 import { useEffect } from 'preact/hooks'
-import { ApiError } from '../../api/request.ts'
+import { ApiError } from './request.ts'
 
 /** The `preview` parameter of job lists. Undefined once a coordinator before 0.7.0, which has no large records, rejects it. */
-export const jobPreviewSize = signal<string | undefined>('64KiB')
+export const listPreviewSize = signal<string | undefined>('64KiB')
 
 /** Drops the parameter if it may have caused `error`. */
-export function useJobPreviewFallback(error: Error | null): void {
+export function useListPreviewFallback(error: Error | null): void {
   useEffect(() => {
-    if (error instanceof ApiError && error.problem.code === 'unknown-parameter') jobPreviewSize.value = undefined
+    if (error instanceof ApiError && error.problem.code === 'unknown-parameter') listPreviewSize.value = undefined
   }, [error])
 }
