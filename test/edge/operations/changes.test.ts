@@ -194,6 +194,43 @@ test('a new queue warns of the finished jobs in an archive', () => {
   expect(codesOf(rig.http('PUT', 'topics/t/queues/new'))).toContain('note backlog')
 })
 
+test.each(
+  ['both', 'unfinished', 'deleteDone'].flatMap((cleanup) =>
+    ['none', 'running', 'retrying', 'dead'].map((held) => [cleanup, held]),
+  ),
+)('with %s and the first job left as %s, a new queue warns exactly if it repeats archived jobs', (cleanup, held) => {
+  const call = (method: string, path: string, body?: object) => rig.http(method, `topics/jobs${path}`, body)
+  const deleteDone = cleanup === 'deleteDone'
+  call('PUT', '', { partitions: 1, config: { archive: 'copy', ...(!deleteDone && { keep: cleanup }) } })
+  call('PUT', '/queues/q', { deleteDone, leaseMs: 600_000 })
+  call('POST', '/records', Array(9).fill({ value: 1 }))
+  const receipts = [call('POST', '/queues/q/receive?limit=1&wait=1s').records[0].receipt]
+  if (held === 'none') call('POST', '/queues/q/ack', { receipts })
+  else if (held !== 'running')
+    expect(
+      call('POST', '/queues/q/nack', { receipts, ...(held === 'dead' ? { dead: true } : { delayMs: 600_000 }) }).ok,
+    ).toBe(true)
+  expect(call('POST', '/queues/q/receive?limit=9&wait=1s&ack=now').records).toHaveLength(8)
+  rig.pass(35_000)
+  expect(call('PUT', '/queues/late?dryRun=true', { from: 'latest' }).warnings?.join() ?? '').not.toContain('"from"')
+  const [plan, created] = [call('PUT', '/queues/new?dryRun=true'), call('PUT', '/queues/new')]
+  const repeats = call('POST', '/queues/new/receive?limit=9&wait=1s').records.length > 1
+  for (const { warnings = [] } of [plan, created])
+    expect(warnings.filter((text: string) => text.includes('"from": "latest"'))).toHaveLength(Number(repeats))
+  // `--strict` has always allowed a further queue.
+  expect(plan.effects.filter(({ kind }: Effect) => kind !== 'note')).toEqual([])
+})
+
+test.each([
+  ['keeps no archive', { keep: 'unfinished' }, 2],
+  ['is an ordinary log', { archive: 'copy' }, 2],
+  ['has no finished job', { archive: 'copy', keep: 'unfinished' }, 0],
+])('a new queue gets no warning of archived jobs if the topic %s', (_, config, finished) => {
+  alter(config)
+  if (finished > 0) settle(finished, 'ack')
+  expect(codesOf(rig.http('PUT', 'topics/t/queues/new?dryRun=true'))).toEqual(['note backlog'])
+})
+
 test('adding partitions warns that Kafka consumers can skip their first records', () => {
   rig.write('t', ['a'])
   rig.pass(100)
