@@ -10848,6 +10848,10 @@ export type ListScheduledData = {
          * Also count all delayed records of the topic, regardless of the other parameters.
          */
         count?: boolean;
+        /**
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value with `GET /v1/topics/{topic}/scheduled/{scheduled}`.
+         */
+        preview?: string;
     };
     url: '/v1/topics/{topic}/scheduled';
 };

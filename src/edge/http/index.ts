@@ -56,6 +56,7 @@ export {
   optionalDurationParameter,
   parseQueryValues,
   pickParameters,
+  previewParameter,
   sizeParameter,
   type QueryValues,
   requiredTextParameter,

@@ -121,6 +121,15 @@ forEachTarget(
       socket.end()
     })
 
+    test('the list of delayed records truncates a large value only on request, as a fetch does', async () => {
+      await send('POST', `${TOPIC}/records?delay=1h`, [{ value: LARGE }])
+      const [{ valuePreview, valueBytes }] = (await send('GET', `${TOPIC}/records?preview=10B`)).records
+      const [truncated] = (await send('GET', `${TOPIC}/scheduled?preview=10B`)).scheduled
+      const [{ value, ...rest }] = (await send('GET', `${TOPIC}/scheduled`)).scheduled
+      expect(Bun.deepEquals(value, LARGE)).toBe(true)
+      expect(truncated).toEqual({ ...rest, valuePreview, valueBytes })
+    })
+
     test.each([
       [7, 1],
       [8, 0],

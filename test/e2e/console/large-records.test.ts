@@ -51,3 +51,32 @@ test('the live view continues past large records, and the record and job views o
   await page.getByRole('heading', { name: 'Job at partition 0, offset 2' }).waitFor()
   await expectDownload(page)
 })
+
+test('no list of the console downloads a large record', async () => {
+  await broker.call('PUT', '/v1/topics/lists', { partitions: 1, config: { recordBytesMax: 4 << 20 } })
+  await broker.call('PUT', '/v1/topics/lists/queues/print', {})
+  for (const query of ['', '?delay=1h'])
+    await broker.call('POST', `/v1/topics/lists/records${query}`, { records: [{ value: LARGE }] })
+  for (const list of [
+    'topics/lists',
+    'topics/lists/scheduled',
+    'queues/lists/print/waiting',
+    'queues/lists/print/delayed',
+  ]) {
+    await using page = await browser.newPage()
+    page.setDefaultTimeout(60_000)
+    const sizes: Promise<number>[] = []
+    page.on('response', (response) => {
+      if (/\/v1\/.*\/(records|jobs|scheduled)\?/.test(response.url()))
+        sizes.push(
+          response.body().then(
+            ({ length }) => length,
+            () => 0,
+          ),
+        )
+    })
+    await page.goto(`${broker.url}/#/${list}`)
+    await page.locator('td', { hasText: 'annual report' }).waitFor()
+    expect(Math.max(...(await Promise.all(sizes))), list).toBeWithin(2_048, 100_000)
+  }
+})

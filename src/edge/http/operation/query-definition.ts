@@ -17,6 +17,7 @@ import { problemResponse } from '../responses.ts'
 import type { ControlOperation, ControlPathDeps, ControlRequestContext, QueryParameter } from './table.ts'
 
 const MIB = 1024 * 1024
+const PREVIEW_BYTES_MAX = 64 * 1024
 
 interface ParameterDefinition<Value> extends Omit<QueryParameter, 'name'> {
   /** Validates and converts the parameter's value. Returns the default if the parameter is absent. */
@@ -166,6 +167,15 @@ export function sizeParameter<Default extends number | undefined = undefined>(
     },
     parse: (query, name) => (query.get(name) === undefined ? (defaultBytes as Default) : query.size(name, 0, maxBytes)),
   }
+}
+
+/** Defines the `preview` parameter of a list of records. `fullValuePath` is the route that returns one of them whole. */
+export function previewParameter(fullValuePath: string): PlainParameter<number | undefined> {
+  return sizeParameter(
+    'Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and ' +
+      `\`valueBytes\` instead of \`value\`. Get the full value with \`GET ${fullValuePath}\`.`,
+    PREVIEW_BYTES_MAX,
+  )
 }
 
 /**

@@ -133,6 +133,7 @@ export function formatScheduledRecordJson(
   found: PendingScheduledRecord,
   topic: string,
   records: RecordsJsonWriter,
+  previewBytes = Infinity,
 ): string {
   const { deliverAt, scheduledAt, partition, debounce, cancelledIn, batch } = found
   const fields = {
@@ -144,11 +145,15 @@ export function formatScheduledRecordJson(
     ...(partition === null ? null : { partition }),
     cancelledIn,
   }
-  return `${JSON.stringify(fields).slice(0, -1)},${formatRecordContentJson(batch, records)}`
+  return `${JSON.stringify(fields).slice(0, -1)},${formatRecordContentJson(batch, records, previewBytes)}`
 }
 
 /** Serializes the content fields of the only record in `batch`, without its position: `"key":…,"value":…}`. */
-export function formatRecordContentJson(batch: Uint8Array, records: RecordsJsonWriter): string {
+export function formatRecordContentJson(
+  batch: Uint8Array,
+  records: RecordsJsonWriter,
+  previewBytes = Infinity,
+): string {
   const out = new ByteWriter()
   records.write(out, batch, {
     form: 'records',
@@ -161,6 +166,7 @@ export function formatRecordContentJson(batch: Uint8Array, records: RecordsJsonW
     recordsBefore: 0,
     wantedTags: null,
     inflatedBytesMax: Infinity,
+    previewBytes,
   })
   const text = decoder.decode(out.bytes.subarray(0, out.length))
   return text.slice(text.indexOf(POSITION_FIELDS_END) + POSITION_FIELDS_END.length)

@@ -1,10 +1,13 @@
-// Asks for previews of long jobs, so that polling a queue does not download large records again and again.
+// Asks for previews of long values, so that polling a list does not download large records again and again.
 
 import { signal } from '@preact/signals'
 import { useEffect } from 'preact/hooks'
 import { ApiError } from './request.ts'
 
-/** The `preview` parameter of job lists. Undefined once a coordinator before 0.7.0, which has no large records, rejects it. */
+/**
+ * The `preview` parameter of the lists of jobs and delayed records. Undefined once a coordinator before 0.7.0, which has
+ * no large records, rejects it.
+ */
 export const listPreviewSize = signal<string | undefined>('64KiB')
 
 /** Drops the parameter if it may have caused `error`. */

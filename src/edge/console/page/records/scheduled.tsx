@@ -4,6 +4,7 @@ import { useState } from 'preact/hooks'
 import type { Scheduled as ScheduledRecord, ScheduledList } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath, withQueryParams } from '../api/urls.ts'
+import { listPreviewSize, useListPreviewFallback } from '../api/list-preview.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
@@ -34,10 +35,11 @@ const parseScheduled = (text: string): { scheduled: DelayedRecord[]; after: stri
 export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string; noun?: 'record' | 'job' }) {
   const at = apiPath`v1/topics/${topic}/scheduled`
   const { answer, problem, reload } = usePolledResource(
-    withQueryParams(at, { limit: ROWS_MAX }),
+    withQueryParams(at, { limit: ROWS_MAX, preview: listPreviewSize.value }),
     undefined,
     parseScheduled,
   )
+  useListPreviewFallback(problem)
   const [cancelling, setCancelling] = useState<string | null>(null)
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
   if (answer.scheduled.length === 0 && cancelling === null) return <NothingScheduled topic={topic} noun={noun} />
@@ -104,7 +106,7 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
 }
 
 function TruncationNote({ at, shownCount }: { at: string; shownCount: number }) {
-  const path = withQueryParams(at, { limit: 1, count: 'true' })
+  const path = withQueryParams(at, { limit: 1, count: 'true', preview: listPreviewSize.value })
   const count = usePolledResource<ScheduledList>(path, COUNT_POLL_INTERVAL_MS).answer?.count
   return (
     <span>

@@ -28,6 +28,7 @@ import {
   type ControlOperation,
   flagParameter,
   integerParameter,
+  previewParameter,
   textParameter,
   timeParameter,
   type QueryValues,
@@ -61,6 +62,7 @@ const LIST_SCHEDULED_QUERY = {
     LIMIT_DEFAULT,
   ),
   count: flagParameter('Also count all delayed records of the topic, regardless of the other parameters.'),
+  preview: previewParameter(SCHEDULED_RECORD_PATH),
 }
 
 export const scheduledRecordOperations: readonly ControlOperation[] = [
@@ -114,7 +116,7 @@ async function listScheduled(
   { broker }: ControlPathDeps,
   { address: { topic }, query, caller }: ControlRequestContext<QueryValues<typeof LIST_SCHEDULED_QUERY>>,
 ): Promise<Response> {
-  const { until: untilMs = Infinity, after: pageToken = '', limit } = query
+  const { until: untilMs = Infinity, after: pageToken = '', limit, preview } = query
   const after = pageToken === '' ? null : parseScheduledPageToken(pageToken)
   if (after === null && pageToken !== '') {
     return problemResponse(
@@ -128,7 +130,7 @@ async function listScheduled(
   const page = await broker.schedules.list(image.id, untilMs, limit, after)
   if ('kind' in page) return problemResponse(scheduleRefusalToProblem(page, topic))
   const records = new RecordsJsonWriter(broker.codec)
-  const scheduled = page.scheduled.map((one) => formatScheduledRecordJson(one, topic, records)).join(',')
+  const scheduled = page.scheduled.map((one) => formatScheduledRecordJson(one, topic, records, preview)).join(',')
   const refusal = caller.chargeRead(Buffer.byteLength(scheduled))
   if (refusal !== null) return problemResponse(refusal)
   const next = page.after === null ? null : formatScheduledPageToken(page.after)

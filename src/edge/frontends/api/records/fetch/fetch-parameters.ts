@@ -10,6 +10,7 @@ import {
   integerParameter,
   pickParameters,
   requiredTextParameter,
+  previewParameter,
   sizeParameter,
   textParameter,
 } from '../../../../http/index.ts'
@@ -24,7 +25,6 @@ import {
   UntilPositionSchema,
 } from '../../../../wire/index.ts'
 
-const PREVIEW_BYTES_MAX = 64 * 1024
 const SEARCH_RECORDS_MAX = 10_000
 const START_DESCRIPTION =
   'Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A ' +
@@ -124,12 +124,7 @@ export const FETCH_QUERY = {
     ['value', 'record'],
     'value',
   ),
-  preview: sizeParameter(
-    'Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and ' +
-      '`valueBytes` instead of `value`. Get the full value with `GET ' +
-      '/v1/topics/{topic}/partitions/{partition}/records/{offset}`.',
-    PREVIEW_BYTES_MAX,
-  ),
+  preview: previewParameter('/v1/topics/{topic}/partitions/{partition}/records/{offset}'),
 }
 
 export const SEARCH_QUERY = {
