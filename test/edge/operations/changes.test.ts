@@ -188,47 +188,42 @@ test('a pause counts the age of the oldest job, and also warns when a queue is c
   for (const response of responses) expect(codesOf(response)).toContain('note pause-outlasts-retention')
 })
 
-test('a new queue warns of the finished jobs in an archive', () => {
-  alter({ keep: 'both', archive: 'copy' })
-  settle(4, 'ack')
-  expect(codesOf(rig.http('PUT', 'topics/t/queues/new'))).toContain('note backlog')
-})
-
 test.each(
-  ['both', 'unfinished', 'deleteDone'].flatMap((cleanup) =>
-    ['none', 'running', 'retrying', 'dead'].map((held) => [cleanup, held]),
+  ['recent', 'both', 'unfinished', 'deleteDone'].flatMap((cleanup) =>
+    ['a running job', 'a dead job', 'an idle queue', 'a group', 'a recent acknowledgement'].map((one) => [
+      cleanup,
+      one,
+    ]),
   ),
-)('with %s and the first job left as %s, a new queue warns exactly if it repeats archived jobs', (cleanup, held) => {
+)('with an archive, %s and %s, a new queue warns of the finished jobs that it repeats', (cleanup, holder) => {
   const call = (method: string, path: string, body?: object) => rig.http(method, `topics/jobs${path}`, body)
+  const receive = (queue: string, query = '') => call('POST', `/queues/${queue}/receive?wait=1s${query}`).records
   const deleteDone = cleanup === 'deleteDone'
   call('PUT', '', { partitions: 1, config: { archive: 'copy', ...(!deleteDone && { keep: cleanup }) } })
   call('PUT', '/queues/q', { deleteDone, leaseMs: 600_000 })
+  if (holder === 'an idle queue') call('PUT', '/queues/idle', { deleteDone })
+  if (holder === 'a group')
+    rig.http('PUT', 'groups/g/offsets', { offsets: [{ topic: 'jobs', partition: 0, nextOffset: 0 }] })
   call('POST', '/records', Array(9).fill({ value: 1 }))
-  const receipts = [call('POST', '/queues/q/receive?limit=1&wait=1s').records[0].receipt]
-  if (held === 'none') call('POST', '/queues/q/ack', { receipts })
-  else if (held !== 'running')
-    expect(
-      call('POST', '/queues/q/nack', { receipts, ...(held === 'dead' ? { dead: true } : { delayMs: 600_000 }) }).ok,
-    ).toBe(true)
-  expect(call('POST', '/queues/q/receive?limit=9&wait=1s&ack=now').records).toHaveLength(8)
-  rig.pass(35_000)
-  expect(call('PUT', '/queues/late?dryRun=true', { from: 'latest' }).warnings?.join() ?? '').not.toContain('"from"')
+  const receipts = [receive('q', '&limit=1')[0].receipt]
+  if (holder === 'a dead job') call('POST', '/queues/q/nack', { receipts, dead: true })
+  else if (holder !== 'a running job') call('POST', '/queues/q/ack', { receipts })
+  expect(receive('q', '&limit=9&ack=now')).toHaveLength(8)
+  if (holder !== 'a recent acknowledgement') rig.pass(35_000)
+
   const [plan, created] = [call('PUT', '/queues/new?dryRun=true'), call('PUT', '/queues/new')]
-  const repeats = call('POST', '/queues/new/receive?limit=9&wait=1s').records.length > 1
-  for (const { warnings = [] } of [plan, created])
-    expect(warnings.filter((text: string) => text.includes('"from": "latest"'))).toHaveLength(Number(repeats))
+  expect(receive('new', '&limit=9')).toHaveLength(9)
+  for (const { warnings } of [plan, created]) expect(warnings?.join()).toMatch(/finished jobs.*purge queue "new"/)
   // `--strict` has always allowed a further queue.
   expect(plan.effects.filter(({ kind }: Effect) => kind !== 'note')).toEqual([])
+  expect(codesOf(call('PUT', '/queues/late', { from: 'latest' }))).not.toContain('note backlog')
+  expect(receive('late')).toEqual([])
 })
 
-test.each([
-  ['keeps no archive', { keep: 'unfinished' }, 2],
-  ['is an ordinary log', { archive: 'copy' }, 2],
-  ['has no finished job', { archive: 'copy', keep: 'unfinished' }, 0],
-])('a new queue gets no warning of archived jobs if the topic %s', (_, config, finished) => {
-  alter(config)
-  if (finished > 0) settle(finished, 'ack')
-  expect(codesOf(rig.http('PUT', 'topics/t/queues/new?dryRun=true'))).toEqual(['note backlog'])
+test('a new queue gets no warning on a topic without an archive, or without records', () => {
+  settle(2, 'ack')
+  rig.http('PUT', 'topics/empty', { config: { archive: 'copy' } })
+  for (const topic of ['t', 'empty']) expect(codesOf(rig.http('PUT', `topics/${topic}/queues/new`))).toEqual([])
 })
 
 test('adding partitions warns that Kafka consumers can skip their first records', () => {

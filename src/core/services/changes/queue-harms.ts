@@ -112,7 +112,7 @@ function* creation(topic: TopicState, { queue, after, startsLate }: QueueUpdate)
     }
   if (startsLate) return
   // A push queue delivers without a worker that someone has to start, and an archive has jobs that were finished long ago.
-  const isSurprising = after.push !== null || (topic.keep === 'both' && isArchived(topic))
+  const isSurprising = after.push !== null || isArchived(topic)
   yield {
     kind: 'note',
     code: 'backlog',
@@ -120,21 +120,11 @@ function* creation(topic: TopicState, { queue, after, startsLate }: QueueUpdate)
     isImplied: !isSurprising,
     message: (_, { count }) =>
       `The queue also delivers the records that the topic has (up to ${count}).` +
-      (isSurprising ? ' To skip them, create it with "from": "latest", or purge it.' : ''),
+      (isArchived(topic) ? ' They can include finished jobs, because the archive keeps those.' : '') +
+      (isSurprising
+        ? ` To skip all of these records, create the queue with "from": "latest", or purge queue "${queue}".`
+        : ''),
   }
-  // These topics let a new queue skip their archive only up to each partition's oldest unfinished job.
-  if (isArchived(topic) && !isSurprising)
-    yield {
-      kind: 'note',
-      code: 'archived-jobs',
-      on: ['queue'],
-      when: (use, { uses }) =>
-        (topic.keep === 'unfinished' || deletesFinished(uses)) && hasRecords(use) && hasFinishedJobs(use, uses),
-      needsEvidence: true,
-      message: (who) =>
-        `${who} has unfinished jobs. If it has finished any later jobs, the archive still has those, and the new queue ` +
-        'runs them again. To skip all stored jobs, create the new queue with "from": "latest", or purge it.',
-    }
   if (topic.keep !== 'recent')
     yield {
       kind: 'repeats',
@@ -203,16 +193,12 @@ function* removal(topic: TopicState, queue: string, isDeleted: boolean): Iterabl
     code: 'finished-jobs',
     on: ['queue'],
     isImplied: topic.keep === 'recent',
-    when: (use, { uses }) => use.name === queue && hasFinishedJobs(use, uses),
+    when: ({ name, count = 0 }, { uses }) =>
+      name === queue && uses.some((use) => use.kind === 'records' && use.count! > count),
     message:
       `A queue that replaces "${queue}" runs the finished and cancelled jobs again that the topic still has. ` +
       'Change the queue in place, or give the new one a "from".',
   }
-}
-
-/** Whether the topic stores more records than a queue has left to do. */
-function hasFinishedJobs({ count = 0 }: Use, uses: readonly Use[]): boolean {
-  return uses.some((use) => use.kind === 'records' && use.count! > count)
 }
 
 function deletesFinished(uses: readonly Use[]): boolean {
