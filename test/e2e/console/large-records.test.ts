@@ -52,6 +52,25 @@ test('the live view continues past large records, and the record and job views o
   await expectDownload(page)
 })
 
+test('the delayed records after a large one are on the next page', async () => {
+  await broker.call('PUT', '/v1/topics/later', { partitions: 1, config: { recordBytesMax: 4 << 20 } })
+  await broker.call('POST', '/v1/topics/later/records?delay=1h', { records: [{ value: LARGE }] })
+  await broker.call('POST', '/v1/topics/later/records?delay=2h', { records: [{ value: 'reminder' }] })
+  await using page = await browser.newPage()
+  page.setDefaultTimeout(60_000)
+  await page.goto(`${broker.url}/#/topics/later/scheduled`)
+  await page.getByRole('link', { name: 'Next page' }).click()
+  await page
+    .getByRole('row', { name: /reminder/ })
+    .getByRole('button', { name: 'Cancel…' })
+    .click()
+  await page.getByRole('button', { name: 'Delete record' }).click()
+  await page.getByText('No later records.').waitFor()
+  await page.getByRole('link', { name: 'First page' }).click()
+  await page.locator('td', { hasText: 'annual report' }).waitFor()
+  expect(await broker.call('GET', '/v1/topics/later/scheduled?count=true&preview=1B')).toMatchObject({ count: 1 })
+})
+
 test('no list of the console downloads a large record', async () => {
   await broker.call('PUT', '/v1/topics/lists', { partitions: 1, config: { recordBytesMax: 4 << 20 } })
   await broker.call('PUT', '/v1/topics/lists/queues/print', {})

@@ -22,6 +22,7 @@ import {
 } from '../parts/format.ts'
 import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
+import { currentRoute, linkWithQuery } from '../router.ts'
 import { ValuePreview } from './record-table.tsx'
 
 type DelayedRecord = ConsoleRecord & Pick<ScheduledRecord, 'id' | 'deliverAt' | 'debounce' | 'cancelledIn'>
@@ -34,15 +35,17 @@ const parseScheduled = (text: string): { scheduled: DelayedRecord[]; after: stri
 
 export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string; noun?: 'record' | 'job' }) {
   const at = apiPath`v1/topics/${topic}/scheduled`
+  const after = currentRoute.value.query.get('after') ?? undefined
   const { answer, problem, reload } = usePolledResource(
-    withQueryParams(at, { limit: ROWS_MAX, preview: listPreviewSize.value }),
+    withQueryParams(at, { after, limit: ROWS_MAX, preview: listPreviewSize.value }),
     undefined,
     parseScheduled,
   )
   useListPreviewFallback(problem)
   const [cancelling, setCancelling] = useState<string | null>(null)
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
-  if (answer.scheduled.length === 0 && cancelling === null) return <NothingScheduled topic={topic} noun={noun} />
+  if (answer.scheduled.length === 0 && after === undefined && cancelling === null)
+    return <NothingScheduled topic={topic} noun={noun} />
   const columns: readonly TableColumn<DelayedRecord>[] = [
     { title: `Delivery time (${timeZoneLabel()})`, cell: ({ deliverAt }) => formatDateTime(deliverAt).slice(0, -4) },
     { title: 'Due in', kind: 'number', cell: ({ deliverAt }) => formatDuration(Math.max(deliverAt - liveNow(), 0)) },
@@ -88,8 +91,13 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
         keyOf={({ id }) => id}
         fills
         foot={
-          <div class="foot">
-            {answer.after !== null && <TruncationNote at={at} shownCount={answer.scheduled.length} />}{' '}
+          <div class="foot actions">
+            {after === undefined && answer.after !== null && (
+              <TruncationNote at={at} shownCount={answer.scheduled.length} />
+            )}
+            {after !== undefined && answer.scheduled.length === 0 && <span>No later {noun}s.</span>}
+            {after !== undefined && <a href={linkWithQuery({ after: null })}>First page</a>}
+            {answer.after !== null && <a href={linkWithQuery({ after: answer.after })}>Next page</a>}
             {isAllowedOnTopic('alter', topic) && <CancelAllButton topic={topic} at={at} onDone={reload} />}
           </div>
         }
