@@ -58,7 +58,7 @@ export async function changeQueue(
   switch (command.kind) {
     case 'put': {
       const put = await queues.put(command.request)
-      return 'kind' in put ? put : { ...put, effects: [...effects, ...observeEffects(request.topic, put)] }
+      return 'kind' in put ? put : { ...put, effects: [...observeEffects(request.topic, effects, put)] }
     }
     case 'order': {
       const ordered = await queues.setOrder(address, command.order)
@@ -160,7 +160,10 @@ function describePurge(before: DescribedQueue, after: DescribedQueue): AuditDeta
   return Object.values(purged).every((count) => count === 0) ? { unchanged: true } : { result: { purged } }
 }
 
-function* observeEffects(topic: string, put: PutQueueResult): Iterable<Effect> {
+/** Completes the planned effects with what only the change itself shows, such as where a new queue starts. */
+function* observeEffects(topic: string, planned: readonly Effect[], put: PutQueueResult): Iterable<Effect> {
+  const skipsAll = put.missesRecords && put.queue.places.every((one) => one.backlog === 0 && one.firstHeld === null)
+  yield* planned.filter(({ code }) => code !== 'backlog' || !skipsAll)
   if (put.missesRecords)
     yield observedEffect(
       'records-missed',
