@@ -71,6 +71,22 @@ test('the delayed records after a large one are on the next page', async () => {
   expect(await broker.call('GET', '/v1/topics/later/scheduled?count=true&preview=1B')).toMatchObject({ count: 1 })
 })
 
+test('a page of delayed records opens at its first row, also on a second visit', async () => {
+  const records = Array.from({ length: 1_000 }, (_, i) => ({ value: `record-${i}.` }))
+  await broker.call('POST', '/v1/topics/many/records?delay=1h', { records })
+  await using page = await browser.newPage()
+  page.setDefaultTimeout(60_000)
+  await page.goto(`${broker.url}/#/topics/many/scheduled`)
+  for (const [link, first] of [
+    ['Next page', 500],
+    ['First page', 0],
+    ['Next page', 500],
+  ]) {
+    await page.getByRole('link', { name: link }).click()
+    await page.getByText(`record-${first}.`).waitFor()
+  }
+})
+
 test('no list of the console downloads a large record', async () => {
   await broker.call('PUT', '/v1/topics/lists', { partitions: 1, config: { recordBytesMax: 4 << 20 } })
   await broker.call('PUT', '/v1/topics/lists/queues/print', {})

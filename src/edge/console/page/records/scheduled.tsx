@@ -85,6 +85,7 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
   return (
     <>
       <DataTable
+        key={after}
         label={`Delayed ${noun}s`}
         columns={columns}
         rows={answer.scheduled}
