@@ -221,15 +221,15 @@ test.each(
 })
 
 test.each([
-  [0, ['note records-missed']],
-  [1, ['note backlog', 'note records-missed']],
+  [0, ['note skipped-records', 'note records-missed']],
+  [1, ['note skipped-records', 'note backlog', 'note records-missed']],
 ])('a new queue that skips archived jobs and gets %d others warns only of what happens', (waiting, codes) => {
   rig.http('PUT', 'topics/jobs', { partitions: 2, config: { archive: 'copy', keep: 'unfinished' } })
   rig.http('PUT', 'topics/jobs/queues/q')
-  rig.http('POST', 'topics/jobs/partitions/0/records', Array(3).fill({ value: 1 }))
+  rig.http('POST', 'topics/jobs/partitions/0/records', Array(3).fill({ value: 1, tags: ['a'] }))
   rig.http('POST', `topics/jobs/queues/q/receive?limit=${3 - waiting}&wait=1s&ack=now`)
   rig.pass(35_000)
-  expect(codesOf(rig.http('PUT', 'topics/jobs/queues/new'))).toEqual(codes)
+  expect(codesOf(rig.http('PUT', 'topics/jobs/queues/new', { tags: ['a'] }))).toEqual(codes)
   expect(rig.http('POST', 'topics/jobs/queues/new/receive?limit=9&wait=1s').records).toHaveLength(waiting)
 })
 
