@@ -14,8 +14,8 @@ interface Fetched {
 export const TOPICS = ['keyed', 'numbered', 'jobs', 'delayed', 'ledger'] as const
 export const PARTITIONS = 3
 
-const RETRY_MS = 100
-const WITHIN_MS = 60_000
+export const RETRY_MS = 100
+export const WITHIN_MS = 60_000
 const QUEUE = '/v1/topics/jobs/queues/work'
 
 export class MixedLoad {
@@ -63,7 +63,7 @@ export class MixedLoad {
 
   /** Polls as the only member of this client's group, and receives and acknowledges jobs of the shared queue. */
   async consume(): Promise<void> {
-    await this.#retry(async () => {
+    await retry(async () => {
       const member = `/v1/groups/${this.#name}/members/m`
       const { generation } = await this.#call<{ generation: number }>('PUT', member, {
         topics: ['keyed'],
@@ -74,7 +74,7 @@ export class MixedLoad {
       if (records.length > 0)
         await this.#call('PUT', `/v1/groups/${this.#name}/offsets`, { cursor, member: 'm', generation })
     })
-    await this.#retry(async () => {
+    await retry(async () => {
       const { records } = await this.#call<Fetched>('POST', `${QUEUE}/receive?limit=20&lease=3s`)
       for (const { value } of records) this.consumed.queue.add(value)
       if (records.length > 0)
@@ -86,7 +86,7 @@ export class MixedLoad {
   async read(topic: string): Promise<string[]> {
     const values: string[] = []
     for (let position = 'from=earliest'; ;) {
-      const page = await this.#retry(() =>
+      const page = await retry(() =>
         this.#call<Fetched>('GET', `/v1/topics/${topic}/records?isolation=committed&${position}`),
       )
       values.push(...page.records.map(({ value }) => value))
@@ -99,13 +99,13 @@ export class MixedLoad {
   async #produce(topic: 'keyed' | 'jobs' | 'delayed', value: string, query = ''): Promise<void> {
     const path = `/v1/topics/${topic}/records?timeout=5s${query}`
     const send = () => this.#call('POST', path, [{ key: value, value }], { 'idempotency-key': value })
-    await this.#retry(send)
-    if (topic !== 'delayed') await this.#retry(send)
+    await retry(send)
+    if (topic !== 'delayed') await retry(send)
     this.written[topic].push(value)
   }
 
   async #produceNumbered(value: string): Promise<void> {
-    this.#producer ??= await this.#retry(() =>
+    this.#producer ??= await retry(() =>
       this.#call<{ producerId: number; producerEpoch: number }>('POST', '/v1/producers'),
     )
     const partition = this.rounds % PARTITIONS
@@ -114,9 +114,7 @@ export class MixedLoad {
       'producer-epoch': String(this.#producer.producerEpoch),
       'producer-seq': String(this.#sequences[partition]++),
     }
-    await this.#retry(() =>
-      this.#call('POST', `/v1/topics/numbered/partitions/${partition}/records`, { value }, headers),
-    )
+    await retry(() => this.#call('POST', `/v1/topics/numbered/partitions/${partition}/records`, { value }, headers))
     this.written.numbered.push(value)
   }
 
@@ -124,13 +122,13 @@ export class MixedLoad {
    * Commits two records and a group's offsets in one transaction. An attempt that fails before the commit is aborted.
    */
   async #transact(value: string): Promise<void> {
-    await this.#retry(async () => {
+    await retry(async () => {
       const { transaction } = await this.#call<{ transaction: string }>('POST', '/v1/transactions', {
         timeoutMs: 20_000,
       })
       const values = [`${value}-debit`, `${value}-credit`]
       const end = (how: string) =>
-        this.#retry(async () => {
+        retry(async () => {
           const response = await fetch(`${this.#url}/v1/transactions/${transaction}/${how}?wait=5s`, { method: 'POST' })
           if (response.status >= 500) throw new Error(await response.text())
           return response.ok
@@ -159,14 +157,14 @@ export class MixedLoad {
     if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${text}`)
     return (text === '' ? null : JSON.parse(text)) as Body
   }
+}
 
-  async #retry<Result>(attempt: () => Promise<Result>): Promise<Result> {
-    for (const deadline = Date.now() + WITHIN_MS; ; await Bun.sleep(RETRY_MS)) {
-      try {
-        return await attempt()
-      } catch (error) {
-        if (Date.now() > deadline) throw error
-      }
+export async function retry<Result>(attempt: () => Promise<Result>): Promise<Result> {
+  for (const deadline = Date.now() + WITHIN_MS; ; await Bun.sleep(RETRY_MS)) {
+    try {
+      return await attempt()
+    } catch (error) {
+      if (Date.now() > deadline) throw error
     }
   }
 }

@@ -8,12 +8,16 @@ import { releasedBinary } from '../support/released.ts'
 import { CLUSTER_RELEASES, type Release } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
 import { expectNothingLost, MixedLoad, PARTITIONS, TOPICS } from './mixed-load.ts'
+import { KAFKA_TOPIC, ProtocolLoad } from './protocol-load.ts'
+import { findListeners } from '../support/smoke-test.ts'
 import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 
 const test = testRequiring('git history')
 
 const BROKERS = [1, 2, 3]
 const WITHIN_MS = 90_000
+/** The first feature level whose release serves both SQS and Kafka clients. */
+const KAFKA_LEVEL = 9
 
 /** Requests that an upgraded broker must reject until the cluster is at their feature level. */
 const GATED_REQUESTS = [
@@ -37,7 +41,7 @@ const GATED_REQUESTS = [
 /** Makes broker N the leader of partition N - 1 of every topic, so that both versions lead and follow. */
 async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
   const broker = cluster.broker(1)
-  for (const topic of TOPICS) {
+  for (const topic of [...TOPICS, KAFKA_TOPIC]) {
     await pollUntilTrue(
       Date.now() + WITHIN_MS,
       async () => {
@@ -54,8 +58,13 @@ async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
 
 async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
   const released = await releasedBinary(commit)
-  const cluster = new ClusterProcesses()
-  const loads: MixedLoad[] = []
+  const hasKafka = featureLevel >= KAFKA_LEVEL
+  const cluster = new ClusterProcesses(hasKafka ? ['--kafka-port', '0'] : [])
+  const httpLoads: MixedLoad[] = []
+  const protocolLoads: ProtocolLoad[] = []
+  // A restarted broker has another Kafka port, and none while it starts.
+  const kafkaAddresses = (): string[] =>
+    cluster.up.flatMap((id) => findListeners(cluster.broker(id).output)?.[1] ?? []).map((port) => `127.0.0.1:${port}`)
   const levelAt = async (id: number) =>
     (await cluster.broker(id).call<{ featureLevel: number }>('GET', '/v1/cluster')).featureLevel
   const settingNamesAt = async (id: number) =>
@@ -64,7 +73,8 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
     await cluster.startBroker(1, [], released)
     await Promise.all([2, 3].map((id) => cluster.startBroker(id, [], released)))
     await cluster.settled(3)
-    for (const topic of TOPICS) await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
+    for (const topic of [...TOPICS, KAFKA_TOPIC])
+      await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
     const queue = { from: 'earliest', attemptsMax: 100, backoffMs: [0] }
     await pollUntilTrue(Date.now() + WITHIN_MS, () =>
       cluster
@@ -73,7 +83,9 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
         .then(() => true),
     )
 
-    loads.push(...BROKERS.map((id) => new MixedLoad(`client-${id}`, cluster.urlOf(id))))
+    httpLoads.push(...BROKERS.map((id) => new MixedLoad(`client-${id}`, cluster.urlOf(id))))
+    if (hasKafka) protocolLoads.push(new ProtocolLoad(cluster.urlOf(2), kafkaAddresses))
+    const loads = [...httpLoads, ...protocolLoads]
     const running = Promise.all(loads.map((load) => load.run()))
     running.catch(() => {})
     const runRounds = async (): Promise<void> => {
@@ -132,9 +144,11 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
 
     for (const load of loads) load.stop()
     await running
-    await expectNothingLost(loads)
+    await expectNothingLost(httpLoads)
+    for (const load of protocolLoads) await load.expectDelivered()
   } finally {
-    for (const load of loads) load.stop()
+    for (const load of [...httpLoads, ...protocolLoads]) load.stop()
+    for (const load of protocolLoads) await load.close()
     await cluster.end()
   }
 }
