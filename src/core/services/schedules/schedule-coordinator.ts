@@ -72,8 +72,21 @@ export class ScheduleCoordinator {
 
   /** Submits a command and resolves to its reply once the result is committed. */
   submit(command: ScheduleCommand): Promise<ScheduleReply | CoordinatorRefusal> {
-    if (command.kind !== 'hand-over') return this.#coordinator.submit(command)
-    return this.#bindGate.pass(() => this.#coordinator.submit(command))
+    return this.#coordinator.submit(command)
+  }
+
+  /**
+   * Submits a command for the deliveries of `machine`. Only the current deliveries may assign a batch, because they
+   * assume that each batch is the start of their own queue. A reload can replace them while a backup holds the command.
+   */
+  #submitForDeliveries(
+    machine: ScheduleMachine,
+    command: ScheduleCommand,
+  ): Promise<ScheduleReply | CoordinatorRefusal> {
+    if (command.kind !== 'hand-over') return this.submit(command)
+    return this.#bindGate.pass<ScheduleReply | CoordinatorRefusal>(() =>
+      this.#deliveries?.machine === machine ? this.submit(command) : Promise.resolve({ kind: 'coordinator-loading' }),
+    )
   }
 
   /**
@@ -111,10 +124,11 @@ export class ScheduleCoordinator {
   }
 
   #wake(): void {
-    if (this.#deliveries?.machine !== this.#machine) {
+    const machine = this.#machine
+    if (this.#deliveries?.machine !== machine) {
       this.#deliveries?.end()
-      this.#deliveries = new ScheduledDeliveries(this.#context, this.#machine, this.stored, (command) =>
-        this.submit(command),
+      this.#deliveries = new ScheduledDeliveries(this.#context, machine, this.stored, (command) =>
+        this.#submitForDeliveries(machine, command),
       )
     }
     this.#deliveries.wake()

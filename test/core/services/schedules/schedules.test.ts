@@ -2,6 +2,7 @@
 // changes to their topic.
 
 import { expect, spyOn, test } from 'bun:test'
+import { StateMachineRuntime } from '../../../../src/core/foundation/machine/index.ts'
 import { StateSnapshotStore } from '../../../../src/core/services/coordinator/state-snapshot-store.ts'
 import { DelayedProduceSession } from '../../../../src/core/services/schedules/index.ts'
 import { ScheduledPartitionDelivery } from '../../../../src/core/services/schedules/scheduled-partition-delivery.ts'
@@ -385,3 +386,30 @@ test('delivers large records that are due together in order, without holding the
   expect(rig.values('t').map(Number)).toEqual(numbers)
   expect(peakBytes).toBeWithin(1, 16 << 20)
 })
+
+test.each([1, 2, 3].flatMap((partitions) => [0, 1, 2, 3].map((delivered) => [partitions, delivered])))(
+  'with %d partitions, delivers every record once if the state is reloaded during a backup that began after %d of them',
+  (partitions, delivered) => {
+    const rig = new BrokerRig().start().create('t', partitions)
+    const values = Array.from({ length: 9 }, (_, i) => String(i))
+    using submit = spyOn(StateMachineRuntime.prototype, 'submit')
+    // One record names its partition, so that the others take other partitions after the reload than before it.
+    for (const [i, value] of values.entries())
+      schedule(rig, [{ value, delayMs: 1_000 * (i + 1) }], i === delivered ? partitions - 1 : null)
+    const runtime = submit.mock.contexts.at(-1)
+    rig.pass(1_000 * delivered + 500)
+    const backup = Promise.withResolvers<void>()
+    for (const { partition } of rig.broker.image.topicNamed('__schedules')!.partitions)
+      void rig.broker.schedules.pauseDeliveries(partition, backup.promise)
+    rig.pass(10_000)
+    expect(rig.values('t')).toHaveLength(delivered)
+    // The log reports this when an append did not fit on the disk.
+    runtime.onLost(Infinity, 'none')
+    rig.pass(1_000)
+    schedule(rig, [{ value: 'later', delayMs: HOUR_MS }])
+    rig.pass(1_000)
+    backup.resolve()
+    rig.pass(60_000)
+    expect(rig.values('t').toSorted()).toEqual(values)
+  },
+)
