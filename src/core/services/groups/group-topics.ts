@@ -1,6 +1,5 @@
 // Provides topic information to the group state machines. It comes from the metadata image and from the offsets of
-// locally open partitions. A partition is omitted if this broker leads it but has not opened it yet. A long poll that
-// waited on such a partition would miss its records.
+// locally open partitions.
 
 import { isInternalName, type TopicId } from '../../foundation/base/index.ts'
 import type { TopicImage } from '../../cluster/metadata/index.ts'
@@ -51,11 +50,13 @@ function replicaWithKnownCommit(routes: TopicRouter, topicId: TopicId, partition
   return replica?.isCommitUnknown === true ? null : replica
 }
 
-/** Returns the assignable partitions: those that are open locally and those that other brokers lead. */
+/**
+ * Returns the partitions that a poll can wait on, and those that other brokers lead. In a cluster, a poll can wait on any
+ * partition, so a change of leaders never changes an assignment. A broker that does not forward reads omits a partition
+ * until it is open, because a long poll would miss its records.
+ */
 function assignablePartitions(routes: TopicRouter, nodeId: number, topic: TopicImage): number[] {
-  const opened = routes.route(topic.id)
-  const known = topic.partitions.filter(({ partition, leader }) => {
-    return leader !== nodeId || (opened?.replica(partition) ?? null) !== null
-  })
+  const route = routes.dataRoute(topic.id)
+  const known = topic.partitions.filter(({ partition, leader }) => leader !== nodeId || route?.has(partition) === true)
   return known.map(({ partition }) => partition)
 }

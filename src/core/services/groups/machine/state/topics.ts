@@ -8,7 +8,7 @@ export interface ConsumableTopic {
   readonly id: TopicId
   /** The consumable partitions in ascending order: active ones, and retiring ones that are still readable. */
   readonly partitions: readonly number[]
-  /** True if this broker leads additional partitions of the topic that it has not opened yet. */
+  /** True if `partitions` omits some partitions, because this broker has not opened them yet. */
   readonly isOpening?: boolean
 }
 
