@@ -55,7 +55,7 @@ test.each(Object.keys(FAULTS).flatMap((fault) => [1, 2, 3].map((nodeId) => [node
   },
 )
 
-test.each([100, 20_000])('a poll reads the partitions that its coordinator opens %d ms later', (delayMs) => {
+test.each([100, 20_000])('a poll reads the partitions that its coordinator begins to serve %d ms later', (delayMs) => {
   const cluster = startCluster()
   const { broker, parts } = coordinatorOf(cluster, 'g')
   for (let partition = 0; partition < PARTITIONS; partition++) {

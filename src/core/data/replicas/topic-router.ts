@@ -73,6 +73,14 @@ export class TopicRouter {
     return isOpening ? timers.within(OPENING_WAIT_MS, this.opened) : null
   }
 
+  /** Whether this broker leads a partition of the topic whose log it has not opened in any role. */
+  leadsClosedPartition({ id, partitions }: TopicImage): boolean {
+    const { nodeId, replicas } = this.#context
+    return partitions.some(
+      ({ partition, leader }) => leader === nodeId && replicas.localPartition(id, partition) === null,
+    )
+  }
+
   route(topicId: TopicId): TopicRoutingTable | null {
     return this.#context.replicas.route(topicId)
   }

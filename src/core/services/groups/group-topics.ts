@@ -51,12 +51,12 @@ function replicaWithKnownCommit(routes: TopicRouter, topicId: TopicId, partition
 }
 
 /**
- * Returns the partitions that a poll can wait on, and those that other brokers lead. In a cluster, a poll can wait on any
- * partition, so a change of leaders never changes an assignment. A broker that does not forward reads omits a partition
- * until it is open, because a long poll would miss its records.
+ * Returns the partitions that other brokers lead, and the local ones that a poll can wait on. In a cluster, a poll waits
+ * for a follower that is becoming the leader, so a failover changes no assignment. New partitions are omitted until they
+ * are open: a full disk can keep them closed, and polls would fail or miss their records.
  */
 function assignablePartitions(routes: TopicRouter, nodeId: number, topic: TopicImage): number[] {
-  const route = routes.dataRoute(topic.id)
+  const route = routes.leadsClosedPartition(topic) ? routes.route(topic.id) : routes.dataRoute(topic.id)
   const known = topic.partitions.filter(({ partition, leader }) => leader !== nodeId || route?.has(partition) === true)
   return known.map(({ partition }) => partition)
 }

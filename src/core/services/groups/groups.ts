@@ -287,7 +287,7 @@ export class GroupService implements CoordinatorServiceLifecycle {
     const coordinator = await this.coordinators.of(request.group, true)
     if (coordinator !== null && 'kind' in coordinator) return coordinator
     for (const name of request.topics) {
-      // On a standalone broker, a member that joined earlier would get only the open partitions, and then a rebalance.
+      // A member that joined earlier would get only the open partitions, and then a rebalance.
       const opening = this.#routes.whenOpen(this.#routes.image.topicNamed(name))
       if (opening !== null) await opening
       const topic = this.#unreadableRemoteTopic(this.#routes.image.topicNamed(name)?.id)

@@ -19,27 +19,39 @@ test('reports no end offset to groups until a new partition leader knows its hig
   expect(createGroupTopicLookup(routes, 1).highWatermark(TOPIC, 0)).toBe(25)
 })
 
+// Broker 1 serves only partition 0. `open` lists the partitions whose logs it has opened.
 test.each([
-  { broker: 'a standalone broker', isStandalone: true, featureLevel: 11, leaders: [1, 1], assigned: [0] },
   {
-    broker: 'a cluster without forwarding',
-    isStandalone: false,
-    featureLevel: 0,
+    name: 'a standalone broker omits a closed partition',
+    isStandalone: true,
+    leaders: [1, 1],
+    open: [0],
+    assigned: [0],
+  },
+  {
+    name: 'a standalone broker omits a partition until it serves it',
+    isStandalone: true,
+    leaders: [1, 1],
+    open: [0, 1],
+    assigned: [0],
+  },
+  { name: 'a cluster omits a closed partition', leaders: [1, 1, 2], open: [0], assigned: [0, 2] },
+  { name: 'a cluster omits a partition that waits for a closed one', leaders: [1, 1, 1], open: [0, 2], assigned: [0] },
+  {
+    name: 'a cluster assigns a partition that is changing its role',
     leaders: [1, 1, 2],
-    assigned: [0, 2],
+    open: [0, 1],
+    assigned: [0, 1, 2],
   },
-  { broker: 'a cluster', isStandalone: false, featureLevel: 11, leaders: [1, 1, 2], assigned: [0, 1, 2] },
-])(
-  '$broker assigns a closed partition only if a poll can wait on it',
-  ({ isStandalone, featureLevel, leaders, assigned }) => {
-    const topic = { id: TOPIC, config: {}, partitions: leaders.map((leader, partition) => ({ partition, leader })) }
-    const opened = new TopicRoutingTable({ ...topic, partitions: topic.partitions.slice(0, 1) }, {}, [{ partition: 0 }])
-    const routes = new TopicRouter({
-      isStandalone,
-      topicDefaults: { config: {} },
-      replicas: { route: () => opened },
-      metadata: { image: { featureLevel, topicNamed: () => topic, topicById: () => topic } },
-    })
-    expect(createGroupTopicLookup(routes, 1).topicNamed('t').partitions).toEqual(assigned)
-  },
-)
+])('$name', ({ isStandalone = false, leaders, open, assigned }) => {
+  const topic = { id: TOPIC, config: {}, partitions: leaders.map((leader, partition) => ({ partition, leader })) }
+  const served = new TopicRoutingTable({ ...topic, partitions: topic.partitions.slice(0, 1) }, {}, [{ partition: 0 }])
+  const routes = new TopicRouter({
+    nodeId: 1,
+    isStandalone,
+    topicDefaults: { config: {} },
+    replicas: { route: () => served, localPartition: (_, partition) => (open.includes(partition) ? {} : null) },
+    metadata: { image: { featureLevel: 11, topicNamed: () => topic, topicById: () => topic } },
+  })
+  expect(createGroupTopicLookup(routes, 1).topicNamed('t').partitions).toEqual(assigned)
+})
