@@ -12,6 +12,7 @@ interface StoredBatch {
   readonly path: string
   readonly position: number
   readonly bytes: number
+  readonly lastOffset: number
 }
 
 /**
@@ -36,7 +37,9 @@ export function corruptEveryReplica(
     const { folder, startOffset, highWatermark } = live
     copies.push({ nodeId, disk, folder, batches: locateBatches(disk, folder, startOffset, highWatermark) })
   }
-  const shared = [...copies[0].batches.keys()].filter((offset) => copies.every(({ batches }) => batches.has(offset)))
+  const shared = [...copies[0].batches]
+    .filter(([offset, batch]) => copies.every(({ batches }) => isCopyOf(batch, batches.get(offset))))
+    .map(([offset]) => offset)
   if (shared.length < copies.length) return false
   const offsets = random.shuffled(shared)
   for (const [i, { nodeId, disk, folder, batches }] of copies.entries()) {
@@ -51,6 +54,11 @@ export function corruptEveryReplica(
   return true
 }
 
+/** Replicas remove finished jobs independently, so batches with the same base offset need not be copies. */
+function isCopyOf(batch: StoredBatch, other: StoredBatch | undefined): boolean {
+  return other?.bytes === batch.bytes && other.lastOffset === batch.lastOffset
+}
+
 /** Returns the locations of the batches in the offset range [`from`, `upTo`), keyed by base offset. */
 function locateBatches(disk: SimDisk, folder: string, from: number, upTo: number): Map<number, StoredBatch> {
   const batches = new Map<number, StoredBatch>()
@@ -60,7 +68,8 @@ function locateBatches(disk: SimDisk, folder: string, from: number, upTo: number
       const bytes = batchBytesOf(content, position)
       if (bytes < BATCH_HEADER_BYTES || position + bytes > content.length) break
       const offset = baseOffsetOf(content, position)
-      if (offset >= from && lastOffsetOf(content, position) < upTo) batches.set(offset, { path, position, bytes })
+      const lastOffset = lastOffsetOf(content, position)
+      if (offset >= from && lastOffset < upTo) batches.set(offset, { path, position, bytes, lastOffset })
       position += bytes
     }
   }
