@@ -907,6 +907,7 @@ const LAYERS: readonly Layer[] = [
         'core/cluster/membership',
         'core/broker',
         'core/health',
+        'edge/operations',
         'edge/config',
         'edge/host',
         'edge/wire',

@@ -4,8 +4,9 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe } from 'bun:test'
+import { createCoordinatorClients } from '../../src/edge/operations/index.ts'
 import { Broker, type BrokerSettings } from '../../src/core/broker/index.ts'
-import { NO_PUSH_SENDER } from '../../src/core/foundation/ports/index.ts'
+import { NO_PEER_NETWORK, NO_PUSH_SENDER, type PeerNetwork } from '../../src/core/foundation/ports/index.ts'
 import { type Config, resolveConfig } from '../../src/edge/config.ts'
 import {
   systemClock,
@@ -99,13 +100,16 @@ function startBroker(folder: string, settings: Partial<BrokerSettings> = {}): Pr
   })
 }
 
+/** Creates the WebSocket front end, and the coordinator clients that it shares with the HTTP API. */
 export function createPush(
   broker: Broker,
   gate: RequestAuthenticator,
-  options: Partial<PushServerOptions> = {},
-): PushServer {
-  return new PushServer({
+  { peers = NO_PEER_NETWORK, ...options }: Partial<PushServerOptions> & { peers?: PeerNetwork } = {},
+) {
+  const coordinators = createCoordinatorClients(broker, peers, options.clock ?? systemClock, fail)
+  const push = new PushServer({
     broker,
+    coordinators,
     gate,
     clock: systemClock,
     meter: new MetricsRegistry(),
@@ -117,6 +121,7 @@ export function createPush(
     heartbeatMs: 15_000,
     ...options,
   })
+  return Object.assign(push, { coordinators })
 }
 
 const fail = (error: unknown): never => {
@@ -127,7 +132,7 @@ const fail = (error: unknown): never => {
 export function createTestApp(
   broker: Broker,
   gate: RequestAuthenticator,
-  options: Partial<Parameters<typeof createHttpApp>[1]>,
+  options: Partial<Parameters<typeof createHttpApp>[1] & { push: ReturnType<typeof createPush> }>,
   uploadIdleMs = UPLOAD_IDLE_MS,
 ) {
   const { requestBytesMax, bodyMs, allowOrigins } = config('data')
@@ -137,6 +142,7 @@ export function createTestApp(
     new EventLog(new MetricsRegistry(), () => {}),
     config('data'),
   )
+  const push = options.push ?? createPush(broker, gate)
   const app = createHttpApp(broker, {
     clusterId: broker.identity.clusterId,
     nodeId: broker.identity.nodeId,
@@ -150,7 +156,8 @@ export function createTestApp(
     uploads: { requestBytesMax, bodyMs, bodyBytesPerS: 64 * 1024, uploadIdleMs },
     lingerMs: 200,
     heartbeatMs: 15_000,
-    push: options.push ?? createPush(broker, gate),
+    push,
+    coordinators: push.coordinators,
     counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
     meter: new MetricsRegistry(),
     events: quiet,
@@ -235,6 +242,7 @@ async function onPort(uploadIdleMs: number): Promise<RunningTarget> {
     gate,
     events,
     push,
+    coordinators: push.coordinators,
     limits: {},
     counts: new HttpRequestMetrics(metrics, new EventLoopMonitor(metrics)),
     meter: metrics,

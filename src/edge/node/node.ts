@@ -7,7 +7,14 @@
 import { Broker } from '../../core/broker/index.ts'
 import { hasFeature, isBrokerAwaitingReplacement, NEWEST_FEATURE_LEVEL } from '../../core/cluster/metadata/index.ts'
 import { isSegmentPath } from '../../core/storage/log/index.ts'
-import type { ArchiveStorage, Disk, EventLogger, Meter, PushSender } from '../../core/foundation/ports/index.ts'
+import {
+  type ArchiveStorage,
+  type Disk,
+  type EventLogger,
+  type Meter,
+  NO_PEER_NETWORK,
+  type PushSender,
+} from '../../core/foundation/ports/index.ts'
 import { JOURNAL_PATH, JournaledDisk } from '../../core/storage/volume/index.ts'
 import type { Config } from '../config.ts'
 import {
@@ -44,7 +51,8 @@ import {
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
 import type { KafkaListener } from '../frontends/kafka/index.ts'
 import { createNetworkPushSender } from '../outbound/index.ts'
-import { PushServer, type PushServerOptions } from '../frontends/subscriptions/index.ts'
+import { PushServer, type PushServerOptions, reportPushFailure } from '../frontends/subscriptions/index.ts'
+import { createCoordinatorClients } from '../operations/index.ts'
 import { type ClusterConnection, type ClusterConnectionHooks, connectToCluster } from './cluster-connection.ts'
 import {
   loadAdminKey,
@@ -232,6 +240,9 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)
   const budgets = memoryBudgetsFor(availableMemoryBytes(), config.requestBytesMax)
   const quotas = createQuotas(config, systemClock)
+  const coordinators = createCoordinatorClients(broker, link?.transport ?? NO_PEER_NETWORK, clock, (error) =>
+    reportPushFailure(events, error),
+  )
   const push = startPush(
     {
       broker,
@@ -242,7 +253,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
       clock,
       events,
       meter: metrics,
-      peers: link?.transport,
+      coordinators,
       bufferedBytesMax: budgets.pushBufferedBytesMax,
     },
     config,
@@ -260,7 +271,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   const searches = new WeightedSemaphore('searches', limits.SEARCHES_MAX)
   const monitor = startMonitoring(broker, metrics, log, config, () => ({
     requests: link?.requests.servedCount ?? 0,
-    calls: push.servedCallCount,
+    calls: coordinators.router.servedCount,
     searches: searches.used,
     pushConnections: { used: push.connectionCount, max: config.pushConnectionsMax },
   }))
@@ -274,6 +285,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     ...quotas,
     events,
     push,
+    coordinators,
     limits: {
       ...budgets,
       ...broker.budgets,
@@ -496,7 +508,16 @@ async function startBroker(
 function startPush(
   parts: Pick<
     PushServerOptions,
-    'broker' | 'gate' | 'quotas' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'peers' | 'bufferedBytesMax'
+    | 'broker'
+    | 'gate'
+    | 'quotas'
+    | 'audit'
+    | 'proxies'
+    | 'clock'
+    | 'events'
+    | 'meter'
+    | 'coordinators'
+    | 'bufferedBytesMax'
   >,
   config: Config,
 ): PushServer {

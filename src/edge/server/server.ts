@@ -32,7 +32,7 @@ import type { PeerRequestSender } from './forwarding/forwarded-request.ts'
 import type { Tracer } from './tracing/tracer.ts'
 import { version } from '../../../package.json'
 
-export interface HttpServerDeps extends AdmissionDeps, Pick<HttpAppOptions, 'searches'> {
+export interface HttpServerDeps extends AdmissionDeps, Pick<HttpAppOptions, 'searches' | 'coordinators'> {
   /** Request metrics, updated when a request reaches the broker and when it completes. */
   readonly counts: RequestMetricsRecorder
   readonly monitor: ProcessMonitor
@@ -97,6 +97,7 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
     lingerMs: LINGER_MS,
     heartbeatMs: HEARTBEAT_MS,
     push: deps.push,
+    coordinators: deps.coordinators,
     limits: deps.limits,
     counts: deps.counts,
     meter: deps.meter,

@@ -2,6 +2,8 @@
 // pings.
 
 import { afterAll, expect, test } from 'bun:test'
+import { NO_PEER_NETWORK } from '../../../src/core/foundation/ports/index.ts'
+import { createCoordinatorClients } from '../../../src/edge/operations/index.ts'
 import { Broker } from '../../../src/core/broker/index.ts'
 import { type AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { systemClock, bunCodec, FileSystemDisk, cryptoRandom } from '../../../src/edge/host/index.ts'
@@ -35,6 +37,7 @@ const anonymousCaller = gate.authenticate(undefined) as AuthenticatedCaller
 const push = new PushServer({
   broker,
   gate,
+  coordinators: createCoordinatorClients(broker, NO_PEER_NETWORK, systemClock, () => {}),
   clock: systemClock,
   meter,
   events: silentEvents,

@@ -1,6 +1,8 @@
 // Tests the group API while a transaction has pending offsets for the group.
 
 import { expect, test } from 'bun:test'
+import { NO_PEER_NETWORK } from '../../../../src/core/foundation/ports/index.ts'
+import { createCoordinatorClients } from '../../../../src/edge/operations/index.ts'
 import { RequestAuthenticator } from '../../../../src/edge/auth/index.ts'
 import { createHttpApp, HostOriginGuard, HostAllowlist, RequestLog } from '../../../../src/edge/server/index.ts'
 import type { ProcessMonitor } from '../../../../src/edge/http/index.ts'
@@ -21,6 +23,7 @@ function rigWithApp() {
     lingerMs: 0,
     heartbeatMs: 15_000,
     push: { useBodyMemory() {} } as unknown as PushServer,
+    coordinators: createCoordinatorClients(rig.broker, NO_PEER_NETWORK, rig.clock, () => {}),
     counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
     meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },
     events: { info() {}, warn() {}, error() {} },

@@ -7,7 +7,9 @@ import { Broker } from '../../../../src/core/broker/index.ts'
 import { Log } from '../../../../src/core/storage/log/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { AuthenticatedCaller, RequestAuthenticator } from '../../../../src/edge/auth/index.ts'
-import { PushServer } from '../../../../src/edge/frontends/subscriptions/index.ts'
+import { NO_PEER_NETWORK } from '../../../../src/core/foundation/ports/index.ts'
+import { createCoordinatorClients } from '../../../../src/edge/operations/index.ts'
+import { PushServer, reportPushFailure } from '../../../../src/edge/frontends/subscriptions/index.ts'
 import { ServerMessageSchema } from '../../../../src/edge/frontends/subscriptions/schemas/push-messages.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { SimDisk } from '../../../sim/disk.ts'
@@ -66,6 +68,9 @@ export class PushRig {
     this.push = new PushServer({
       broker: this.broker,
       gate: this.gate,
+      coordinators: createCoordinatorClients(this.broker, NO_PEER_NETWORK, this.clock, (error) =>
+        reportPushFailure(events, error),
+      ),
       clock: this.clock,
       meter: noopMeter,
       events,
