@@ -5,7 +5,12 @@ import { expect } from 'bun:test'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
-import { readMarkedDocSection, readDocExample, DOCUMENTATION_PAGES } from '../../support/doc-examples.ts'
+import {
+  DOCUMENTATION_PAGES,
+  readDocExample,
+  readDocExampleOutput,
+  readMarkedDocSection,
+} from '../../support/doc-examples.ts'
 import { runShellScript, ShellRun } from '../../support/shell.ts'
 import { testRequiring } from '../../support/requirements.ts'
 
@@ -14,7 +19,7 @@ const test = testRequiring('curl', 'jq', 'python3')
 const SHELL_EXAMPLE_PATTERN = /(?<!-->\n)```sh\n([^]*?)```(?:\n\n```(?:json|text)\n([^]*?)```)?/g
 
 const guides = [...DOCUMENTATION_PAGES].filter(([page]) =>
-  /^docs\/(start|guides)\/|^docs\/operations\/monitoring/.test(page),
+  /^docs\/(start|guides)\/|^docs\/(operations\/monitoring|reference\/record-counts)/.test(page),
 )
 const scripts = [['README.md', readMarkedDocSection('first-minute')], ...guides]
   .map(([page, text]) => [page, [...text.matchAll(SHELL_EXAMPLE_PATTERN)]] as const)
@@ -53,6 +58,16 @@ test.each(scripts)('the shell examples of %s print the documented output', (_, s
     }
   }),
 )
+
+test('the first worker of the queues guide fails its job once and then completes it', () =>
+  withBroker(async (broker, folder) => {
+    const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}`, NARU_SERVER: broker.url }
+    const [[, setup]] = DOCUMENTATION_PAGES.get('docs/guides/queues.md')!.matchAll(SHELL_EXAMPLE_PATTERN)
+    await runShellScript(setup, folder, environment)
+    const worker = new ShellRun(readDocExample('first-worker'), folder, environment)
+    await waitUntil(async () => (await broker.call('GET', '/v1/topics/mail/queues/send')).completed === 1)
+    expect((await worker.end()).out).toBe(readDocExampleOutput('first-worker'))
+  }))
 
 test('the shell consumer retries a record whose processing failed and skips none', () =>
   withBroker(async (broker, folder) => {
