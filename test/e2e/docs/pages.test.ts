@@ -6,6 +6,7 @@ import type { Browser } from 'playwright-core'
 import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
+import { findFreePort } from '../../support/free-port.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('chromium')
@@ -20,13 +21,14 @@ const site = Bun.serve({
   hostname: '127.0.0.1',
   port: 0,
   fetch: ({ url }) =>
-    new Response(exampleWithBrokerAddress(new URL(url).searchParams.get('page') ?? 'chat-page'), {
+    new Response(exampleWithBrokerAddress(new URL(url).searchParams.get('page') ?? 'news-page'), {
       headers: { 'content-type': 'text/html' },
     }),
 })
 
+const flags = ['--allow-origins', site.url.origin, '--port', String(findFreePort())]
+
 beforeAll(async () => {
-  const flags = ['--allow-origins', site.url.origin]
   ;[broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder, flags }), startChromium()])
 })
 
@@ -37,19 +39,26 @@ afterAll(async () => {
   data.remove()
 })
 
-test('the example chat page and the WebSocket example exchange messages when they are served from a different origin than the broker', async () => {
+test("the first page of the browser guide waits for its topic, gets the WebSocket example's record, and resumes after a proxy's 503", async () => {
   const page = await browser.newPage()
   await page.goto(site.url.href, { waitUntil: 'load' })
-  await page.waitForFunction('document.querySelector("form").onsubmit !== null')
+  await broker.call('POST', '/v1/topics/news/records', { value: '<b>hello</b>' })
+  await page.getByText('hello').waitFor()
   const joined = page.waitForEvent('console', (message) => message.text() === 'joined')
   await page.addScriptTag({ content: exampleWithBrokerAddress('socket-page') })
   await joined
-  const received = page.waitForEvent('console', (message) => message.text() === '<b>hello</b>')
-  await page.getByLabel('Message').fill('<b>hello</b>')
-  await page.getByText('Send').click()
-  await received
-  await page.locator('li').nth(1).waitFor()
-  expect(await page.locator('li').allTextContents()).toEqual(['joined', '<b>hello</b>'])
+  await page.getByText('joined').waitFor()
+
+  const headers = { 'access-control-allow-origin': site.url.origin }
+  await page.route(/records\/stream/, (route) => route.fulfill({ status: 503, headers, body: '<html>' }), { times: 1 })
+  const refused = page.waitForResponse((response) => response.status() === 503)
+  await broker.stop()
+  await refused
+  broker = await BrokerProcess.start({ data: data.folder, flags })
+  await broker.produce('news', [{ value: 'back' }])
+  await page.getByText('back').waitFor()
+  expect(await page.locator('li').allTextContents()).toEqual(['<b>hello</b>', 'joined', 'back'])
+  await page.close()
 })
 
 test('the order status page shows the current state and then follows changes and deletions', async () => {

@@ -1,4 +1,4 @@
-// Runs the chat example of the private feeds guide in a real browser, against a broker that requires API keys.
+// Runs the chat example of the manual in a real browser, against a broker that requires API keys.
 
 import { expect } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
@@ -16,7 +16,7 @@ import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
 
 const test = testRequiring('chromium', 'node')
 
-test('the chat example shows each user only the messages of their room, each with its authenticated author, retries a failed ticket request, and finds or reports a missing history', async () => {
+test('the chat example shows each user only the messages of their room, each with its authenticated author, retries a failed ticket request, sends from eight tabs, survives a restart, and finds or reports a missing history', async () => {
   await using cleanup = new AsyncDisposableStack()
   const { folder, remove } = createScratchFolder('private-chat')
   cleanup.defer(remove)
@@ -47,12 +47,14 @@ test('the chat example shows each user only the messages of their room, each wit
     ),
   )
 
+  // The tabs of one context share the browser's limit of six HTTP connections.
+  const context = await browser.newContext()
   const errors: Error[] = []
   const enter = async (user: string, room: string, text: string, failures: ((route: Route) => unknown)[] = []) => {
-    const page = await browser.newPage()
+    const page = await context.newPage()
     page.on('pageerror', (error) => errors.push(error))
     await page.route('**/ticket?*', (route) => (failures.length > 0 ? failures.shift()!(route) : route.continue()))
-    const streaming = page.waitForResponse(/records\/stream/)
+    const streaming = page.waitForEvent('websocket')
     await page.goto(`${site}/?user=${user}&room=${room}`)
     await streaming
     await page.waitForFunction('document.querySelector("form").onsubmit !== null')
@@ -71,12 +73,15 @@ test('the chat example shows each user only the messages of their room, each wit
   for (const messages of [ann, bob]) expect(await messages.allTextContents()).toEqual(['ann: <b>hello</b>', 'bob: hi'])
   expect(await eve.allTextContents()).toEqual(['eve: anyone?'])
 
+  for (let tab = 4; tab <= 8; tab++) await enter('eve', 'galley', `tab ${tab}`)
+  await eve.nth(5).waitFor()
+
   const produce = async (key: string, values: string[]): Promise<void> => {
     const headers = { authorization: `Bearer ${adminKey}`, 'content-type': 'application/json' }
     const body = JSON.stringify({ records: values.map((value) => ({ key, value })) })
     expect((await fetch(`${broker.url}/v1/topics/rooms/records`, { method: 'POST', headers, body })).ok).toBe(true)
   }
-  for (const messages of [ann, eve, bob]) await messages.page().close()
+  for (const tab of context.pages().slice(1)) await tab.close()
   await produce(
     'quiet',
     Array.from({ length: 60 }, (_, i) => `message ${i}`),
@@ -85,6 +90,9 @@ test('the chat example shows each user only the messages of their room, each wit
   for (let i = 0; i < 80; i++) await produce('busy', noise)
   await broker.stop()
   broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })
+  await produce('deck', ['back'])
+  await ann.nth(2).waitFor()
+  expect(await ann.allTextContents()).toEqual(['ann: <b>hello</b>', 'bob: hi', expect.stringMatching(/: back$/)])
   const page = await browser.newPage()
   const expectHistory = async (): Promise<void> => {
     await page.goto(`${site}/?user=ann&room=quiet`)
@@ -92,14 +100,13 @@ test('the chat example shows each user only the messages of their room, each wit
     expect([await page.locator('li').count(), await page.locator('p').textContent()]).toEqual([50, ''])
   }
   await expectHistory()
-  const truncate = (route: Route): Promise<void> =>
-    route.fulfill({
-      headers: { 'content-type': 'text/event-stream', 'access-control-allow-origin': site },
-      body: 'event: position\ndata: {"cursor":"","searchTruncated":true}\n\n',
-    })
-  await page.route(/records\/stream/, truncate, { times: 1 })
+  let truncations = 1
+  await page.routeWebSocket(/v1\/ws/, (socket) => {
+    if (truncations-- <= 0) return void socket.connectToServer()
+    socket.onMessage(() => socket.send('{"op":"subscribed","id":"room","cursor":"c","searchTruncated":true}'))
+  })
   await expectHistory()
-  await page.route(/records\/stream/, truncate)
+  truncations = Infinity
   await page.reload()
   await page.getByText('Older messages may be missing.').waitFor()
   expect(errors).toEqual([])
