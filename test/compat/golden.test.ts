@@ -31,6 +31,7 @@ import {
   expectLevel10Contents,
   expectLevel10WorkContinues,
 } from './golden/level-10-contents.ts'
+import { expectLevel11Contents, expectDelayedRecordWithId } from './golden/level-11-contents.ts'
 import { repetitions } from '../support/repetitions.ts'
 
 const HOUR_MS = 3_600_000
@@ -91,11 +92,15 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
       if (isRecent && !isRestored) await expectKafkaProducerState(brokers, manifest.level9)
     }
     if (release.featureLevel >= 10) {
-      await expectLevel10Contents(brokers)
+      await expectLevel10Contents(brokers, release.featureLevel)
       if (isRecent) await expectCancelledDelayedJob(brokers.at(-1)!)
       await expectLevel10WorkContinues(brokers.at(-1)!)
       if (size === 'one' && end === 'stopped' && !isRestored)
         await expectBackupHistory(brokers[0], join(folder, 'backup'))
+    }
+    if (release.featureLevel >= 11) {
+      await Promise.all(brokers.map(expectLevel11Contents))
+      if (isRecent) await expectDelayedRecordWithId(brokers.at(-1)!)
     }
   } finally {
     await Promise.all(brokers.map((broker) => broker.kill()))

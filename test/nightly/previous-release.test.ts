@@ -1,4 +1,4 @@
-// Runs the conformance and client tests of the latest release, with that release's client, against this build's
+// Runs the conformance and client tests of the latest release, with that release's clients, against this build's
 // executable. They show changes of behaviour that a snapshot of the public surface cannot.
 
 import { $ } from 'bun'
@@ -24,18 +24,28 @@ beforeAll(async () => {
 })
 afterAll(remove)
 
-test.each(['conformance', 'client'] as const)(`the %s tests of release ${LATEST.version} pass`, async (suite) => {
-  const command = ['bun', 'test', '--only-failures', `--timeout=${TEST_TIMEOUT_MS}`, '--parallel=3', `./test/${suite}`]
-  const { stderr } = await $`${command}`
-    .cwd(folder)
-    .env({ ...process.env, NARU_BINARY: binaryPath(), NARU_CLIENT: join(folder, 'dist/client') })
-    .nothrow()
-  const output = Bun.stripANSI(stderr.toString())
-  const failed = new Set(Array.from(output.matchAll(/^\(fail\) (.*?)(?: \[[\d.]+m?s\])?$/gm), ([, name]) => name))
-  const expected = Object.keys(EXPECTED_FAILURES[suite])
-  expect([...failed].sort()).toEqual(expected.sort())
-  // A file that cannot be loaded counts as a failure, but has no test name.
-  const countOf = (outcome: string) => Number(new RegExp(`^ *(\\d+) ${outcome}$`, 'm').exec(output)?.[1] ?? 0)
-  expect({ failures: countOf('fail'), errors: countOf('errors?') }).toEqual({ failures: expected.length, errors: 0 })
-  expect(countOf('pass')).toBeGreaterThan(0)
-})
+test.each(['conformance', 'client', 'client-python'] as const)(
+  `the %s tests of release ${LATEST.version} pass`,
+  async (suite) => {
+    const command = [
+      'bun',
+      'test',
+      '--only-failures',
+      `--timeout=${TEST_TIMEOUT_MS}`,
+      '--parallel=3',
+      `./test/${suite}`,
+    ]
+    const { stderr } = await $`${command}`
+      .cwd(folder)
+      .env({ ...process.env, NARU_BINARY: binaryPath(), NARU_CLIENT: join(folder, 'dist/client') })
+      .nothrow()
+    const output = Bun.stripANSI(stderr.toString())
+    const failed = new Set(Array.from(output.matchAll(/^\(fail\) (.*?)(?: \[[\d.]+m?s\])?$/gm), ([, name]) => name))
+    const expected = Object.keys(EXPECTED_FAILURES[suite])
+    expect([...failed].sort()).toEqual(expected.sort())
+    // A file that cannot be loaded counts as a failure, but has no test name.
+    const countOf = (outcome: string) => Number(new RegExp(`^ *(\\d+) ${outcome}$`, 'm').exec(output)?.[1] ?? 0)
+    expect({ failures: countOf('fail'), errors: countOf('errors?') }).toEqual({ failures: expected.length, errors: 0 })
+    expect(countOf('pass')).toBeGreaterThan(0)
+  },
+)

@@ -10,6 +10,7 @@ import { writeLevel7Contents } from './level-7-contents.ts'
 import { writeLevel8Contents } from './level-8-contents.ts'
 import { type Level9Manifest, writeLevel9Contents } from './level-9-contents.ts'
 import { writeLevel10Contents } from './level-10-contents.ts'
+import { writeLevel11Contents } from './level-11-contents.ts'
 import { expectEventually, readValues, type Records, WITHIN_MS } from './reading.ts'
 
 /** Values that the broker chose while the contents were written. */
@@ -71,6 +72,7 @@ export async function writeContents(brokers: BrokerProcess[], featureLevel: numb
   if (featureLevel >= 8) await writeLevel8Contents(broker)
   const level9 = featureLevel >= 9 ? await writeLevel9Contents(brokers) : undefined
   if (featureLevel >= 10) await writeLevel10Contents(brokers)
+  if (featureLevel >= 11) await writeLevel11Contents(broker)
 
   const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/orders/records?limit=1')
   for (const end of ['commit', 'abort', 'open']) {

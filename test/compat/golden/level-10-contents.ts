@@ -47,11 +47,12 @@ export async function writeLevel10Contents(brokers: BrokerProcess[]): Promise<vo
 }
 
 /** Checks the stored contents without changing them. */
-export async function expectLevel10Contents(brokers: BrokerProcess[]): Promise<void> {
+export async function expectLevel10Contents(brokers: BrokerProcess[], featureLevel: number): Promise<void> {
   for (const broker of brokers) {
     await expectEventually(() => readValues(broker, TABLE), ['commit', 'last'])
-    // The release has clamped the declared `max.message.bytes`.
-    const topic = { partitioner: 'murmur2', config: { recordBytesMax: { value: 2 ** 20 } } }
+    // Below level 11, the release has clamped the declared `max.message.bytes`.
+    const value = featureLevel >= 11 ? 5_000_000 : 2 ** 20
+    const topic = { partitioner: 'murmur2', config: { recordBytesMax: { value } } }
     await expectEventually(() => broker.call('GET', `/v1/topics/${TABLE}`), topic)
   }
   const { results } = await sendKafka(brokers, 'DescribeConfigs', {

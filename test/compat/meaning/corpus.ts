@@ -128,7 +128,7 @@ const READ_QUERIES = [
     'until=latest',
   ],
   ...['limit=1', 'limit=0', 'maxBytes=1', 'tags=a', 'tag=a&tag=b', 'key=k', 'preview=2', 'isolation=uncommitted'],
-  ...['format=record', 'format=value', 'partition=1', 'wait=0', 'cursor=x'],
+  ...['format=record', 'format=value', 'partition=1', 'wait=0', 'cursor=x', 'key=k&from=last:5'],
 ]
 const SEED = json('POST', RECORDS, {
   records: [
@@ -254,6 +254,11 @@ function* controlCases(): Iterable<Case> {
     const dryRun = { method: 'DELETE', path: `${path}?dryRun=true` }
     yield { name: `plan the deletion of ${path}`, steps: [SEED, json('PUT', QUEUE, {}), dryRun, receive] }
   }
+  const protect = json('PATCH', TOPIC, { config: { protected: 'on' } })
+  yield { name: 'delete a protected topic', steps: [SEED, protect, { method: 'DELETE', path: TOPIC }] }
+  const large = json('POST', RECORDS, { value: 'x'.repeat(2 ** 20) })
+  const raise = json('PATCH', TOPIC, { config: { recordBytesMax: 2 ** 21 } })
+  yield { name: 'raise the size limit of records', steps: [large, raise, large] }
   for (const config of [{ keep: 'both' }, { keep: 'unfinished' }, { compactionLagMs: 1_000 }, { kafkaProducers: 'on' }])
     yield { name: `configure ${JSON.stringify(config)}`, steps: [json('PATCH', TOPIC, { config })] }
   yield { name: 'set a partitioner', steps: [json('PATCH', TOPIC, { partitioner: 'murmur2' }), SEED] }
