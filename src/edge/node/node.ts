@@ -548,11 +548,12 @@ async function shutDown(
   connections.drain()
   const deadlineMs = performance.now() + config.drainMs
   const kafkaStopped = kafka?.stop(config.drainMs)
+  const socketsClosed = push.drain(config.drainMs)
   const close = async (): Promise<void> => {
-    await kafkaStopped
+    await Promise.all([kafkaStopped, socketsClosed])
     await link?.requests.drain(deadlineMs)
     await broker.close()
     link?.transport.close()
   }
-  await Promise.all([push.drain(config.drainMs), server.stop(config.drainMs, close)])
+  await server.stop(config.drainMs, close)
 }

@@ -216,6 +216,13 @@ export function queueSocketMessageSchemas<Id extends z.ZodType<string>>(id: Id) 
         .max(limits.QUEUE_LEASE_MS_MAX)
         .optional()
         .describe('Lease duration in milliseconds. Defaults to `leaseMs` of the queue.'),
+      keepLeases: z
+        .boolean()
+        .optional()
+        .describe(
+          'If true, delivered records stay leased when the connection ends, as over HTTP. Settle them on the next ' +
+            'connection or over HTTP. By default, they return to the queue at once.',
+        ),
     }),
     ack: z.strictObject({ op: z.literal('ack'), ...settling, ...QueueAckRequestSchema.shape }),
     nack: z.strictObject({ op: z.literal('nack'), ...settling, ...QueueNackRequestSchema.shape }),

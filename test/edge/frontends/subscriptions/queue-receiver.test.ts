@@ -123,3 +123,65 @@ test('a socket buffers one large job at a time, and the wait costs the next job 
     rig.pass(100)
     expect(deliveredTo(socket).map(({ attempt }) => attempt)).toEqual([1, 1])
   }))
+
+/** Starts a worker that has the first of two jobs of one key. */
+function startOrderedJob(options: object = {}) {
+  const rig = createRigWithQueue({ order: 'key', leaseMs: 300_000, backoffMs: [0] })
+  const socket = rig.connect()
+  socket.ask({ op: 'produce', id: 'p', topic: 'jobs', records: ['a', 'b'].map((value) => ({ key: 'k', value })) })
+  socket.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', credit: 2, ...options })
+  rig.settle()
+  const countJobs = () => {
+    const described = rig.clock.run(rig.broker.queues.describe({ topic: 'jobs', queue: 'q' }))
+    return 'places' in described && described.places[0].held
+  }
+  return { rig, socket, countJobs, receipts: deliveredTo(socket).map(({ receipt }) => receipt) }
+}
+
+test('a stopping broker sends no more jobs, and sends drain once the running job is settled', () => {
+  const { rig, socket, countJobs, receipts } = startOrderedJob()
+  rig.broker.stopTakingWork()
+  const drained = rig.push.drain(10_000)
+  rig.pass(6_000)
+  socket.ask({ op: 'extend', id: 'e', sub: 'r', receipts, leaseMs: 300_000 })
+  socket.ask({ op: 'produce', id: 'result', topic: 'jobs', records: [{ key: 'other', value: 'c' }] })
+  expect([socket.of('drain'), socket.of('error'), socket.last('produced')?.['id']]).toEqual([[], [], 'result'])
+  expect(socket.ask({ op: 'ack', id: 'a', sub: 'r', receipts }).map(({ op }) => op)).toEqual(['ok', 'drain'])
+  rig.clock.run(drained)
+  expect([socket.closed?.code, formatDeliveries(socket)]).toEqual([1012, 'a#1'])
+  expect(countJobs()).toMatchObject({ leased: 0 })
+})
+
+test('a stopping broker does not wait for a job whose lease has expired', () => {
+  const { rig, socket } = startOrderedJob({ leaseMs: 1_000 })
+  void rig.push.drain(10_000)
+  rig.pass(1_100)
+  expect(socket.closed?.code).toBe(1012)
+})
+
+const SOCKET_ENDS = {
+  'a job outlasts the drain': (rig: PushRig) => rig.clock.run(rig.push.drain(1_000)),
+  'the connection is lost': (_: PushRig, socket: FakeSocket) => socket.hangUp(),
+}
+
+for (const [event, end] of Object.entries(SOCKET_ENDS)) {
+  test.each([false, true])(`if ${event}, it stays leased only with keepLeases (%p)`, (keepLeases) => {
+    const { rig, socket, countJobs } = startOrderedJob({ keepLeases })
+    end(rig, socket)
+    rig.pass(60_000)
+    expect(countJobs()).toMatchObject({ leased: keepLeases ? 1 : 0 })
+    expect(socket.of('drain')).toHaveLength(event.includes('drain') ? 1 : 0)
+  })
+}
+
+test('with keepLeases, the next connection settles a job, and an unsubscribe still releases one', () => {
+  const { rig, socket, countJobs, receipts } = startOrderedJob({ keepLeases: true })
+  socket.hangUp()
+  const next = rig.connect()
+  next.ask({ op: 'receive', id: 'r', topic: 'jobs', queue: 'q', keepLeases: true })
+  next.ask({ op: 'ack', id: 'a', sub: 'r', receipts })
+  rig.settle()
+  expect([next.of('error'), formatDeliveries(next)]).toEqual([[], 'b#1'])
+  next.ask({ op: 'unsubscribe', id: 'u', sub: 'r' })
+  expect(countJobs()).toMatchObject({ leased: 0, ready: 1 })
+})

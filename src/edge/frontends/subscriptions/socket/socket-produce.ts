@@ -171,6 +171,7 @@ function toProduceRequest(
     acks,
     timeoutMs: null,
     streaming: false,
+    isServedWhileClosing: true,
     expectOffset: null,
     producer: null,
     idempotency: key,

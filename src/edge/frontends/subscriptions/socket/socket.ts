@@ -72,6 +72,9 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   #inFlightBytes = 0
   #inFlightCount = 0
   #isPaused = false
+  /** When a stopping broker closes the socket at the latest. Null unless the broker is stopping. */
+  #closesAtMs: number | null = null
+  /** True once the client has been sent `drain`. Its later operations are rejected. */
   #isDraining = false
   #isClosed = false
   /**
@@ -175,22 +178,40 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#sendQueue.clear()
     this.#context.slow.delete(this)
     for (const subscription of this.#subscriptions.values())
-      void this.#closeSubscription(subscription, !this.#isDraining)
+      void this.#closeSubscription(subscription, !this.#isStopping)
     this.#subscriptions.clear()
   }
 
-  /**
-   * Notifies the client that the broker is stopping, and closes the socket once all in-flight operations have
-   * responses.
-   */
+  /** Sends no more records, and closes the socket once its jobs are settled and its operations have responses. */
   drain(afterMs: number): void {
-    this.#isDraining = true
-    this.#send(encodeDrainMessage(afterMs))
+    this.#closesAtMs = this.#context.monotonicMs() + afterMs
+    for (const receiver of this.#receivers) receiver.stopReceiving()
+    this.continueDrain(afterMs)
+  }
+
+  /** Takes the next step of a drain if it is due. Call it regularly, because a lease can expire without an event. */
+  continueDrain(leftMs?: number): void {
+    if (this.#closesAtMs === null || (!this.#isDraining && this.#receivers.some(({ hasJobs }) => hasJobs))) return
+    this.#announceDrain(leftMs ?? Math.max(0, Math.round(this.#closesAtMs - this.#context.monotonicMs())))
     if (this.#inFlightCount === 0) this.closeForRestart()
+  }
+
+  #announceDrain(afterMs: number): void {
+    if (!this.#isDraining) this.#send(encodeDrainMessage(afterMs))
+    this.#isDraining = true
+  }
+
+  get #isStopping(): boolean {
+    return this.#closesAtMs !== null
+  }
+
+  get #receivers(): PushQueueReceiver[] {
+    return [...this.#subscriptions.values()].filter((subscription) => subscription instanceof PushQueueReceiver)
   }
 
   /** Closes the socket with code 1012, which makes clients reconnect immediately. */
   closeForRestart(): void {
+    if (this.#isStopping) this.#announceDrain(0)
     this.#close(PushCloseCode.restart, 'the broker is restarting')
   }
 
@@ -212,7 +233,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   // --- Subscription output ---
 
   get isWritable(): boolean {
-    return !this.#sendQueue.isStalled && !this.#isClosed && !this.#isDraining && !this.#auth.isThrottled
+    return !this.#sendQueue.isStalled && !this.#isClosed && !this.#isStopping && !this.#auth.isThrottled
   }
 
   /**
@@ -469,6 +490,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     const subscription = this.#subscriptions.get(op.sub)
     if (subscription === undefined) return this.#respond(op, unknownSubscriptionError(op.sub))
     this.#subscriptions.delete(op.sub)
+    if (subscription instanceof PushQueueReceiver) subscription.releaseJobs()
     await this.#closeSubscription(subscription)
     this.#respond(op, encodeReplyMessage('ok', op.id))
   }
@@ -478,7 +500,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#context.pulse.delete(subscription)
     subscription.close(isLost)
     // During a broker shutdown, members keep their partitions so that their clients can resume after the restart.
-    if (!(subscription instanceof PushGroupMember) || !this.#context.members.delete(subscription) || this.#isDraining)
+    if (!(subscription instanceof PushGroupMember) || !this.#context.members.delete(subscription) || this.#isStopping)
       return
     await subscription.leave().catch((error: unknown) => this.#context.onFailure(error))
   }
@@ -509,7 +531,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#inFlightCount--
     this.#inFlightBytes -= bytes
     this.#updateBackpressure()
-    if (this.#isDraining && this.#inFlightCount === 0) this.closeForRestart()
+    this.continueDrain()
   }
 
   /**
