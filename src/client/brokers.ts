@@ -51,6 +51,14 @@ export interface RequestOptions {
  */
 export type ApiKeySource = string | (() => string | Promise<string>)
 
+/** The CLI's source of a key. It returns the same key until `renew` has found another. */
+type RenewableKey = (() => string) & { readonly renew: () => boolean }
+
+/** Call it after a broker has refused the key. Returns true if the next request may present another. */
+export function renewKey(key: ApiKeySource | RenewableKey | undefined): boolean {
+  return typeof key === 'function' && (!('renew' in key) || key.renew())
+}
+
 /**
  * Tracks the current broker of one producer or consumer. Each has its own instance, because each follows its own leader
  * hints.
@@ -208,9 +216,9 @@ export class BrokerSelector {
     return key === null ? [] : [`bearer.${btoa(key).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`]
   }
 
-  /** Whether the credential comes from a function, so that a new connection may present a new one. */
-  get canRenewKey(): boolean {
-    return typeof this.#key === 'function' || this.#tickets?.canRenew === true
+  /** Call it after a broker has refused the credential. Returns true if the next request may present another. */
+  renewCredential(): boolean {
+    return renewKey(this.#key) || this.#tickets?.canRenew === true
   }
 
   async #addAuthorization(request: Request): Promise<Request> {

@@ -536,7 +536,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     if (CREDENTIAL_CODES.has(error.code)) {
       this.#tickets?.discard()
       // The next credential may be valid, unless this one has just been obtained.
-      const mayRenew = this.#context.brokers.canRenewKey && this.#hasConnectedWithCredential
+      const mayRenew = this.#hasConnectedWithCredential && this.#context.brokers.renewCredential()
       this.#hasConnectedWithCredential = false
       return mayRenew
     }

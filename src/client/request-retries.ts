@@ -29,6 +29,7 @@ export async function requestWithRetries<Data>(
   const { stopping, deadlineMs = Infinity, isIdempotent = true, isUpload = false, owner } = policy
   const backoff = new Backoff()
   let isUncertain = false
+  let hasRenewed = false
   let error: NaruError | undefined
   for (let attempts = 1; !stopping.aborted; attempts++) {
     const leftMs = Math.max(deadlineMs - Date.now(), isUpload ? UPLOAD_TIMEOUT_MS_MIN : 1)
@@ -50,6 +51,10 @@ export async function requestWithRetries<Data>(
         : response.error
     isUncertain ||= outcome !== 'none'
     if (stopping.aborted) break
+    if (problem?.status === 401 && outcome === 'none' && !hasRenewed && brokers.renewCredential()) {
+      hasRenewed = true
+      continue
+    }
     const waitMs = backoff.next(response.retryAfterMs)
     if (!error.retryable || (isUncertain && !isIdempotent)) throw error
     if (policy.shouldGiveUp?.(error, attempts) === true || Date.now() + waitMs >= deadlineMs) throw error

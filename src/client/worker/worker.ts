@@ -13,6 +13,7 @@
 // worker can run it. The busy worker then drains: it starts no other job until the isolated job has left the queue, or
 // until it is idle and runs that job itself.
 
+import { renewKey } from '../brokers.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { TIMER_MS_MAX } from '../option-rules.ts'
 import { StopController } from '../stop.ts'
@@ -223,7 +224,7 @@ export class Worker<T = unknown> {
     const received = await queue.session.receive(this.#receiveLimit, POLL_WAIT_MS)
     const isUnauthenticated = typeof received !== 'number' && received.error.problem?.status === 401
     // A rotation ends the poll of the old secret. A `key` function may return the new one a moment later.
-    const mayRenewKey = isUnauthenticated && !queue.wasUnauthenticated && typeof this.#options.key === 'function'
+    const mayRenewKey = isUnauthenticated && !queue.wasUnauthenticated && renewKey(this.#options.key)
     queue.wasUnauthenticated = isUnauthenticated
     if (typeof received === 'number') queue.backoff.reset()
     else if (mayRenewKey) await sleep(KEY_RENEWAL_WAIT_MS, this.#closing)

@@ -5,8 +5,8 @@
 // none is ready, each request goes to one that responds. A request without a response is never repeated, because it
 // may have been applied.
 
-import { readSecretFile } from '../host/index.ts'
 import { explainTlsError } from './certificate-error.ts'
+import { openKeyFile, type RenewableKey } from './key-file.ts'
 import { CommandError, EXIT_CODES, UsageError } from './output.ts'
 import { type ConnectionProfile, loadActiveProfile } from './profile.ts'
 
@@ -71,8 +71,8 @@ export interface ApiClientOptions {
 export class ApiClient {
   /** Base URLs of the brokers, without a trailing slash. */
   readonly bases: readonly string[]
-  /** The API key, or undefined if none is configured. */
-  readonly key: string | undefined
+  /** Returns the API key. Undefined if none is configured. */
+  readonly keySource: RenewableKey | undefined
   readonly #keyFile: string
   readonly #timeoutMs: number | undefined
   readonly #protocol: { protocol: 'http2' } | null
@@ -94,7 +94,7 @@ export class ApiClient {
     // The profile could not be loaded, so the intended cluster is unknown.
     if (profile instanceof CommandError && server === DEFAULT_SERVER_URL) throw profile
     this.#keyFile = keyFile ?? ''
-    this.key = this.#keyFile === '' ? undefined : readKeyFile(this.#keyFile)
+    this.keySource = this.#keyFile === '' ? undefined : openKeyFile(this.#keyFile)
     this.bases = server.split(',').map(parseBaseUrl)
     for (const base of this.bases) bypassProxyForLoopback(base)
     if (http2 && !this.bases.every(usesTls)) throw new UsageError('--http2 requires an https:// broker URL')
@@ -110,7 +110,7 @@ export class ApiClient {
    * new client would send it unencrypted.
    */
   forBroker(server: string, timeoutMs: number): ApiClient {
-    if (this.key !== undefined && usesTls(this.base) && !usesTls(server)) {
+    if (this.keySource !== undefined && usesTls(this.base) && !usesTls(server)) {
       throw new CommandError(`refusing to send the API key to ${server}, which does not use TLS`)
     }
     return new ApiClient({ server, keyFile: this.#keyFile, timeout: this.#timeoutMs ?? timeoutMs })
@@ -147,9 +147,12 @@ export class ApiClient {
   async send(path: string, init: RequestInit): Promise<Response> {
     const deadlineMs = performance.now() + (init.body instanceof ReadableStream ? 0 : this.#loadingWaitMs)
     for (; ; await Bun.sleep(LOADING_RETRY_INTERVAL_MS)) {
+      const sentKey = this.keySource?.()
       const response = await this.#sendOnce(path, init)
       if (response.ok) return response
       const error = await parseErrorResponse(response)
+      const hasNewKey = response.status === 401 && this.keySource?.renew() === true && this.keySource() !== sentKey
+      if (hasNewKey && error.outcome === 'none' && !(init.body instanceof ReadableStream)) continue
       if (error.code !== 'loading' || error.outcome !== 'none' || performance.now() >= deadlineMs) throw error
       this.#chosen = null
     }
@@ -188,9 +191,9 @@ export class ApiClient {
   }
 
   #withAuthorization(init: RequestInit): RequestInit {
-    if (this.key === undefined) return init
+    if (this.keySource === undefined) return init
     const headers = new Headers(init.headers)
-    headers.set('authorization', `Bearer ${this.key}`)
+    headers.set('authorization', `Bearer ${this.keySource()}`)
     return { ...init, headers }
   }
 }
@@ -243,15 +246,6 @@ function chooseBroker(bases: readonly string[], given: AbortSignal | null): Prom
 /** Returns the selected profile, but only if `server` is that profile's broker. */
 export function profileOf(server: string | undefined): ConnectionProfile | null {
   return profile instanceof CommandError || server !== profile?.server ? null : profile
-}
-
-function readKeyFile(path: string): string {
-  const read = readSecretFile(path)
-  if (read.kind === 'unusable') throw new CommandError(`cannot use the key file: ${read.why}`)
-  // A header value cannot contain other characters. Reject them here, because the error from the HTTP client would look
-  // like a connection failure.
-  if (!/^[!-~]+$/.test(read.text)) throw new CommandError(`cannot use the key file: ${path} must contain only the key`)
-  return read.text
 }
 
 const LOOPBACK = /^(localhost|.*\.localhost|127(\.[0-9]+){3}|\[::1\])$/

@@ -129,7 +129,7 @@ async function work(topic: string, argv: string[], options: WorkOptions): Promis
   }
   const worker = new Worker({
     brokers: remote.bases,
-    key: remote.key,
+    key: remote.keySource,
     queues,
     name: options.name,
     concurrency: options.concurrency,

@@ -257,7 +257,11 @@ class ConsumingMember {
    * error.
    */
   async #waitOrThrow(error: unknown): Promise<null> {
-    const isFinal = error instanceof BrokerResponseError && !error.isRetryable
+    // The end of a secret also ends a forwarded poll, whose outcome is then unknown. A poll is safe to repeat.
+    const isFinal =
+      error instanceof BrokerResponseError &&
+      !error.isRetryable &&
+      !(error.code.startsWith('token-') && this.#remote.keySource?.renew() === true)
     if (!this.#options.follow || isFinal) throw error
     if (!this.#isBrokerUnavailable) process.stderr.write('naru: the broker is unavailable; retrying\n')
     this.#isBrokerUnavailable = true

@@ -42,7 +42,7 @@ export async function followTopic(topic: string, remote: ApiClient, options: Fol
   let isWaiting = false
   const consumer: Consumer = createConsumer({
     brokers: remote.bases,
-    ...(remote.key && { key: remote.key }),
+    ...(remote.keySource && { key: remote.keySource }),
     topics: topic,
     from,
     parse: (json) => new JsonText(json),
