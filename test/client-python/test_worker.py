@@ -8,10 +8,12 @@ import time
 
 import pytest
 from naru_client import (
+    Admin,
     AsyncProducer,
     AsyncWorker,
     JobResult,
     KeyStore,
+    NaruError,
     NonRetryableError,
     PostponeError,
     RetryAfterError,
@@ -407,3 +409,32 @@ def test_a_job_that_waits_for_a_slot_does_not_start_after_stop(stage):
     started = []
     stage.work(lambda job: started.append(job.value), on_completed=lambda *_: 1 / 0).done.exception(WAIT_S)
     assert (started, stage.counts("completed", "failed", "leased")) == ([0], [1, 0, 0])
+
+
+@pytest.mark.parametrize("lease_ms", [3_000, 300_000])
+def test_a_job_that_outlasts_the_overlap_of_a_rotation_fails_no_newer_job(stage, lease_ms):
+    stage.create_queue(1, attemptsMax=1)
+    secrets, jobs, finish = [stage.create_key("work")], {}, asyncio.Event()
+
+    async def handle(job):
+        jobs[job.value] = job, asyncio.get_running_loop()
+        await finish.wait()
+
+    def has_old_secret_ended():
+        try:
+            Admin(key=secrets[0]["key"]).request("GET", "/v1/whoami")
+        except NaruError:
+            return True
+        return False
+
+    ann = stage.work(handle, AsyncWorker, key=lambda: secrets[-1]["key"], concurrency=3, lease_ms=lease_ms)
+    until(lambda: len(jobs) == 1)
+    secrets.append(stage.admin.request("POST", f"/v1/keys/{secrets[0]['id']}/rotate", {"overlapMs": 1_000}))
+    stage.produce([1, 2])
+    until(lambda: len(jobs) == 3)
+    until(has_old_secret_ended)
+    if lease_ms == 3_000:
+        until(lambda: stage.counts("dead") == [1])
+    jobs[0][1].call_soon_threadsafe(finish.set)
+    until(lambda: len(ann.values + ann.failures) == 3)
+    assert sorted(ann.values) == [1, 2]

@@ -51,6 +51,10 @@ class Lease:
     def expire_after(self, seconds: float) -> asyncio.TimerHandle:
         return asyncio.get_running_loop().call_later(seconds, self.signal._abort, "lease-lost")
 
+    def is_foreign_in(self, error: NaruError) -> bool:
+        """Whether the broker rejected a whole request because this receipt belongs to a secret that has ended."""
+        return self.receipt in error.problem.get("foreign", ())
+
     def find_loss(self, response: dict[str, Any]) -> JobAbortedError | None:
         if self.receipt not in response.get("lost", ()):
             return None
@@ -172,8 +176,13 @@ class QueueSession:
         body = {"receipts": [lease.receipt for lease in leases], "leaseMs": self._lease_ms}
         try:
             response = await self._post("extend", body, timeout_s=lease_s)
-        except NaruError:
-            return  # Each lease is lost when its own timer expires.
+        except NaruError as error:
+            own = [lease for lease in leases if not lease.is_foreign_in(error)]
+            for lease in self.leases.intersection(leases).difference(own):
+                lease.signal._abort("lease-lost")
+            if 0 < len(own) < len(leases):
+                await self._extend(own)
+            return  # Any other lease is lost when its own timer expires.
         for lease in self.leases.intersection(leases):
             if loss := lease.find_loss(response):
                 lease.signal._abort(loss.reason)
@@ -212,7 +221,13 @@ class QueueSession:
             response = await self._post("ack", _encode_acks(acks))
         except NaruError as error:
             has_results = any(ack.result for ack in acks)
-            if has_results and error.code == "queue-differs":  # The queue no longer stores results.
+            own = [ack for ack in acks if not ack.lease.is_foreign_in(error)]
+            if 0 < len(own) < len(acks):
+                for ack in acks:
+                    if ack.lease.is_foreign_in(error):
+                        self._finish(ack, error)
+                await self._send_acks(own)
+            elif has_results and error.code == "queue-differs":  # The queue no longer stores results.
                 await self._send_acks([_Ack(ack.lease, None, ack.failure) for ack in acks])
             elif not (has_results and is_content_rejected(error)):
                 for ack in acks:
@@ -249,6 +264,9 @@ class QueueSession:
     async def release(self, leases: list[Lease]) -> None:
         """Returns jobs without counting an attempt. For a cancelled job, it lets the next job of the key start."""
         if leases and (error := await self._settle("release", leases, {})):
+            own = [lease for lease in leases if not lease.is_foreign_in(error)]
+            if len(own) < len(leases):
+                await self.release(own)
             warn(error.code, f"Jobs could not be released, so their leases will expire. {error}")
 
     async def _settle(self, operation: str, leases: list[Lease], fields: dict[str, Any]) -> NaruError | None:

@@ -84,6 +84,23 @@ export class QueueApiClient {
     }
   }
 
+  /** Extends leases. Those that this key can no longer settle count as lost, and do not affect the others. */
+  async extend(
+    receipts: readonly string[],
+    leaseMs: number,
+    shouldGiveUp: () => boolean,
+  ): Promise<Pick<Received, 'lost' | 'cancelled'>> {
+    try {
+      return await this.settle('extend', { receipts: [...receipts], leaseMs }, shouldGiveUp)
+    } catch (error) {
+      const foreign = foreignReceiptsOf(error)
+      const own = receipts.filter((receipt) => !foreign.has(receipt))
+      if (own.length === receipts.length) throw error
+      const settled = own.length === 0 ? {} : await this.extend(own, leaseMs, shouldGiveUp)
+      return { ...settled, lost: [...foreign, ...(settled.lost ?? [])] }
+    }
+  }
+
   #reportWarnings({ warnings = [] }: Settled): void {
     for (const message of warnings) {
       if (this.#reportedWarnings.has(message)) continue
@@ -109,6 +126,12 @@ export class QueueApiClient {
       return result
     }
   }
+}
+
+/** Returns the receipts that made the broker reject a whole request, because they belong to a secret that has ended. */
+export function foreignReceiptsOf(error: unknown): ReadonlySet<string> {
+  const foreign = error instanceof NaruError ? error.problem?.['foreign'] : undefined
+  return new Set(Array.isArray(foreign) ? (foreign as string[]) : [])
 }
 
 /** A string is already JSON. */

@@ -14,7 +14,7 @@ import { PostponeError, RetryAfterError } from './job-errors.ts'
 import { buildAckBody, type EncodedResult, RESULT_BYTES_MAX, unstorableResultError } from './job-result.ts'
 import { WorkerLease } from './lease.ts'
 import type { CommonWorkerOptions, Job, QueueAddress } from './options.ts'
-import { QueueApiClient } from './queue-api-client.ts'
+import { foreignReceiptsOf, QueueApiClient } from './queue-api-client.ts'
 
 /** The longest delay that brokers of every version accept. */
 const LEGACY_DELAY_MS_MAX = 86_400_000
@@ -255,7 +255,10 @@ export class QueueSession {
         if (delivery !== null) this.#deliver(delivery, acks.length, leaseMs)
       } catch (error) {
         if (typeof body === 'string' && (await this.#handleRejectedResults(acks, error))) continue
-        for (const { leased, resolve } of acks) {
+        const foreign = foreignReceiptsOf(error)
+        const failed = acks.filter(({ leased }) => foreign.size === 0 || foreign.has(leased.lease.receipt))
+        if (foreign.size > 0) this.#acks.unshift(...acks.filter(({ leased }) => !foreign.has(leased.lease.receipt)))
+        for (const { leased, resolve } of failed) {
           this.#forget(leased)
           resolve(error)
         }
@@ -318,8 +321,8 @@ export class QueueSession {
     const all = [...this.#leases]
     for (let at = 0; at < all.length; at += limits.QUEUE_RECORDS_MAX) {
       const leases = all.slice(at, at + limits.QUEUE_RECORDS_MAX)
-      const body = { receipts: leases.map(({ receipt }) => receipt), leaseMs }
-      const settled = await this.#calls.settle('extend', body, () => Date.now() >= untilMs).catch(() => null)
+      const receipts = leases.map(({ receipt }) => receipt)
+      const settled = await this.#calls.extend(receipts, leaseMs, () => Date.now() >= untilMs).catch(() => null)
       // No broker responded to the lease extension. Each lease will be marked as lost when its local timer expires.
       if (settled === null) return
       for (const lease of leases) {

@@ -163,3 +163,94 @@ test('a worker with a key function survives a rotation without an overlap, and s
   await callWith(admin, 'DELETE', `/keys/${id}`)
   expect(await ended).toMatchObject({ code: 'token-invalid' })
 })
+
+/** Creates a topic with the queue `q`, and a worker's key in a file. */
+async function setUpRotation(topic: string) {
+  await callWith(admin, 'PUT', `/topics/${topic}`, {})
+  await callWith(admin, 'PUT', `/topics/${topic}/queues/q`, { attemptsMax: 1 })
+  const { id, key } = await createWorkerKey(topic)
+  const keyFile = join(folder, `${topic}.key`)
+  writeFileSync(keyFile, key, { mode: 0o600 })
+  return {
+    id,
+    keyFile,
+    send: (...values: string[]) =>
+      callWith(
+        admin,
+        'POST',
+        `/topics/${topic}/records`,
+        values.map((value) => ({ value })),
+      ),
+    async rotate(overlapMs: number): Promise<void> {
+      writeFileSync(keyFile, (await callWith(admin, 'POST', `/keys/${id}/rotate`, { overlapMs })).key)
+    },
+    whenOldSecretEnds: () => waitUntil(async () => (await statusWith(key)) === 401),
+  }
+}
+
+test.each([
+  ['extension', 3_000],
+  ['acknowledgement', 300_000],
+])('a job that outlasts the overlap fails no newer job of its %s', async (request, leaseMs) => {
+  const { keyFile, send, rotate, whenOldSecretEnds } = await setUpRotation(request)
+  const finish = Promise.withResolvers<void>()
+  const signals = new Map<unknown, AbortSignal>()
+  const outcomes: Record<string, string> = {}
+  await using worker = new Worker({
+    brokers: broker.url,
+    key: () => readFileSync(keyFile, 'utf8'),
+    topic: request,
+    queue: 'q',
+    concurrency: 3,
+    leaseMs,
+    onCompleted: (_, { value }) => void (outcomes[value as string] = 'completed'),
+    onFailed: (_, { value }) => void (outcomes[value as string] = 'failed'),
+  })
+  void worker.run(async ({ value }, signal) => {
+    signals.set(value, signal)
+    await finish.promise
+    signal.throwIfAborted()
+  })
+  await send('old')
+  await waitUntil(() => signals.size === 1)
+  await rotate(1_000)
+  await send('a', 'b')
+  await waitUntil(() => signals.size === 3)
+  await whenOldSecretEnds()
+  if (request === 'extension') await waitUntil(() => signals.get('old')!.aborted)
+  finish.resolve()
+  await waitUntil(() => Object.keys(outcomes).length === 3)
+  expect(outcomes).toEqual({ old: 'failed', a: 'completed', b: 'completed' })
+})
+
+test.each([
+  ['work', ['work', 'work', '--queue', 'q', '--', 'cat']],
+  ['follow', ['consume', 'follow', '--follow']],
+  ['member', ['consume', 'member', '--follow', '--group', 'q']],
+])('the command that runs as %s reads its key file again, and exits once the key is revoked', async (topic, args) => {
+  const { id, keyFile, send, rotate, whenOldSecretEnds } = await setUpRotation(topic)
+  const grants = [
+    { actions: ['read'], topics: [topic] },
+    { actions: ['consume'], groups: ['q'] },
+  ]
+  await callWith(admin, 'PATCH', `/keys/${id}`, { grants })
+  const outputFile = join(folder, `${topic}.out`)
+  await using child = Bun.spawn(
+    [binaryPath(), args[0], '--server', broker.url, '--key-file', keyFile, ...args.slice(1)],
+    {
+      stdout: Bun.file(outputFile),
+      stderr: 'ignore',
+    },
+  )
+  const whenPrinted = (text: string) =>
+    waitUntil(() => child.exitCode !== null || readFileSync(outputFile, 'utf8').includes(text))
+  await send('before')
+  await whenPrinted('before')
+  await rotate(500)
+  await whenOldSecretEnds()
+  await send('after')
+  await whenPrinted('after')
+  expect(child.exitCode).toBeNull()
+  await callWith(admin, 'DELETE', `/keys/${id}`)
+  expect(await child.exited).not.toBe(0)
+})

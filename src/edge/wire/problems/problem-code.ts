@@ -63,7 +63,9 @@ export const problemCodes = {
     status: 403,
     title: 'Permission denied',
     retryable: false,
-    explanation: 'The credentials are valid but do not permit this action on this resource.',
+    explanation:
+      'The credentials are valid but do not permit this action on this resource. If a request has receipts that ' +
+      'were issued to another principal, or under a secret that has ended, the `foreign` field lists them.',
     remedy: 'Use credentials with the required grant. `GET /v1/whoami` lists your grants.',
   },
   'forbidden-host': {

@@ -27,11 +27,12 @@ export function formatReceipt({ partition, offset, lease }: DeliveryReceipt): st
   return `${partition}.${offset}.${lease}`
 }
 
-/** Parses receipts and verifies that they were issued to `holder`. */
+/** Parses receipts and verifies that they were issued to `holder`. If some were not, the error lists them in `foreign`. */
 export function parseReceipts(texts: readonly string[], holder: ResourceOwner): DeliveryReceipt[] | Problem {
   const receipts: DeliveryReceipt[] = []
+  const foreign: string[] = []
   // Most receipts differ from the previous one only in their offset, so their lease is parsed and verified only once.
-  let previous = null as VerifiedLease | null
+  let previous = null as ParsedLease | null
   for (const text of texts) {
     let offset = previous === null ? null : offsetUnderLease(text, previous)
     if (previous === null || offset === null) {
@@ -40,24 +41,27 @@ export function parseReceipts(texts: readonly string[], holder: ResourceOwner): 
       const [, partition, digits, lease, proof = ''] = parts
       const prefix = `${partition}.`
       const suffix = text.slice(prefix.length + digits.length)
-      const isVerified = suffix === previous?.suffix
-      if (!isVerified && !holder.verifyProof(leaseProofSubject(lease), proof)) return notOwnerProblem(holder, 'receipt')
-      previous = { partition: Number(partition), lease, prefix, suffix }
+      const isOwn: boolean =
+        suffix === previous?.suffix ? previous.isOwn : holder.verifyProof(leaseProofSubject(lease), proof)
+      previous = { partition: Number(partition), lease, prefix, suffix, isOwn }
       offset = Number(digits)
     }
+    if (!previous.isOwn) foreign.push(text)
     receipts.push({ partition: previous.partition, offset, lease: previous.lease })
   }
-  return receipts
+  return foreign.length === 0 ? receipts : notOwnerProblem(holder, 'receipt').with({ foreign })
 }
 
-/** A lease whose proof is valid, with the text before and after the offset in its receipts. */
-interface VerifiedLease extends Omit<DeliveryReceipt, 'offset'> {
+/** A lease, with the text before and after the offset in its receipts. */
+interface ParsedLease extends Omit<DeliveryReceipt, 'offset'> {
+  /** Whether its proof is valid for the caller. */
+  readonly isOwn: boolean
   readonly prefix: string
   readonly suffix: string
 }
 
 /** Returns the offset of a valid receipt of the given lease, or null for any other text. */
-function offsetUnderLease(text: string, { prefix, suffix }: VerifiedLease): number | null {
+function offsetUnderLease(text: string, { prefix, suffix }: ParsedLease): number | null {
   const end = text.length - suffix.length
   const digitCount = end - prefix.length
   if (digitCount < 1 || digitCount > OFFSET_DIGITS_MAX || !text.startsWith(prefix) || !text.endsWith(suffix))
