@@ -6264,7 +6264,7 @@ export type Fetched = {
      */
     caughtUp: boolean;
     /**
-     * True if `from=last:N` stopped searching at its limit, so older matches may be missing.
+     * True if `from=last:N` stopped at its limit or skipped corrupt records, so matches may be missing.
      */
     searchTruncated?: boolean;
     /**
@@ -6345,7 +6345,11 @@ export type Event = {
      */
     cursor: string;
     /**
-     * True if `from=last:N` stopped searching at its limit, so older matches may be missing.
+     * True if the subscription has reached the high watermark of every partition.
+     */
+    caughtUp?: boolean;
+    /**
+     * True if `from=last:N` stopped at its limit or skipped corrupt records, so matches may be missing.
      */
     searchTruncated?: boolean;
 } | {

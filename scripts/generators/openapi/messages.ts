@@ -242,9 +242,9 @@ export function brokerMessageDocs(): MessageDocsByName {
     position: {
       summary: 'Report the position of a subscription',
       description:
-        'Sent periodically as a keep-alive. The cursor can advance without records, for example when it skips ' +
-        'records that a tag filter excludes.',
-      example: { op: 'position', sub: 'orders', cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4' },
+        'Sent periodically as a keep-alive, and when the subscription catches up without records to send. The cursor ' +
+        'can advance without records, for example when it skips records that a tag filter excludes.',
+      example: { op: 'position', sub: 'orders', cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4', caughtUp: true },
     },
     assigned: {
       summary: 'Assign partitions to a group member',
@@ -368,9 +368,9 @@ export function streamEventDocs(): MessageDocsByName {
     position: {
       summary: 'Report the position of the stream',
       description:
-        'Sent when the stream opens and periodically as a keep-alive. The event id is a cursor that marks the current' +
-        ' read position.',
-      example: { type: 'position', cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4' },
+        'Sent when the stream opens, when it catches up without records to send, and periodically as a keep-alive. ' +
+        'The event id is a cursor that marks the current read position.',
+      example: { type: 'position', cursor: 'jpkru3pbj3ui6pwjbggi_0.2.4', caughtUp: true },
     },
     records: {
       summary: 'Deliver records',

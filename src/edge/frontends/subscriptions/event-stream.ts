@@ -70,7 +70,7 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
     if (this.#hasEnded) return subscription.close()
     this.#subscription = subscription
     this.#context.pulse.add(subscription)
-    this.#write(encodePositionEvent(cursor, isSearchTruncated))
+    this.#write(encodePositionEvent(cursor, subscription.hasReportedEnd, isSearchTruncated))
     for (const reset of resets) this.#write(encodeResetEvent(reset))
     subscription.resume()
   }
@@ -138,8 +138,8 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
     return event.length
   }
 
-  sendPosition(_subscription: Subscription, cursor: string): void {
-    this.#write(encodePositionEvent(cursor))
+  sendPosition(_subscription: Subscription, cursor: string, isCaughtUp: boolean): void {
+    this.#write(encodePositionEvent(cursor, isCaughtUp))
   }
 
   sendStateComplete(_subscription: Subscription, cursor: string): void {

@@ -137,7 +137,7 @@ export class PushGroupMember implements ActiveSubscription {
   beat(): void {
     if (this.#isClosed || !this.#outlet.isWritable) return
     this.#owesPosition = !this.#isIdle
-    if (this.#isIdle) this.#outlet.sendPosition(this, this.#reader!.cursor)
+    if (this.#isIdle) this.#outlet.sendPosition(this, this.#reader!.cursor, this.#reader!.isAtEnd)
   }
 
   /** Commits the client's offsets. Resolves to null on success, or to the error. */

@@ -33,6 +33,7 @@ export function encodeWelcomeMessage(
 export function encodeSubscribedMessage(
   id: string,
   cursor: string,
+  caughtUp: boolean,
   servedBy: readonly number[] | null,
   searchTruncated: boolean,
 ): string {
@@ -40,6 +41,7 @@ export function encodeSubscribedMessage(
     op: 'subscribed',
     id,
     cursor,
+    caughtUp,
     ...(servedBy === null ? null : { servedBy }),
     ...(searchTruncated && { searchTruncated }),
   })
@@ -64,8 +66,8 @@ export function encodeRevokedMessage(sub: string, partitions: readonly MemberPar
   return JSON.stringify({ op: 'revoked', sub, partitions, generation })
 }
 
-export function encodePositionMessage(sub: string, cursor: string): string {
-  return `{"op":"position","sub":${JSON.stringify(sub)},"cursor":"${cursor}"}`
+export function encodePositionMessage(sub: string, cursor: string, caughtUp: boolean): string {
+  return `{"op":"position","sub":${JSON.stringify(sub)},"cursor":"${cursor}","caughtUp":${caughtUp}}`
 }
 
 /**
@@ -114,8 +116,8 @@ export function encodeErrorStream(problem: Problem, retryAfterMs: number): Uint8
   return Buffer.concat([encodeRetryEvent(retryAfterMs), encodeProblemEvent(problem)])
 }
 
-export function encodePositionEvent(cursor: string, searchTruncated = false): Uint8Array {
-  return encodeEvent('position', { cursor, ...(searchTruncated && { searchTruncated }) }, cursor)
+export function encodePositionEvent(cursor: string, caughtUp: boolean, searchTruncated = false): Uint8Array {
+  return encodeEvent('position', { cursor, caughtUp, ...(searchTruncated && { searchTruncated }) }, cursor)
 }
 
 export function encodeStateCompleteEvent(cursor: string): Uint8Array {

@@ -46,7 +46,7 @@ export interface SubscriptionSink {
    * returns -1.
    */
   sendChunk(to: ActiveSubscription, chunk: RecordChunk): number
-  sendPosition(to: ActiveSubscription, cursor: string): void
+  sendPosition(to: ActiveSubscription, cursor: string, isCaughtUp: boolean): void
   /** Sends the marker between the state of a topic and its changes. */
   sendStateComplete(to: ActiveSubscription, cursor: string): void
   sendReset(to: ActiveSubscription, reset: SubscriptionOffsetReset): void
@@ -56,13 +56,18 @@ export interface SubscriptionSink {
   failed(to: ActiveSubscription, error: unknown): void
 }
 
+interface OpenedReader {
+  readonly reader: ChunkReader
+  readonly resets: readonly SubscriptionOffsetReset[]
+}
+
 /** Opens the reader for the changes that follow a complete state. */
-type ChangesOpener = (
-  cursor: string,
-) => Promise<{ reader: ChunkReader; resets: readonly SubscriptionOffsetReset[] } | Problem>
+type ChangesOpener = (cursor: string) => Promise<OpenedReader | Problem>
 
 export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
   readonly name: string
+  /** The first message, which the connection sends, carries the initial value. */
+  hasReportedEnd: boolean
   readonly #credit: SubscriptionCredit | null
   readonly #outlet: SubscriptionSink
   readonly #context: PushContext
@@ -84,7 +89,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
   constructor(
     name: string,
     credit: SubscriptionCredit | null,
-    reader: ChunkReader,
+    { reader, resets }: OpenedReader,
     outlet: SubscriptionSink,
     context: PushContext,
     openChanges: ChangesOpener,
@@ -93,6 +98,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     this.name = name
     this.#credit = credit
     this.#reader = reader
+    this.hasReportedEnd = reader.isAtEnd && resets.length === 0
     this.#key = reader.key
     this.#outlet = outlet
     this.#context = context
@@ -114,7 +120,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     if (this.#state === 'closed' || !this.#outlet.isWritable) return
     const cursor = this.#idleCursor
     if (cursor === null) this.#owesPosition = true
-    else this.#outlet.sendPosition(this, cursor)
+    else this.#sendPosition(cursor, this.#feed?.isCaughtUp ?? this.#reader!.isAtEnd)
   }
 
   /** Stops delivery and discards the result of any read in progress. */
@@ -145,6 +151,11 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
         this.#outlet.sendEnd(this, step.problem)
         return true
     }
+  }
+
+  /** Tells the client that it has caught up, unless it knows. A filter may leave no records to carry that flag. */
+  reportEnd(cursor: string): void {
+    if (!this.hasReportedEnd) this.#sendPosition(cursor, true)
   }
 
   /** Continues with a private reader at the same position, after the subscription has left its feed. */
@@ -192,6 +203,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     const step = next instanceof Promise ? await next : next
     if (this.#state === 'closed') return
     if (step === null) {
+      if (reader.isAtEnd) this.reportEnd(reader.cursor)
       const joined = this.#context.feeds.join(this, reader)
       if (joined instanceof Promise) return joined
       this.#feed = joined
@@ -237,18 +249,23 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
       return false
     }
     this.#owesPosition = false
+    this.hasReportedEnd = chunk.isCaughtUp
     this.#credit?.spend(chunk.recordCount, bytes)
     this.#context.broker.throughput.recordFetch(this.#outlet.transport, chunk.topic, chunk.recordCount, bytes)
     this.#bytesSinceYield += bytes
     return true
   }
 
-  /** Handles a chunk with no matching records. If a heartbeat is pending, sends the new position. */
-  #handleEmptyChunk({ cursor }: RecordChunk): true {
-    if (this.#owesPosition) {
-      this.#owesPosition = false
-      this.#outlet.sendPosition(this, cursor)
-    }
+  /** Handles a chunk with no matching records. Sends the new position if a heartbeat is pending or it is the end. */
+  #handleEmptyChunk({ cursor, isCaughtUp }: RecordChunk): true {
+    if (this.#owesPosition) this.#sendPosition(cursor, isCaughtUp)
+    else if (isCaughtUp) this.reportEnd(cursor)
     return true
+  }
+
+  #sendPosition(cursor: string, isCaughtUp: boolean): void {
+    this.#owesPosition = false
+    this.hasReportedEnd = isCaughtUp
+    this.#outlet.sendPosition(this, cursor, isCaughtUp)
   }
 }

@@ -18,6 +18,7 @@ import { PushRig } from './push-rig.ts'
 
 class FakeFeedMember implements SharedFeedSubscriber {
   taken = 0
+  hasReportedEnd = true
   readers: ChunkReader[] = []
   constructor(readonly onTake: (step: ChunkReadResult) => boolean = () => true) {}
 
@@ -25,6 +26,10 @@ class FakeFeedMember implements SharedFeedSubscriber {
     const isTaken = this.onTake(step)
     if (isTaken) this.taken++
     return isTaken
+  }
+
+  reportEnd(): void {
+    this.hasReportedEnd = true
   }
 
   continueWithOwnReader(reader: ChunkReader): void {
@@ -162,4 +167,13 @@ test('a shared log reader closes when its last subscriber leaves or the broker s
   rig.broker.stopTakingWork()
   rig.settle()
   expect(feeds.count).toBe(0)
+})
+
+test('a shared log reader tells a subscriber that it has caught up, although no record arrives', () => {
+  const rig = new PushRig()
+  rig.createTopic('t')
+  const member = Object.assign(new FakeFeedMember(), { hasReportedEnd: false })
+  void new SharedFeedRegistry(() => Promise.resolve()).join(member, createReader(rig))
+  rig.settle()
+  expect(member).toMatchObject({ hasReportedEnd: true, taken: 0 })
 })

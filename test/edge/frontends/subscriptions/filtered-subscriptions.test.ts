@@ -72,3 +72,17 @@ test('a subscriber without matches is told that its topic was deleted', () => {
   rig.pass(100)
   expect(idle.last('error')).toMatchObject({ problem: { code: 'unknown-topic' } })
 })
+
+test('a subscriber is told once that it has caught up, and not after each record of another key', () => {
+  const rig = new PushRig()
+  rig.createTopic('t')
+  produce(rig, 10, () => 'bob')
+  const socket = subscribe(rig, { keys: ['ann'], from: 'earliest' })
+  for (let i = 0; i < 3; i++) produce(rig, 10, () => 'bob')
+  expect(socket.messages.slice(1)).toMatchObject([
+    { op: 'subscribed', caughtUp: false },
+    { op: 'position', caughtUp: true },
+  ])
+  rig.pass(15_000)
+  expect(socket.of('position').map(({ caughtUp }) => caughtUp)).toEqual([true, true])
+})

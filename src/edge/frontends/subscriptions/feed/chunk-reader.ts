@@ -249,6 +249,11 @@ export class ChunkReader {
     return this.#session.isCaughtUp
   }
 
+  /** True if the client may be told that it has all records before `cursor`, and that no others exist yet. */
+  get isAtEnd(): boolean {
+    return this.#session.isAtEnd && this.#unreportedJumps.length === 0 && this.state === null
+  }
+
   /**
    * Returns the next chunk of records, offset reset or final error. Returns null if there is currently nothing to read.
    */

@@ -82,6 +82,10 @@ export class RecordChunk {
     return 2 * recordsBytes + CURSOR_COPIES * cursor.length + (this.#binaryFrame?.length ?? 0) + CHUNK_OVERHEAD_BYTES
   }
 
+  get isCaughtUp(): boolean {
+    return this.#content.isCaughtUp
+  }
+
   /** Returns a version of this chunk with the given `caughtUp` flag. */
   asCaughtUp(isCaughtUp: boolean): RecordChunk {
     if (isCaughtUp === this.#content.isCaughtUp) return this

@@ -6,11 +6,15 @@
 import type { ChunkReadResult, ChunkReader } from './chunk-reader.ts'
 
 export interface SharedFeedSubscriber {
+  /** True if the latest `caughtUp` that the client was sent is true. */
+  readonly hasReportedEnd: boolean
   /**
    * Delivers the next read result, such as a chunk of records, to the subscription. Returns false if the subscription
    * cannot accept it now. The subscription then leaves the shared feed and reads independently.
    */
   offer(step: ChunkReadResult): boolean
+  /** Called if the feed has reached the end of the log without a chunk that says so. */
+  reportEnd(cursor: string): void
   continueWithOwnReader(reader: ChunkReader): void
   fail(error: unknown): void
 }
@@ -24,6 +28,8 @@ export class SharedFeed {
   readonly #onEnd: (feed: SharedFeed) => void
   #isIdle = false
   #hasEnded = false
+  /** False if a member may not know that the feed has reached the end of the log. */
+  #isEndReported = true
   #idleSignal: { promise: Promise<void>; resolve: () => void } | null = null
 
   /** `reader` must be caught up. The feed takes ownership of it. */
@@ -52,6 +58,11 @@ export class SharedFeed {
     return this.#isIdle && this.#reader.isCaughtUp
   }
 
+  /** The value of `caughtUp` for the members. It is valid while `cursor` is available. */
+  get isCaughtUp(): boolean {
+    return this.#reader.isAtEnd
+  }
+
   /**
    * Returns true if the feed is waiting at the same positions as `reader`, so that the reader's subscription can join.
    */
@@ -65,6 +76,7 @@ export class SharedFeed {
   /** Adds a member, which must be at the feed's position. */
   add(member: SharedFeedSubscriber): void {
     this.#members.add(member)
+    this.#isEndReported &&= member.hasReportedEnd
   }
 
   /** Removes a member, and ends the feed if it was the last one. */
@@ -89,6 +101,7 @@ export class SharedFeed {
         const next = this.#reader.next()
         const step = next instanceof Promise ? await next : next
         if (step !== null) await this.#offer(step)
+        else if (!this.#isEndReported && this.#reader.isAtEnd) await this.#reportEnd()
         else if ((await this.#waitForRecords()) !== 'advanced') break
       }
     } catch (error) {
@@ -111,6 +124,7 @@ export class SharedFeed {
    * subscriptions.
    */
   async #offer(step: ChunkReadResult): Promise<void> {
+    this.#isEndReported = step.kind === 'unit' && step.isCaughtUp
     let offers = 0
     for (const member of this.#members) {
       if (!member.offer(step)) {
@@ -123,6 +137,16 @@ export class SharedFeed {
     // Yield so that other connections are served. Records that arrive in the meantime are batched into the next chunk.
     // A private feed that has caught up is about to wait anyway.
     if (offers > 1 || !this.#reader.isCaughtUp) await this.#yieldToEventLoop()
+  }
+
+  async #reportEnd(): Promise<void> {
+    this.#isEndReported = true
+    const { cursor } = this.#reader
+    let offers = 0
+    for (const member of this.#members) {
+      member.reportEnd(cursor)
+      if (++offers % OFFERS_PER_TICK === 0) await this.#yieldToEventLoop()
+    }
   }
 
   #end(): void {

@@ -34,11 +34,16 @@ const partitionFields = {
   partition: z.int().min(0).describe('Partition number, starting at 0.'),
 }
 
+const CaughtUp = z.boolean().describe('True if the subscription has reached the high watermark of every partition.')
+
+/** Optional, because brokers before version 0.8.0 omit it. */
+const position = { cursor: Cursor, caughtUp: CaughtUp.optional() }
+
 const records = {
   topic: TopicNameSchema,
   records: z.array(FetchedRecordSchema).min(1).describe('The records, in offset order within each partition.'),
   cursor: Cursor,
-  caughtUp: z.boolean().describe('True if the subscription has reached the high watermark of every partition.'),
+  caughtUp: CaughtUp,
 }
 
 const reset = { ...offsetResetFields, cursor: Cursor }
@@ -77,6 +82,7 @@ export const ServerMessageSchema = z
         'Start position of the subscription. A consumer group member receives its start positions in the ' +
           '`assigned` message instead.',
       ),
+      caughtUp: position.caughtUp,
       searchTruncated: SearchTruncated,
       servedBy: z
         .array(z.int())
@@ -88,7 +94,7 @@ export const ServerMessageSchema = z
       generation: Generation.optional().describe('Generation of the member. Present for group subscriptions.'),
     }),
     z.strictObject({ op: z.literal('records'), sub: Sub, ...records }),
-    z.strictObject({ op: z.literal('position'), sub: Sub, cursor: Cursor }),
+    z.strictObject({ op: z.literal('position'), sub: Sub, ...position }),
     z.strictObject({
       op: z.literal('assigned'),
       sub: Sub,
@@ -169,7 +175,7 @@ function eventType<Name extends string>(name: Name): z.ZodLiteral<Name> {
 
 export const ServerSentEventSchema = z
   .discriminatedUnion('type', [
-    z.strictObject({ type: eventType('position'), cursor: Cursor, searchTruncated: SearchTruncated }),
+    z.strictObject({ type: eventType('position'), ...position, searchTruncated: SearchTruncated }),
     z.strictObject({ type: eventType('records'), ...records }),
     z.strictObject({ type: eventType('state-complete'), cursor: Cursor }),
     z.strictObject({ type: eventType('reset'), ...reset }),

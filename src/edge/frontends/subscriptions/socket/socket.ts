@@ -251,8 +251,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     return bytes
   }
 
-  sendPosition({ name }: ActiveSubscription, cursor: string): void {
-    this.#send(encodePositionMessage(name, cursor))
+  sendPosition({ name }: ActiveSubscription, cursor: string, isCaughtUp: boolean): void {
+    this.#send(encodePositionMessage(name, cursor, isCaughtUp))
   }
 
   sendStateComplete({ name }: ActiveSubscription, cursor: string): void {
@@ -378,7 +378,13 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     const { session } = opened
     this.#respond(
       op,
-      encodeSubscribedMessage(id, fetchSessionCursor(session), servingBrokerIds(session), session.isSearchTruncated),
+      encodeSubscribedMessage(
+        id,
+        fetchSessionCursor(session),
+        subscription.hasReportedEnd,
+        servingBrokerIds(session),
+        session.isSearchTruncated,
+      ),
     )
     for (const reset of opened.resets) this.sendReset(subscription, reset)
     if (!this.#endIfDenied(subscription)) subscription.resume()

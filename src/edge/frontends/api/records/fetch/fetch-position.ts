@@ -29,7 +29,7 @@ export function formatFetchPositionJson(
   const optionalField = resets === null ? '' : `,"resets":${resets}`
   const stateField = session instanceof StateSession ? `,"stateComplete":${session.isComplete}` : ''
   const searchField = session.isSearchTruncated ? ',"searchTruncated":true' : ''
-  const isCaughtUp = coversAllPartitions && isAtEnd(session)
+  const isCaughtUp = coversAllPartitions && session.isAtEnd
   return `],"cursor":"${cursor}","caughtUp":${isCaughtUp}${stateField},"partitions":[${partitions}]${optionalField}${searchField}}`
 }
 
@@ -44,7 +44,7 @@ export function fetchPositionHeaders(
 ): Record<string, string> {
   const headers: Record<string, string> = {
     'naru-cursor': cursor,
-    'naru-caught-up': String(coversAllPartitions && isAtEnd(session)),
+    'naru-caught-up': String(coversAllPartitions && session.isAtEnd),
   }
   if (session instanceof StateSession) headers['naru-state-complete'] = String(session.isComplete)
   if (session.isSearchTruncated) headers['naru-search-truncated'] = 'true'
@@ -74,14 +74,6 @@ function responseCursor(session: FetchSession): string {
 function formatResetsJson(session: FetchSession): string | null {
   const jumps = session.takeJumps()
   return jumps.length === 0 ? null : JSON.stringify(jumps.map(toOffsetResetView))
-}
-
-/**
- * Returns true if every partition was read to its end. A partition with a read error does not qualify, because a client
- * that stopped here would miss the later records.
- */
-function isAtEnd(session: FetchSession): boolean {
-  return session.isAtEnd && session.positions.every(({ problem }) => problem === null)
 }
 
 /** Returns true if an open transaction prevents the reader from reaching the high watermark. */
