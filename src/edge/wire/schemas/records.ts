@@ -354,7 +354,7 @@ export const OffsetResetListSchema = z
 export const SearchTruncated = z
   .boolean()
   .optional()
-  .describe('True if `from=last:N` stopped searching at its limit, so older matches may be missing.')
+  .describe('True if `from=last:N` stopped at its limit or skipped corrupt records, so matches may be missing.')
 
 export const FetchResponseSchema = z
   .object({

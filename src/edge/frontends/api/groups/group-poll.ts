@@ -34,6 +34,8 @@ import {
   parseContentLength,
   type HttpRequestContext,
   type DataPathDeps,
+  disableIdleTimeout,
+  restoreIdleTimeout,
   integerParameter,
   pickParameters,
   QueryParams,
@@ -43,6 +45,7 @@ import {
 } from '../../../http/index.ts'
 import {
   FETCH_QUERY,
+  READ_TIME_MS_MAX,
   parseFetchLimits,
   type ParsedFetchRequest,
   negotiateFetchFormat,
@@ -213,6 +216,8 @@ async function awaitPollResponse(
 ): Promise<Response> {
   const waiter = new LongPoll(path, poll.session, fetchRequest, call, () => poll.isChanged)
   const share = path.responseMemory.reserve(call)
+  const deadlineMs = path.broker.monotonicMs() + READ_TIME_MS_MAX
+  disableIdleTimeout(call)
   try {
     for (;;) {
       await waiter.wait()
@@ -220,10 +225,11 @@ async function awaitPollResponse(
       if (denied !== null) return await deniedResponse(poll, denied)
       // Stop if the member's status changed or the client disconnected. Undelivered records must not count as sent.
       if (poll.isChanged || call.request.signal.aborted) return statusOnlyResponse(path, fetchRequest, poll)
-      const response = await tryBuildPollResponse(path, fetchRequest, poll, waiter, share)
+      const response = await tryBuildPollResponse(path, fetchRequest, poll, waiter, share, deadlineMs)
       if (response !== null) return response
     }
   } finally {
+    restoreIdleTimeout(call)
     share.end()
     waiter.end()
   }
@@ -239,12 +245,13 @@ async function tryBuildPollResponse(
   poll: MemberPoll,
   waiter: LongPoll,
   share: ResponseMemoryReservation,
+  deadlineMs: number,
 ): Promise<Response | null> {
   const { session } = poll
   if (!share.admits(estimateFetchResponseBytes(session, fetchRequest))) return busyResponse(poll, share)
   const out = share.buffer()
   if (fetchRequest.form === 'json') out.append(RECORDS_JSON_PREFIX)
-  const gathering = new FetchResponseBuilder(session, fetchRequest, path.records, out, share)
+  const gathering = new FetchResponseBuilder(session, fetchRequest, path.records, out, share, deadlineMs)
   const bounds = { ...fetchRequest, mayRead: (position: FetchPosition) => poll.mayRead(position) }
   await gathering.fill(bounds)
   if (session.isPending)

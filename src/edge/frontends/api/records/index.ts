@@ -4,7 +4,7 @@ export {
   negotiateFetchFormat,
   parseReadUncommitted,
 } from './fetch/fetch-call.ts'
-export { FetchResponseBuilder } from './fetch/fetch-response-builder.ts'
+export { FetchResponseBuilder, READ_TIME_MS_MAX } from './fetch/fetch-response-builder.ts'
 export { LongPoll } from './fetch/long-poll.ts'
 export { fetchPositionHeaders, formatFetchPositionJson } from './fetch/fetch-position.ts'
 export { searchRecords } from './fetch/fetch-search.ts'

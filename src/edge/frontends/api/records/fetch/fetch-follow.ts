@@ -105,9 +105,11 @@ async function writeNextChunk(
 ): Promise<FetchResponseBuilder> {
   const out = path.buffers.take()
   try {
-    const gathering = new FetchResponseBuilder(session, fetchCall, path.records, out, share)
+    const deadlineMs = path.broker.monotonicMs() + path.heartbeatMs
+    const gathering = new FetchResponseBuilder(session, fetchCall, path.records, out, share, deadlineMs)
     await gathering.fill({ recordsMax, bytesMax: CHUNK_BYTES_MAX })
     gathering.recordMetrics(path.broker, 'follow')
+    if (out.length === 0 && gathering.isScanLimitReached) lines.writeHeartbeat()
     lines.write(out.view().slice())
     return gathering
   } finally {

@@ -40,6 +40,11 @@ const PARTITION_CHECK_BYTES = 8
 /** Maximum number of bytes to write in one step. A larger batch is continued in the next event-loop tick. */
 const STEP_WRITTEN_BYTES = 512 * 1024
 
+/** The time after which a request that reads from slow storage responds with the records that it has. */
+export const READ_TIME_MS_MAX = 32_000
+/** The time that a response gets for its reads even if a search or a long poll has used up the time of the request. */
+const READ_TIME_MS_MIN = 1_000
+
 const WRITER_FORMATS: Readonly<Record<ParsedFetchRequest['form'], RecordsWriteOptions['form']>> = {
   json: 'records',
   records: 'ndjson-records',
@@ -77,6 +82,8 @@ export class FetchResponseBuilder {
   recordCount = 0
   scannedBytes = 0
   #isFull = false
+  #isOverdue = false
+  readonly #deadlineMs: number
   #stepBytes = 0
   /** True if the last step stopped in the middle of a batch, which the next step continues. */
   #isStepFull = false
@@ -90,13 +97,16 @@ export class FetchResponseBuilder {
   readonly #out: ByteWriter
   readonly #share: ResponseMemoryReservation
 
+  /** Reading stops at the monotonic time `deadlineMs`. */
   constructor(
     session: FetchSession,
     fetchCall: ParsedFetchRequest,
     writer: RecordsJsonWriter,
     out: ByteWriter,
     share: ResponseMemoryReservation,
+    deadlineMs: number,
   ) {
+    this.#deadlineMs = Math.max(deadlineMs, session.host.monotonicMs() + READ_TIME_MS_MIN)
     this.#session = session
     this.#fetchCall = fetchCall
     this.#writer = writer
@@ -112,9 +122,9 @@ export class FetchResponseBuilder {
     for (const { topic, records, bytes } of this.#topics) throughput.recordFetch(way, topic, records, bytes)
   }
 
-  /** True if the request has reached its scan limit. */
+  /** True if the request has reached its scan limit, in bytes or in time. */
   get isScanLimitReached(): boolean {
-    return this.scannedBytes >= limits.FETCH_SCAN_BYTES_MAX
+    return (this.#isOverdue && this.#largeBatch === null) || this.scannedBytes >= limits.FETCH_SCAN_BYTES_MAX
   }
 
   /** Like `fill`, but waits until `deadlineMs` for data that is in flight from remote leaders. */
@@ -182,6 +192,7 @@ export class FetchResponseBuilder {
   async #awaitRead(reading: Promise<FetchReadOutcome>, readBytes: number): Promise<FetchReadOutcome> {
     this.#share.set(this.#out.bytes.length + readBytes)
     const taken = await reading
+    this.#isOverdue = this.#session.host.monotonicMs() >= this.#deadlineMs
     this.#share.set(this.#out.bytes.length)
     return taken
   }

@@ -223,7 +223,14 @@ class RecordSearch {
     const { buffers, records } = this.#path
     const out = buffers.take()
     try {
-      const gathering = new FetchResponseBuilder(this.#session, this.#fetchCall, records, out, this.#share)
+      const gathering = new FetchResponseBuilder(
+        this.#session,
+        this.#fetchCall,
+        records,
+        out,
+        this.#share,
+        this.#lastProgressMs + PROGRESS_INTERVAL_MS,
+      )
       await gathering.fill({ recordsMax: this.#fetchCall.recordsMax - this.#matches, bytesMax: CHUNK_BYTES_MAX })
       this.#lines.write(out.view().slice())
       this.#matches += gathering.recordCount
