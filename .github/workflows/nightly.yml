@@ -36,9 +36,9 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: nightly-${{ matrix.suite }}
-      - run: apt-get update -qq && apt-get install -qq -y python3-venv
+      - run: apt-get update -qq && apt-get install -qq -y python3-venv python3-pip
       - name: Install the compilers for the generated clients, the Go examples and the second S3 server
-        if: contains(fromJSON('["generated", "archive", "languages", "sqs", "kafka"]'), matrix.suite)
+        if: contains(fromJSON('["generated", "archive", "languages", "sqs", "kafka", "large_records"]'), matrix.suite)
         run: |
           micromamba create -y -q -p /opt/compilers -c conda-forge go-nocgo maven openjdk rust
           echo /opt/compilers/bin >> "$GITHUB_PATH"
