@@ -124,3 +124,33 @@ test("request signatures equal those of Bun's S3 client", async () => {
     expect(signed['authorization']).toBe(headers.get('authorization')!)
   }
 })
+
+const profile = (name: string, id: string, more = '') =>
+  `[${name}]\naws_access_key_id = ${id}\naws_secret_access_key = s\n${more}`
+
+test.each([
+  ['no profile', 'aws_access_key_id=ONE\naws_secret_access_key=s\naws_session_token=t', 'ONE', 't'],
+  [
+    'one profile, a byte order mark and CRLF',
+    `\ufeff${profile('backup', 'ONE').replaceAll('\n', '\r\n')}`,
+    'ONE',
+    null,
+  ],
+  [
+    'a default profile among others',
+    profile('default', 'ONE') + profile('b', 'TWO', 'aws_session_token = t'),
+    'ONE',
+    null,
+  ],
+  ['upper-case names too', `AWS_ACCESS_KEY_ID=ONE\nAWS_SECRET_ACCESS_KEY=s\n${profile('default', 'TWO')}`, 'ONE', null],
+])('a key file in the syntax of AWS with %s gives one set of credentials', async (_, content, id, token) => {
+  const keyFile = join(folder, 'profiles')
+  writeFileSync(keyFile, content, { mode: 0o600 })
+  expect(await open({}, keyFile)()).toEqual([id, 'us-east-1', token])
+})
+
+test('a key file with several profiles and no default one is refused', async () => {
+  const keyFile = join(folder, 'profiles')
+  writeFileSync(keyFile, profile('a', 'ONE') + profile('b', 'TWO'), { mode: 0o600 })
+  await expect(open({}, keyFile)()).rejects.toThrow('one must be named default')
+})

@@ -7,6 +7,7 @@ import { z } from 'zod'
 import { ArchiveError } from '../../../core/foundation/ports/index.ts'
 import { readSecretFile } from '../secret-file.ts'
 import { type AwsEnvironment, awsDomainOf, parseXml, readAwsError } from './aws-http.ts'
+import { parseKeyFile } from './aws-key-file.ts'
 
 export interface AwsCredentials {
   readonly accessKeyId: string
@@ -21,9 +22,6 @@ interface RoleSession {
   readonly expiresAtMs: number
 }
 
-/** Matches a line of the key file, in the syntax of a shell script or of the AWS credentials file. */
-const KEY_LINE =
-  /^\s*(?:export\s+)?(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY|AWS_SESSION_TOKEN)\s*=\s*["']?([^"'\s]+)["']?\s*$/
 /** Temporary credentials are renewed this long before they expire. */
 const RENEWAL_MARGIN_MS = 5 * 60_000
 const STS_TIMEOUT_MS = 10_000
@@ -81,12 +79,14 @@ export class AwsCredentialProvider {
 
   #readKeyFile(): AwsCredentials {
     const read = readSecretFile(this.#keyFile)
-    const lines = read.kind === 'secret' ? read.text.split('\n') : []
-    const variables = Object.fromEntries(lines.map((line) => KEY_LINE.exec(line)?.slice(1) ?? [])) as AwsEnvironment
+    const variables = read.kind === 'secret' ? parseKeyFile(read.text) : {}
     this.#fromFile = pickCredentials(variables, 'AWS') ?? this.#fromFile
     if (this.#fromFile !== null) return this.#fromFile
     if (read.kind === 'unusable') throw new ArchiveError('refused', `--archive-key-file: ${read.why}`)
-    throw new ArchiveError('refused', '--archive-key-file must set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
+    throw new ArchiveError(
+      'refused',
+      '--archive-key-file must set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If it has several profiles, one must be named default',
+    )
   }
 
   async #sessionCredentials(tokenFile: string, role: string): Promise<AwsCredentials> {
