@@ -6,7 +6,7 @@ import { readTextFile } from '../text-file.ts'
 
 export type AwsEnvironment = Readonly<Record<string, string | undefined>>
 
-const ErrorSchema = z.object({ Code: z.string(), Message: z.string().default('') })
+const ErrorSchema = z.object({ Code: z.string(), Message: z.string().default(''), Region: z.string().default('') })
 /** S3 returns `Error` as the root element, and STS wraps it in `ErrorResponse`. */
 const ErrorDocumentSchema = z.union([
   z.object({ Error: ErrorSchema }),
@@ -38,8 +38,12 @@ export function parseXml<Schema extends z.ZodType>(schema: Schema, text: string)
   }
 }
 
-/** Returns the error code and message of a failed response. Both are empty if the body is not an AWS error. */
-export async function readAwsError(response: Response): Promise<{ code: string; message: string }> {
+/**
+ * Returns the error code and message of a failed response, and the region of the bucket. Each is empty if the response
+ * does not state it.
+ */
+export async function readAwsError(response: Response): Promise<{ code: string; message: string; region: string }> {
   const error = parseXml(ErrorDocumentSchema, await response.text())?.Error
-  return { code: error?.Code ?? '', message: error?.Message ?? '' }
+  const region = response.headers.get('x-amz-bucket-region') ?? error?.Region ?? ''
+  return { code: error?.Code ?? '', message: error?.Message ?? '', region }
 }
