@@ -1,5 +1,5 @@
 // Runs a real S3 server from `.tools` with a fault-injecting proxy. The proxy can throttle, report clock skew, truncate
-// bodies, ignore ranges or deny access.
+// bodies, ignore ranges or deny access. It also applies the rules in amazon-rules.ts, but leaves signatures to the server.
 //
 // The default server is moto (from PyPI), which accepts any key. NARU_S3_SERVER=versitygw selects versitygw (from the
 // Go module proxy), which validates keys, signatures and request times.
@@ -9,6 +9,7 @@ import { createServer, request, type IncomingMessage, type Server, type ServerRe
 import { join } from 'node:path'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { findFreePort } from '../../support/free-port.ts'
+import { errorResponse, findRefusal } from './amazon-rules.ts'
 
 const TOOLS_DIR = join(import.meta.dir, '../../../.tools')
 const STARTUP_TIMEOUT_MS = 60_000
@@ -98,7 +99,7 @@ export class S3Server {
       stdout: 'ignore',
       stderr: 'ignore',
     })
-    this.#proxy = createServer((asked, answer) => this.#pass(asked, answer))
+    this.#proxy = createServer((asked, answer) => void this.#pass(asked, answer))
     const endpoint = `http://127.0.0.1:${this.#port}`
     this.client = new Bun.S3Client({ ...S3_TEST_CREDENTIALS, bucket: S3_TEST_BUCKET, region: 'us-east-1', endpoint })
   }
@@ -143,20 +144,24 @@ export class S3Server {
     this.#scratch.remove()
   }
 
-  #pass(asked: IncomingMessage, answer: ServerResponse): void {
+  async #pass(asked: IncomingMessage, answer: ServerResponse): Promise<void> {
     this.requests++
     const { fault } = this
-    const refusal = ERROR_RESPONSES[fault]
-    if (refusal !== undefined) {
-      const [status, code] = refusal
+    const { method = '', url = '', headers } = asked
+    const target = new URL(url, this.endpoint)
+    const [, bucket, ...path] = target.pathname.split('/')
+    const parsed = { method, url: target, headers, key: decodeURIComponent(path.join('/')) }
+    const injected = ERROR_RESPONSES[fault]
+    const refusal =
+      injected === undefined
+        ? await findRefusal(parsed, { bucket, region: 'us-east-1', prefix: '' })
+        : errorResponse(...injected, 'said by the proxy')
+    if (refusal !== null) {
+      const body = await refusal.text()
       asked.resume()
-      asked.on('end', () => {
-        answer.writeHead(status, { 'content-type': 'application/xml' })
-        answer.end(`<?xml version="1.0"?><Error><Code>${code}</Code><Message>said by the proxy</Message></Error>`)
-      })
+      asked.on('end', () => answer.writeHead(refusal.status, { 'content-type': 'application/xml' }).end(body))
       return
     }
-    const { method = '', url = '', headers } = asked
     if (fault === 'no-ranges') delete headers.range
     const accessKeyId = /Credential=([^/]+)/.exec(headers.authorization ?? '')?.[1] ?? ''
     const passOn = async (found: IncomingMessage): Promise<void> => {

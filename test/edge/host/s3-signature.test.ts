@@ -1,34 +1,12 @@
 // Compares the signature of each kind of S3 request with that of Amazon's own signer.
 
-import { SignatureV4 } from '@smithy/signature-v4'
 import { afterAll, expect, test } from 'bun:test'
-import { createHash, createHmac } from 'node:crypto'
 import { S3Archive } from '../../../src/edge/host/archive/s3-archive.ts'
+import { signLikeAmazon } from '../../e2e/archive/amazon-rules.ts'
 
 const CREDENTIALS = { accessKeyId: 'AKID', secretAccessKey: 'se/cr+et', sessionToken: 'to/ken=' }
 /** Google's storage refuses a signed `Accept-Encoding`. `fetch` adds the others after the request is signed. */
 const UNSIGNABLE_HEADERS = new Set(['accept-encoding', 'accept', 'content-length'])
-
-class Sha256 {
-  #hash
-  constructor(secret) {
-    this.#hash = secret === undefined ? createHash('sha256') : createHmac('sha256', secret)
-  }
-  update(data) {
-    this.#hash.update(data)
-  }
-  async digest() {
-    return this.#hash.digest()
-  }
-}
-
-const amazon = new SignatureV4({
-  credentials: CREDENTIALS,
-  region: 'eu-west-1',
-  service: 's3',
-  sha256: Sha256,
-  uriEscapePath: false,
-})
 
 let requests = []
 const server = Bun.serve({
@@ -36,8 +14,14 @@ const server = Bun.serve({
   port: 0,
   fetch({ method, url, headers }) {
     requests.push({ method, url: new URL(url), headers: Object.fromEntries(headers) })
-    if (url.includes('list-type'))
-      return new Response('<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>')
+    if (url.includes('list-type')) {
+      const next = url.includes('continuation-token') ? '' : '<NextContinuationToken>1/a+b c==</NextContinuationToken>'
+      return new Response(`<ListBucketResult><IsTruncated>${next !== ''}</IsTruncated>${next}</ListBucketResult>`)
+    }
+    if (url.endsWith('/elsewhere')) {
+      const init = { status: 301, headers: { 'x-amz-bucket-region': 'ap-south-1' } }
+      return new Response('<Error><Code>PermanentRedirect</Code></Error>', init)
+    }
     if (method !== 'GET') return new Response(null, { status: 204 })
     if (url.endsWith('/absent')) return new Response('<Error><Code>NoSuchKey</Code></Error>', { status: 404 })
     return new Response('ab', { status: 206, headers: { etag: '"1"' } })
@@ -59,7 +43,8 @@ const CALLS = {
   'a conditional creation': () => archive.putIf('absent', BYTES, { headBytes: 2, accepts: () => true }),
   'a conditional replacement': () => archive.putIf('present', BYTES, { headBytes: 2, accepts: () => true }),
   'a read of a range': () => archive.read('b*!.log', 0, 2),
-  'a listing': () => archive.list('a/', 'a/b'),
+  'a listing with two pages': () => archive.list('a/', 'a/b'),
+  'a listing from the start': () => archive.list('', ''),
   'a deletion': () => archive.remove('b*!.log'),
 }
 
@@ -69,14 +54,19 @@ test.each(Object.keys(CALLS))(
     requests = []
     await CALLS[name]()
     expect(requests).not.toBeEmpty()
-    for (const { method, url, headers } of requests) {
-      const signingDate = new Date(headers['x-amz-date'].replace(/(....)(..)(..T..)(..)/, '$1-$2-$3:$4:'))
-      const query = Object.fromEntries(url.searchParams)
-      const expected = await amazon.sign(
-        { method, protocol: url.protocol, hostname: url.hostname, path: url.pathname, query, headers },
-        { signingDate, unsignableHeaders: UNSIGNABLE_HEADERS },
-      )
-      expect(headers.authorization).toBe(expected.headers.authorization)
+    for (const request of requests) {
+      const expected = await signLikeAmazon(request, CREDENTIALS, 'eu-west-1', UNSIGNABLE_HEADERS)
+      expect(request.headers).toMatchObject({
+        authorization: expected,
+        'x-amz-security-token': CREDENTIALS.sessionToken,
+      })
     }
   },
 )
+
+test('the error for a redirect to another region names that region and the flag', async () => {
+  await expect(archive.read('elsewhere', 0, 1)).rejects.toMatchObject({
+    code: 'refused',
+    message: expect.stringMatching(/^PermanentRedirect: .*eu-west-1.* --archive-region ap-south-1/),
+  })
+})
