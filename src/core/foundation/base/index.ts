@@ -55,6 +55,8 @@ export { type PersistentMapOperationStats, PersistentMap } from './persistent-ma
 export { isBugInjected, type InjectedBug, injectBug } from './injected-bugs.ts'
 export * as schema from './schema.ts'
 export type { Infer, InferByKind, Schema, SchemasByKind, Validator } from './schema.ts'
+export { MEMORY_BUDGETS, type MemoryBudgets, memoryBudgetsFor } from './memory-budgets.ts'
+export { MemoryPool, type MemoryReader, type MemoryReservation } from './memory-pool.ts'
 export { PendingRequests } from './pending-requests.ts'
 export { retainRotatedSecrets } from './secret-rotation.ts'
 export { SerialExecutor } from './serial-executor.ts'

@@ -23,10 +23,14 @@ export const STATE_BUDGETS = {
 
 export type StateBudgets = Readonly<Record<keyof typeof STATE_BUDGETS, number>>
 
+/** Returns a share of the unreserved memory, but at most `max` and at least a sixteenth of it. */
+export function fitToMemory(memoryBytes: number, share: number, max: number): number {
+  return Math.min(max, Math.max(max * SCALE_MIN, (memoryBytes - RESERVED_MEMORY_BYTES) * share))
+}
+
 export function stateBudgetsFor(memoryBytes: number): StateBudgets {
   const budgets = Object.entries(STATE_BUDGETS).map(([name, { max, unitBytes, share }]) => {
-    const fitting = ((memoryBytes - RESERVED_MEMORY_BYTES) * share) / unitBytes
-    return [name, Math.floor(Math.min(max, Math.max(max * SCALE_MIN, fitting)))]
+    return [name, Math.floor(fitToMemory(memoryBytes, share / unitBytes, max))]
   })
   return Object.fromEntries(budgets) as StateBudgets
 }

@@ -1,0 +1,279 @@
+// The memory for records on their way to clients. Every transport follows one rule: a transfer reserves memory before
+// it uses it, and holds none while it waits for more.
+//
+// When memory is short, a pool applies these steps in order:
+//
+// 1. Transfers take smaller pieces, because they size each piece by `roomBytes`. A piece within the allowance counts as
+//    part of its connection, and is never refused.
+// 2. A topic that holds little uses the spare share, which large transfers and crowded topics cannot take.
+// 3. Other transfers wait. The topics take turns, and the waiters of one topic are served in arrival order.
+// 4. While any transfer waits, the pool closes the clients that have stopped reading or are below the minimum rate.
+
+import { assert } from './assert.ts'
+import * as limits from './limits.ts'
+
+const SPARE_SHARE = 1 / 4
+/** The part of the spare share that one topic may take, up to `TOPIC_SPARE_BYTES_MAX`. */
+const TOPIC_SPARE_SHARE = 1 / 4
+const TOPIC_SPARE_BYTES_MAX = 8 << 20
+/** A very small pool lowers the allowance to this share of its limit. */
+const ALLOWANCE_SHARE_MAX = 1 / 64
+/** The interval at which a pool with waiters looks for abandoned waits and stalled clients. */
+const SWEEP_INTERVAL_MS = 100
+
+/** The part of the `Clock` port that a pool uses. */
+interface PoolClock {
+  monotonic(): number
+  wakeAt(monotonicMs: number, wake: () => void): unknown
+}
+
+interface Waiter {
+  readonly reservation: MemoryReservation
+  readonly bytes: number
+  readonly isAbandoned: () => boolean
+  readonly resolve: (isReserved: boolean) => void
+}
+
+type Share = 'allowance' | 'general' | 'spare'
+
+export class MemoryPool {
+  readonly limitBytes: number
+  /** The size up to which a reservation is not counted. */
+  readonly allowanceBytes: number
+  readonly clock: PoolClock
+  /** How long a client may read nothing before it can be closed. */
+  readonly stallMs: number
+  /** The reservations that clients are reading, oldest first. */
+  readonly lent = new Set<MemoryReservation>()
+  /**
+   * Invariant: each share stays within its limit. The exception is a transfer that exceeds the whole general share,
+   * which gets that share alone.
+   */
+  readonly #used = { general: 0, spare: 0 }
+  readonly #spareBytesMax: number
+  readonly #bytesByTopic = new Map<string, number>()
+  /** The first topic has the next turn. No set is empty. */
+  readonly #waiters = new Map<string, Set<Waiter>>()
+  #isSweepScheduled = false
+
+  constructor(limitBytes: number, clock: PoolClock, stallMs = Infinity) {
+    this.limitBytes = limitBytes
+    this.allowanceBytes = Math.min(limits.TRANSFER_ALLOWANCE_BYTES, Math.floor(limitBytes * ALLOWANCE_SHARE_MAX))
+    this.clock = clock
+    this.stallMs = stallMs
+    this.#spareBytesMax = Math.floor(limitBytes * SPARE_SHARE)
+  }
+
+  get usedBytes(): number {
+    return this.#used.general + this.#used.spare
+  }
+
+  get hasWaiters(): boolean {
+    return this.#waiters.size > 0
+  }
+
+  /** Creates an empty reservation for a transfer of `topic`. */
+  reserve(topic: string): MemoryReservation {
+    return new MemoryReservation(this, topic)
+  }
+
+  // --- For `MemoryReservation` ---
+
+  /** Returns the largest size that a reservation can have in the general share. A newcomer passes no waiter. */
+  generalRoomFor({ share, bytes }: MemoryReservation, hasTurn = false): number {
+    if (share !== 'general' && this.hasWaiters && !hasTurn) return 0
+    const othersBytes = this.#used.general - (share === 'general' ? bytes : 0)
+    return othersBytes === 0 ? Infinity : this.limitBytes - this.#spareBytesMax - othersBytes
+  }
+
+  spareRoomFor({ share, bytes, topic }: MemoryReservation): number {
+    const topicBytes = (this.#bytesByTopic.get(topic) ?? 0) - (share === 'allowance' ? 0 : bytes)
+    const topicBytesMax = Math.min(TOPIC_SPARE_BYTES_MAX, this.#spareBytesMax * TOPIC_SPARE_SHARE)
+    const freeBytes = this.#spareBytesMax - this.#used.spare + (share === 'spare' ? bytes : 0)
+    return Math.floor(Math.min(topicBytesMax - topicBytes, freeBytes))
+  }
+
+  /** Changes the size and the share of a reservation. It admits no waiter. */
+  assign(reservation: MemoryReservation, share: Share, bytes: number): void {
+    this.#count(reservation, -reservation.bytes)
+    reservation.share = share
+    reservation.bytes = bytes
+    this.#count(reservation, bytes)
+  }
+
+  enqueue(waiter: Waiter): void {
+    this.#waiters.getOrInsertComputed(waiter.reservation.topic, () => new Set()).add(waiter)
+    this.admitWaiters()
+    this.#scheduleSweep()
+  }
+
+  admitWaiters(): void {
+    let isBlocked = false
+    // A topic that is served moves to the end of the map, where this loop reaches it again.
+    for (const [topic, waiters] of this.#waiters) {
+      const [waiter] = waiters
+      const { reservation, bytes } = waiter
+      isBlocked ||= bytes > this.generalRoomFor(reservation, true)
+      if (isBlocked && bytes > this.spareRoomFor(reservation)) continue
+      this.assign(reservation, isBlocked ? 'spare' : 'general', bytes)
+      waiters.delete(waiter)
+      this.#waiters.delete(topic)
+      if (waiters.size > 0) this.#waiters.set(topic, waiters)
+      waiter.resolve(true)
+    }
+  }
+
+  #count({ share, topic }: MemoryReservation, bytes: number): void {
+    if (share === 'allowance') return
+    this.#used[share] += bytes
+    const topicBytes = (this.#bytesByTopic.get(topic) ?? 0) + bytes
+    assert(topicBytes >= 0, 'a topic returns only the memory that it has reserved')
+    if (topicBytes === 0) this.#bytesByTopic.delete(topic)
+    else this.#bytesByTopic.set(topic, topicBytes)
+  }
+
+  #scheduleSweep(): void {
+    if (this.#isSweepScheduled || !this.hasWaiters) return
+    this.#isSweepScheduled = true
+    this.clock.wakeAt(this.clock.monotonic() + SWEEP_INTERVAL_MS, () => {
+      this.#isSweepScheduled = false
+      this.#endAbandonedWaits()
+      this.#closeStalledClients()
+      this.#scheduleSweep()
+    })
+  }
+
+  #endAbandonedWaits(): void {
+    for (const [topic, waiters] of this.#waiters) {
+      for (const waiter of waiters) {
+        if (!waiter.isAbandoned()) continue
+        waiters.delete(waiter)
+        waiter.resolve(false)
+      }
+      if (waiters.size === 0) this.#waiters.delete(topic)
+    }
+    this.admitWaiters()
+  }
+
+  /** Closing the readers of a shared copy frees nothing unless all of them are overdue. */
+  #closeStalledClients(): void {
+    const nowMs = this.clock.monotonic()
+    for (const { readers } of this.lent) {
+      if (!this.hasWaiters) return
+      if (readers!.values().every(({ dueAtMs }) => dueAtMs <= nowMs)) for (const reader of readers!) reader.evict()
+    }
+  }
+}
+
+/** The memory of one transfer. Its owner must call `release`, unless it has lent the reservation to a reader. */
+export class MemoryReservation {
+  readonly pool: MemoryPool
+  /** It may change only while the reservation is empty and is not waiting. */
+  topic: string
+  /** Only the pool changes the size and the share. */
+  bytes = 0
+  share: Share = 'allowance'
+  readers: Set<MemoryReader> | null = null
+
+  constructor(pool: MemoryPool, topic: string) {
+    this.pool = pool
+    this.topic = topic
+  }
+
+  /** The largest size for which `tryGrow` succeeds now. */
+  get roomBytes(): number {
+    const { pool } = this
+    return Math.max(this.bytes, pool.allowanceBytes, pool.generalRoomFor(this), pool.spareRoomFor(this))
+  }
+
+  /** Raises the size to at least `bytes`. Returns false and changes nothing if the memory is not available now. */
+  tryGrow(bytes: number): boolean {
+    const { pool } = this
+    if (bytes <= this.bytes) return true
+    if (bytes <= pool.allowanceBytes) this.bytes = bytes
+    else if (bytes <= pool.generalRoomFor(this)) pool.assign(this, 'general', bytes)
+    else if (bytes <= pool.spareRoomFor(this)) pool.assign(this, 'spare', bytes)
+    return this.bytes === bytes
+  }
+
+  /** Lowers the size to at most `bytes`. */
+  shrink(bytes: number): void {
+    if (bytes >= this.bytes) return
+    const { pool, share } = this
+    pool.assign(this, bytes <= pool.allowanceBytes ? 'allowance' : share, bytes)
+    if (share !== 'allowance' && pool.hasWaiters) pool.admitWaiters()
+  }
+
+  release(): void {
+    this.shrink(0)
+  }
+
+  /**
+   * Releases the reservation, and waits for its turn to have `bytes`. The caller must have dropped what the reservation
+   * covered. Resolves to false soon after `isAbandoned` returns true.
+   */
+  wait(bytes: number, isAbandoned: () => boolean): Promise<boolean> {
+    this.release()
+    if (this.tryGrow(bytes)) return Promise.resolve(true)
+    return new Promise((resolve) => this.pool.enqueue({ reservation: this, bytes, isAbandoned, resolve }))
+  }
+
+  /** Moves `bytes` into a new reservation, for a buffer that outlives the work that has produced it. */
+  split(bytes: number): MemoryReservation {
+    const { pool, share } = this
+    const part = pool.reserve(this.topic)
+    if (bytes <= pool.allowanceBytes) return part
+    assert(bytes <= this.bytes, 'a transfer has reserved the memory that it hands to a client')
+    const leftBytes = this.bytes - bytes
+    pool.assign(this, leftBytes <= pool.allowanceBytes ? 'allowance' : share, leftBytes)
+    pool.assign(part, share, bytes)
+    return part
+  }
+
+  /**
+   * Adds a client that reads the reserved memory. The reservation is released when its last reader ends. The pool calls
+   * `close` if the client is too slow while others wait, and `close` must drop the client's reference to the memory.
+   */
+  lend(close: () => void): MemoryReader {
+    const reader = new MemoryReader(this, close)
+    this.readers ??= new Set()
+    this.readers.add(reader)
+    if (this.share !== 'allowance') this.pool.lent.add(this)
+    return reader
+  }
+}
+
+/** A client that has yet to read reserved memory. */
+export class MemoryReader {
+  /** The time from which the client may be closed. Each byte that it reads postpones this at the minimum rate. */
+  dueAtMs: number
+  readonly #reservation: MemoryReservation
+  readonly #close: () => void
+
+  constructor(reservation: MemoryReservation, close: () => void) {
+    this.#reservation = reservation
+    this.#close = close
+    this.dueAtMs = reservation.pool.clock.monotonic() + reservation.pool.stallMs
+  }
+
+  noteProgress(bytes: number): void {
+    const { clock, stallMs } = this.#reservation.pool
+    const nowMs = clock.monotonic()
+    const earnedMs = (1_000 * bytes) / limits.TRANSFER_BYTES_PER_S_MIN
+    // A client does not have to make up for a pause during which nobody waited.
+    this.dueAtMs = Math.min(nowMs + stallMs, Math.max(nowMs, this.dueAtMs) + earnedMs)
+  }
+
+  /** Does nothing if the reader has already ended. */
+  end(): void {
+    const reservation = this.#reservation
+    if (!reservation.readers!.delete(this) || reservation.readers!.size > 0) return
+    reservation.pool.lent.delete(reservation)
+    reservation.release()
+  }
+
+  evict(): void {
+    this.#close()
+    this.end()
+  }
+}

@@ -1,0 +1,166 @@
+// Tests the rule by which transfers share a memory pool, and the table of budgets.
+
+import { expect, test } from 'bun:test'
+import fc from 'fast-check'
+import { limits, MEMORY_BUDGETS, memoryBudgetsFor, MemoryPool } from '../../../../src/core/foundation/base/index.ts'
+import { SimClock } from '../../../sim/clock.ts'
+
+const MIB = 1 << 20
+const STALL_MS = 30_000
+const RATE = limits.TRANSFER_BYTES_PER_S_MIN
+
+/** The pool has a general share of 48 MiB, and a spare share of which one topic may take 4 MiB. */
+function createPool() {
+  const clock = new SimClock()
+  const pool = new MemoryPool(64 * MIB, clock, STALL_MS)
+  const events: string[] = []
+  const hold = (topic: string, mib: number) => {
+    const reservation = pool.reserve(topic)
+    expect(reservation.tryGrow(mib * MIB)).toBe(true)
+    return reservation
+  }
+  const wait = (name: string, mib: number, isAbandoned = () => false) => {
+    const reservation = pool.reserve(name[0])
+    void reservation.wait(mib * MIB, isAbandoned).then((isReserved) => events.push(isReserved ? name : `-${name}`))
+    clock.pass(1)
+    return reservation
+  }
+  const lend = (name: string, reservation: ReturnType<typeof hold>) =>
+    reservation.lend(() => events.push(`closed ${name}`))
+  return { clock, pool, events, hold, wait, lend }
+}
+
+test('a crowded topic and a large transfer cannot take the spare share, but a quiet topic can', () => {
+  const { pool, hold } = createPool()
+  hold('a', 48)
+  expect(pool.reserve('a').roomBytes).toBe(limits.TRANSFER_ALLOWANCE_BYTES)
+  expect(pool.reserve('b').tryGrow(4 * MIB + 1)).toBe(false)
+  for (const topic of 'bcde') hold(topic, 4)
+  expect([pool.usedBytes, pool.reserve('f').roomBytes]).toEqual([64 * MIB, limits.TRANSFER_ALLOWANCE_BYTES])
+})
+
+test('waiting topics take turns, and a newcomer passes no waiter', () => {
+  const { clock, pool, events, hold, wait } = createPool()
+  let holder = hold('a', 40)
+  const waiting = Object.fromEntries(['a1', 'a2', 'a3', 'b1'].map((name) => [name, wait(name, 40)]))
+  expect(pool.reserve('c').tryGrow(5 * MIB)).toBe(false)
+  for (let i = 0; i < 4; i++) {
+    holder.release()
+    clock.pass(1)
+    holder = waiting[events.at(-1)!]
+  }
+  expect(events).toEqual(['a1', 'b1', 'a2', 'a3'])
+})
+
+test('a waiter that fits the spare share passes a blocked one', () => {
+  const { clock, events, hold, wait } = createPool()
+  hold('a', 48)
+  const earlier = hold('b', 4)
+  wait('a1', 10)
+  wait('b1', 4)
+  earlier.release()
+  clock.pass(1)
+  expect(events).toEqual(['b1'])
+})
+
+test('a transfer that exceeds the pool runs when it has the general share to itself', () => {
+  const { clock, events, hold, wait } = createPool()
+  const holder = hold('a', 5)
+  wait('b1', 100)
+  expect(events).toEqual([])
+  holder.release()
+  clock.pass(1)
+  expect(events).toEqual(['b1'])
+})
+
+test('a transfer holds nothing while it waits, and an abandoned wait unblocks the next', () => {
+  const { clock, pool, events, hold, wait } = createPool()
+  let isAbandoned = false
+  hold('a', 20)
+  void hold('b', 20).wait(40 * MIB, () => isAbandoned)
+  wait('c1', 20)
+  expect([pool.usedBytes, events]).toEqual([20 * MIB, []])
+  isAbandoned = true
+  clock.pass(200)
+  expect([pool.usedBytes, events]).toEqual([40 * MIB, ['c1']])
+})
+
+test('stalled clients are closed only while their memory is needed, and only as many as needed', () => {
+  const { clock, events, hold, wait, lend } = createPool()
+  for (const name of 'xyz') lend(name, hold('a', 16))
+  clock.pass(10 * STALL_MS)
+  expect(events).toEqual([])
+  wait('b1', 10)
+  clock.pass(200)
+  expect(events).toEqual(['closed x', 'b1'])
+})
+
+test.each([
+  [RATE, []],
+  [RATE / 2, ['closed x', 'b1']],
+])('a client that reads %d bytes per second while another waits causes %j', (bytesPerS, expected) => {
+  const { clock, events, hold, wait, lend } = createPool()
+  const reader = lend('x', hold('a', 48))
+  wait('b1', 10)
+  for (let s = 0; s < 100; s += 10) {
+    clock.pass(10_000)
+    reader.noteProgress(10 * bytesPerS)
+  }
+  expect(events).toEqual(expected)
+})
+
+test('a shared copy stays until its last reader ends, and its stalled readers stay as long as another one reads', () => {
+  const { clock, pool, events, hold, wait, lend } = createPool()
+  const copy = hold('a', 48)
+  const [, moving] = [lend('x', copy), lend('y', copy)]
+  wait('b1', 10)
+  clock.pass(STALL_MS - 1_000)
+  moving.noteProgress(10 * MIB)
+  clock.pass(STALL_MS - 1_000)
+  moving.end()
+  expect([pool.usedBytes, events]).toEqual([48 * MIB, []])
+  clock.pass(200)
+  expect(events).toEqual(['closed x', 'b1'])
+})
+
+test('any transfers stay within the limit, all get their turn, and return all memory', () => {
+  const transfer = fc.record({
+    topic: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f'),
+    sizes: fc.array(
+      fc.integer({ min: 1, max: 48 * MIB }).chain((max) => fc.integer({ min: 1, max })),
+      { minLength: 1, maxLength: 3 },
+    ),
+    readMs: fc.constantFrom(1, 5_000, Infinity),
+  })
+  fc.assert(
+    fc.property(fc.array(transfer, { maxLength: 25 }), (transfers) => {
+      const { clock, pool } = createPool()
+      const readers = []
+      let peakBytes = 0
+      for (const { topic, sizes, readMs } of transfers)
+        void (async () => {
+          const memory = pool.reserve(topic)
+          for (const bytes of sizes) {
+            if (!memory.tryGrow(bytes)) await memory.wait(bytes, () => false)
+            peakBytes = Math.max(peakBytes, pool.usedBytes)
+          }
+          const reader = memory.split(memory.bytes >> 1).lend(() => {})
+          memory.release()
+          readers.push(reader)
+          if (readMs < Infinity) clock.wakeAt(clock.monotonic() + readMs, () => reader.end())
+        })()
+      for (let round = 0; round < 100 && readers.length < transfers.length; round++) clock.pass(STALL_MS)
+      for (const reader of readers) reader.end()
+      expect([readers.length, pool.usedBytes, pool.lent.size]).toEqual([transfers.length, 0, 0])
+      expect(peakBytes).toBeLessThanOrEqual(pool.limitBytes)
+    }),
+    { numRuns: 50 },
+  )
+})
+
+test('the budgets leave room for garbage, keep their limits on a large host, and fit the largest request', () => {
+  const rows = Object.values(MEMORY_BUDGETS)
+  expect(rows.reduce((sum, { share }) => sum + (share ?? 0), 0)).toBeLessThanOrEqual(0.7)
+  expect(Object.values(memoryBudgetsFor(Infinity))).toEqual(rows.map(({ limit }) => limits[limit]))
+  expect(memoryBudgetsFor(256 * MIB, 16 * MIB)).toMatchObject({ answerBytesMax: 16 * MIB, produceBytesMax: 19 * MIB })
+})
