@@ -1,6 +1,6 @@
 // The ports and settings with which a broker is started.
 
-import type { BufferFreeing, StateBudgets } from '../foundation/base/index.ts'
+import type { BufferFreeing, MemoryBudgets, StateBudgets } from '../foundation/base/index.ts'
 import type { SkipIndexShape } from '../storage/log/index.ts'
 import type { TopicDefaults } from '../cluster/metadata/index.ts'
 import type { BrokerClusterOptions, FeatureUpgradePolicy } from '../cluster/membership/index.ts'
@@ -67,8 +67,10 @@ export interface BrokerSettings {
   replicationBytesPerS?: number
   /** The memory of the host or container, which the budgets follow. Unlimited by default. */
   memoryBytes?: number
+  /** The size of the largest request body, which must fit in the budget for request bodies. */
+  requestBytesMax?: number
   /** Overrides single budgets, for tests. */
-  budgets?: Partial<StateBudgets>
+  budgets?: Partial<StateBudgets & MemoryBudgets>
   /** Overrides the block size and the hash size of the skip index, for tests. */
   skipIndexShape?: SkipIndexShape
   /** Overrides the maximum number of indexed keys in one partition, for tests. */

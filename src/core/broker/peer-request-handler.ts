@@ -23,6 +23,8 @@ import {
 export interface PeerRequestHandlerContext
   extends RemoteAppendHandlerContext, RemoteKeyHandlerContext, RemoteCommandHandlerContext {
   readonly waiting: FetchWaitManager
+  /** The memory for the batches that other brokers have forwarded. */
+  readonly appendBytesMax: number
   readonly fetchPath: Pick<FetchService, 'trimLocal'>
   readonly keyLeader: KeyService['leader']
   readonly yieldToEventLoop: (run: () => void) => void
@@ -38,7 +40,7 @@ export class PeerRequestHandler implements PeerRequestServer {
 
   constructor(context: PeerRequestHandlerContext) {
     this.#context = context
-    this.#appends = new RemoteAppendHandler(context)
+    this.#appends = new RemoteAppendHandler(context, context.appendBytesMax)
     this.#keys = new RemoteKeyHandler(context)
     this.#commands = new RemoteCommandHandler(context)
   }
@@ -58,6 +60,10 @@ export class PeerRequestHandler implements PeerRequestServer {
   /** Total size of the forwarded batches that have not received a response yet. */
   get usedBytes(): number {
     return this.#appends.usedBytes
+  }
+
+  get limitBytes(): number {
+    return this.#context.appendBytesMax
   }
 
   get commandBytes(): number {

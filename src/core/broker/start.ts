@@ -51,6 +51,7 @@ function servePeers(options: BrokerOptions, parts: ServiceComponents): PeerReque
     isReady,
     keysUnderWay: producePath.keyLocks,
     keyLeader: keys.leader,
+    appendBytesMax: parts.budgets.placeServedBytesMax,
     commands,
     yieldToEventLoop: (run) => options.clock.yieldToEventLoop(run),
     onFailure: (error) => events.error('place-failed', { error: String(error) }),
@@ -142,5 +143,6 @@ function registerPeerMetrics(
   meter.gauge('naru_place_asked', () => peers.pendingRequestCount)
   meter.gauge('naru_place_reads_served', () => peerRequestHandler.readCount)
   registerBudgetMetrics(meter, 'place-reads', reads.limitBytes, () => reads.usedBytes)
-  registerBudgetMetrics(meter, 'place-appends', limits.PLACE_SERVED_BYTES_MAX, () => peerRequestHandler.usedBytes)
+  registerBudgetMetrics(meter, 'place-sends', limits.PLACE_SEND_BYTES_MAX, () => peers.sendBytes)
+  registerBudgetMetrics(meter, 'place-appends', peerRequestHandler.limitBytes, () => peerRequestHandler.usedBytes)
 }

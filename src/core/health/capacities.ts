@@ -167,7 +167,7 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     per: 'broker',
     atLimit: 'Each push queue sends one request at a time.',
     remedy: 'Lower the concurrency or the timeout of slow endpoints, or add brokers.',
-    measure: ({ queues }) => [{ used: queues.push.usage.bytes, max: limits.BROKER_PUSH_BYTES_MAX }],
+    measure: ({ queues }) => [{ used: queues.push.usage.bytes, max: queues.push.usage.bytesMax }],
   },
   idempotencyRangesPerPartitionMax: {
     counts: 'idempotency keys',

@@ -65,7 +65,6 @@ import {
 import { ConnectionLimiter } from './connection-limiter.ts'
 import { advertisedKafkaAddresses, openKafkaPort } from './kafka-port.ts'
 import { loadPushAllowlist } from './push-allowlist.ts'
-import { memoryBudgetsFor } from './memory-budgets.ts'
 import { startMonitoring } from './monitoring.ts'
 import {
   createAdminKeyReloader,
@@ -100,8 +99,6 @@ const SOCKET_IDLE_TIMEOUT_S = 60
 const PUSH_REQUEST_DRAIN_MS_MAX = 2_000
 /** The errors of `listen` while the host does not have the address yet, or cannot resolve its name yet. */
 const NETWORK_NOT_UP_CODES: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'EAGAIN', 'ENOTFOUND'])
-/** The memory for Kafka responses, relative to that for HTTP responses. */
-const KAFKA_RESPONSE_SHARE = 1 / 4
 const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, TOPIC_DEFAULTS_FILE, ...ADDRESS_BOOK_FILES]
 
 /**
@@ -238,7 +235,6 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   await initializeAccessMode(broker, config, adminKey, events)
   const gate = new RequestAuthenticator(broker, clock, adminKey, link?.marks, tokens)
   const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)
-  const budgets = memoryBudgetsFor(availableMemoryBytes(), config.requestBytesMax)
   const quotas = createQuotas(config, systemClock)
   const coordinators = createCoordinatorClients(broker, link?.transport ?? NO_PEER_NETWORK, clock, (error) =>
     reportPushFailure(events, error),
@@ -254,7 +250,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
       events,
       meter: metrics,
       coordinators,
-      bufferedBytesMax: budgets.pushBufferedBytesMax,
+      bufferedBytesMax: broker.budgets.pushBufferedBytesMax,
     },
     config,
   )
@@ -287,7 +283,6 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     push,
     coordinators,
     limits: {
-      ...budgets,
       ...broker.budgets,
       openFilesMax: filesMax,
       connectionsMax: connections.connectionsMax,
@@ -323,7 +318,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
         audit,
         ...quotas,
         bodyMemory,
-        responseBytesMax: budgets.answerBytesMax * KAFKA_RESPONSE_SHARE,
+        responseBytesMax: broker.budgets.kafkaResponseBytesMax,
         hasRoom: () => connections.hasRoomForSubscriber,
         topicDefaults: parseTopicDefaults(config),
         fetchCompression: config.kafkaFetchCompression,
@@ -490,6 +485,7 @@ async function startBroker(
         raisePolicy: config.featureLevel,
         partitionsMax,
         memoryBytes: availableMemoryBytes(),
+        requestBytesMax: config.requestBytesMax,
         budgets: config.queueStateBytesMax === 0 ? {} : { queueStateBytesMax: config.queueStateBytesMax },
         trackedGroupsMax: config.metricsTop,
         replicationBytesPerS: config.replicationBytesPerS,

@@ -72,6 +72,8 @@ const meter: Meter = {
 
 /** One process of a broker, from its start to its end. */
 export class SimBrokerProcess implements NetworkedProcess {
+  /** Reads the bytes in use of each memory pool. */
+  readonly pools = new Map<string, () => number>()
   peer!: Peer
   readonly clock: SimClock
   readonly peers: SimPeers
@@ -206,7 +208,11 @@ export class SimBroker {
       codec: bunCodec,
       freeing: POISONING,
       ...(shape.recentBytesMax !== undefined && { recentBytesMax: shape.recentBytesMax, directBytesMin: 1 }),
-      meter,
+      meter: {
+        ...meter,
+        gauge: (name, read, labels) =>
+          void (name === 'naru_budget_used_bytes' && life.pools.set(labels!['pool'], read)),
+      },
       events,
       ...(pushSender && { pushSender: pushSender(life.clock) }),
       settings: {

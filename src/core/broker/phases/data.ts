@@ -199,7 +199,7 @@ export function createDataPaths(
   })
   const peerTransport = new PeerDataTransport({ nodeId, peers, clock: options.clock, timers, random })
   const remoteDeps = { peers: peerTransport, locator, timers, waiting, windows: new AppendSendWindows() }
-  const reads = new RemoteFetchManager(remoteDeps)
+  const reads = new RemoteFetchManager(remoteDeps, parts.budgets)
   const barrier = isStandalone ? null : member.barrier
   const fetchPath = new FetchService({
     barrier,

@@ -161,6 +161,7 @@ function createKeyService({ options, data }: Wiring): KeyService {
     routes,
     producePath,
     ...remoteDeps,
+    forwardedBytesMax: data.budgets.placeKeyBytesMax,
     isReady,
     barrier,
     yieldToEventLoop: () => yieldToEventLoop(clock),
@@ -346,6 +347,8 @@ function createQueueServices(
   const queues: QueueService = new QueueService({
     finishedRecords,
     stateBytesMax: budgets.queueStateBytesMax,
+    aheadBytesMax: budgets.queueAheadBytesMax,
+    pushBytesMax: budgets.brokerPushBytesMax,
     attempts,
     keys,
     hasRunningBackup: () => backups.runningCount > 0,

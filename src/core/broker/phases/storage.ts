@@ -1,6 +1,13 @@
 // The first phase of a start: the clocks, the disk and the data folder.
 
-import { BufferOwners, limits, type StateBudgets, stateBudgetsFor } from '../../foundation/base/index.ts'
+import {
+  BufferOwners,
+  type MemoryBudgets,
+  memoryBudgetsFor,
+  type StateBudgets,
+  stateBudgetsFor,
+  WeightedSemaphore,
+} from '../../foundation/base/index.ts'
 import type { ClusterImage } from '../../cluster/metadata/index.ts'
 import { VitalsMeter, ClusterClock } from '../../cluster/membership/index.ts'
 import { Timers, JumpResistantClock } from '../../foundation/timers/index.ts'
@@ -13,7 +20,7 @@ import type { BrokerOptions } from '../options.ts'
 export interface StorageComponents {
   readonly identity: DataFolderIdentity
   readonly folder: DataFolder
-  readonly budgets: StateBudgets
+  readonly budgets: StateBudgets & MemoryBudgets
   readonly lifecycle: BrokerLifecycle
   readonly clock: ClusterClock
   readonly timers: Timers
@@ -25,7 +32,12 @@ export interface StorageComponents {
 
 export async function openStorage(options: BrokerOptions, image: () => ClusterImage): Promise<StorageComponents> {
   const { codec, events, random, settings, cluster, halt } = options
-  const budgets = { ...stateBudgetsFor(settings.memoryBytes ?? Infinity), ...settings.budgets }
+  const { memoryBytes = Infinity, requestBytesMax } = settings
+  const budgets = {
+    ...stateBudgetsFor(memoryBytes),
+    ...memoryBudgetsFor(memoryBytes, requestBytesMax),
+    ...settings.budgets,
+  }
   const timers = new Timers(options.clock)
   const clock: ClusterClock = new ClusterClock({
     host: new JumpResistantClock(options.clock, events),
@@ -47,8 +59,10 @@ export async function openStorage(options: BrokerOptions, image: () => ClusterIm
   const lifecycle = new BrokerLifecycle()
   const folder = await DataFolder.open({ disk, codec, random, events }, {}, settings.foreignFiles)
   const { identity } = folder
-  const recent = new RecentWritesCache(options.recentBytesMax ?? limits.RECENT_BYTES_MAX, commits.buffers)
+  const recent = new RecentWritesCache(options.recentBytesMax ?? budgets.recentBytesMax, commits.buffers)
   registerBudgetMetrics(options.meter, 'recent-writes', recent.limitBytes, () => recent.usedBytes)
+  const diskReads = new WeightedSemaphore('disk reads for clients', budgets.diskReadBytesMax)
+  registerBudgetMetrics(options.meter, 'disk-reads', diskReads.limit, () => diskReads.used)
   const skipIndexes = new SkipIndexPool(budgets.skipIndexBytesMax, codec, settings.skipIndexShape)
   // A full index is harmless, so it is not among the memory pools, which deployed rules alert on.
   options.meter.gauge('naru_skip_index_bytes', () => skipIndexes.usedBytes)
@@ -62,6 +76,7 @@ export async function openStorage(options: BrokerOptions, image: () => ClusterIm
     space,
     recent,
     skipIndexes,
+    diskReads,
     directBytesMin: options.directBytesMin,
   }
   return { identity, folder, budgets, lifecycle, clock, timers, space, vitals, commits, logContext }

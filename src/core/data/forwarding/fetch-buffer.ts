@@ -25,12 +25,18 @@ interface Chunk {
 export class RemoteFetchBuffer {
   readonly #chunks = new Deque<Chunk>()
   #bytes = 0
+  #heldBytes = 0
   /** The leader epochs with their start offsets, in ascending order. */
   #epochs: { readonly from: number; readonly epoch: number }[] = []
 
   /** Total size of the buffered batches. */
   get bytes(): number {
     return this.#bytes
+  }
+
+  /** The memory in use, which is less than `bytes` if a large batch has only its header. */
+  get heldBytes(): number {
+    return this.#heldBytes
   }
 
   get isEmpty(): boolean {
@@ -62,6 +68,7 @@ export class RemoteFetchBuffer {
     const size = isHeaderOnly ? batchBytesOf(bytes, 0) : bytes.length
     this.#chunks.push({ bytes, size, fromOffset, nextOffset })
     this.#bytes += size
+    this.#heldBytes += bytes.length
     return true
   }
 
@@ -72,6 +79,7 @@ export class RemoteFetchBuffer {
       if (first.nextOffset > offset) break
       this.#chunks.shift()
       bytes += first.size
+      this.#heldBytes -= first.bytes.length
     }
     this.#bytes -= bytes
     return bytes
@@ -80,6 +88,7 @@ export class RemoteFetchBuffer {
   clear(): void {
     while (this.#chunks.shift() !== undefined);
     this.#bytes = 0
+    this.#heldBytes = 0
   }
 
   /** Whether the first buffered chunk contains the offset. */

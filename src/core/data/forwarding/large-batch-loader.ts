@@ -6,7 +6,7 @@
 //
 // A load that has started continues without its readers, so the retry of a request that has timed out finds the batch.
 
-import { equalBytes, limits, type TopicId } from '../../foundation/base/index.ts'
+import { equalBytes, type TopicId } from '../../foundation/base/index.ts'
 import type { TimerHandle, Timers } from '../../foundation/timers/index.ts'
 import { BATCH_HEADER_BYTES, batchBytesOf, lastOffsetOf } from '../../storage/record/index.ts'
 import type { PeerDataTransport } from './peer-data-transport.ts'
@@ -38,9 +38,11 @@ export class LargeBatchLoader {
   readonly #queues = new Map<number, Map<string, Load>>()
   /** Oldest first. It exceeds its limit only if it has a single batch. */
   readonly #cache = new Map<string, { readonly batch: Uint8Array; readonly expiry: TimerHandle }>()
+  readonly #cacheBytesMax: number
   #cachedBytes = 0
 
-  constructor(peers: PeerDataTransport, timers: Timers) {
+  constructor(peers: PeerDataTransport, timers: Timers, cacheBytesMax: number) {
+    this.#cacheBytesMax = cacheBytesMax
     this.#peers = peers
     this.#timers = timers
   }
@@ -113,7 +115,7 @@ export class LargeBatchLoader {
   #store(key: string, batch: Uint8Array): void {
     this.#evict(key)
     for (const oldest of this.#cache.keys()) {
-      if (this.#cachedBytes + batch.length <= limits.PLACE_CACHE_BYTES_MAX) break
+      if (this.#cachedBytes + batch.length <= this.#cacheBytesMax) break
       this.#evict(oldest)
     }
     this.#cache.set(key, { batch, expiry: this.#after(CACHED_MS, this.#evict.bind(this, key)) })

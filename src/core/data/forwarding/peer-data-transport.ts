@@ -9,7 +9,17 @@
 // dropped. A broker is also its own peer, so a partition whose leadership moves to this broker needs no special
 // handling.
 
-import { assert, Deque, type Schema, type SchemasByKind, PendingRequests } from '../../foundation/base/index.ts'
+import {
+  type TopicId,
+  limits,
+  MemoryPool,
+  type MemoryReservation,
+  assert,
+  Deque,
+  type Schema,
+  type SchemasByKind,
+  PendingRequests,
+} from '../../foundation/base/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import {
   type Clock,
@@ -72,7 +82,9 @@ interface PendingRequest {
 /** The send queue for one connection to a broker. */
 class Outbox {
   readonly to: number
-  readonly queue = new Deque<PeerItemWithPayload>()
+  readonly queue = new Deque<PeerItemWithPayload & { readonly memory?: MemoryReservation | undefined }>()
+  /** The memory for the queued records that clients read. Appends and commands never wait for it. */
+  readonly memory: MemoryPool
   /** True if a flush is scheduled. */
   isDue = false
   /** True if a timer will flush the queue within `LOW_PRIORITY_DELAY_MS`. */
@@ -80,8 +92,9 @@ class Outbox {
   /** True if a batch was queued in the current tick. */
   hasNewBatch = false
 
-  constructor(to: number) {
+  constructor(to: number, clock: Clock) {
     this.to = to
+    this.memory = new MemoryPool(limits.PLACE_SEND_BYTES_MAX, clock)
   }
 }
 
@@ -97,7 +110,7 @@ export class PeerDataTransport implements PeerListener {
     this.#context = context
     // The first id is below 2^30, because the runtime handles numbers from 2^31 upwards more slowly.
     this.#pendingRequests = new PendingRequests(context.random.u32() >>> 2)
-    this.#outboxes.set(context.nodeId, new Outbox(context.nodeId))
+    this.#outboxes.set(context.nodeId, new Outbox(context.nodeId, context.clock))
     context.peers.listen('place', this)
   }
 
@@ -122,6 +135,11 @@ export class PeerDataTransport implements PeerListener {
   /** See `PeerNetwork.isCongested`. */
   isCongested(nodeId: number): boolean {
     return this.#context.peers.isCongested(nodeId)
+  }
+
+  /** The most memory that the reads through any one broker have reserved. */
+  get sendBytes(): number {
+    return Math.max(...this.#outboxes.values().map(({ memory }) => memory.usedBytes))
   }
 
   /** Number of requests that are in progress. */
@@ -167,14 +185,19 @@ export class PeerDataTransport implements PeerListener {
     return this.#pendingRequests.allocateId()
   }
 
+  /** Creates an empty reservation for the records that a client reads through a broker, which must be connected. */
+  reserve(to: number, topic: TopicId): MemoryReservation {
+    return this.#outboxes.get(to)!.memory.reserve(topic)
+  }
+
   /**
-   * Queues an item. If the broker is not connected, the item is dropped. In that case, `onLost` has already been called
-   * for earlier requests.
+   * Queues an item, and releases `memory` when the item has left. If the broker is not connected, the item is dropped. In
+   * that case, `onLost` has already been called for earlier requests.
    */
-  send(to: number, item: PeerDataItem, bytes: Uint8Array = NO_BYTES): void {
+  send(to: number, item: PeerDataItem, bytes: Uint8Array = NO_BYTES, memory?: MemoryReservation): void {
     const outbox = this.#outboxes.get(to)
     if (outbox === undefined) return
-    outbox.queue.push({ item, bytes })
+    outbox.queue.push({ item, bytes, memory })
     if (item.kind === 'append') outbox.hasNewBatch = true
     this.#flushSoon(outbox)
   }
@@ -195,7 +218,7 @@ export class PeerDataTransport implements PeerListener {
   }
 
   onUp({ nodeId }: Peer): void {
-    if (!this.#outboxes.has(nodeId)) this.#outboxes.set(nodeId, new Outbox(nodeId))
+    if (!this.#outboxes.has(nodeId)) this.#outboxes.set(nodeId, new Outbox(nodeId, this.#context.clock))
   }
 
   onDown({ nodeId }: Peer): void {
@@ -238,7 +261,8 @@ export class PeerDataTransport implements PeerListener {
     if (to === this.#context.nodeId) {
       // Items queued by these deliveries are handled in a later tick.
       for (let left = queue.count; left > 0; left--) {
-        const { item, bytes } = queue.shift()!
+        const { item, bytes, memory } = queue.shift()!
+        memory?.release()
         this.#deliver(to, item, bytes)
       }
       return
@@ -261,7 +285,7 @@ export class PeerDataTransport implements PeerListener {
         timers.at(timers.nowMs() + SEND_RETRY_INTERVAL_MS, { expire: () => this.#flush(outbox) })
         return
       }
-      for (let left = items.length; left > 0; left--) queue.shift()
+      for (let left = items.length; left > 0; left--) queue.shift()!.memory?.release()
     }
   }
 }

@@ -1,7 +1,6 @@
-// Creates the streaming fetches that read from other brokers. All fetches take their flow-control credit from one
-// budget, which bounds the buffered bytes regardless of the number of sessions.
+// Creates the streaming fetches that read from other brokers. They share one budget for their unread batches.
 
-import { WeightedSemaphore, limits, GROWING_TIMEOUTS, GrowingTimeout } from '../../foundation/base/index.ts'
+import { GROWING_TIMEOUTS, GrowingTimeout, type MemoryBudgets } from '../../foundation/base/index.ts'
 import type { TopicImage } from '../../cluster/metadata/index.ts'
 import type { ReadMode, FetchRefusal } from '../contracts/index.ts'
 import { LargeBatchLoader } from './large-batch-loader.ts'
@@ -12,34 +11,38 @@ import {
   type RemoteReadMode,
   type RemoteFetchContext,
 } from './remote-fetch.ts'
+import { RemoteReadMemory } from './remote-read-memory.ts'
 
-/** How long `open` waits for credit, or for a partition to have a reachable leader. */
+/** How long `open` waits for a partition to have a reachable leader. */
 const OPEN_TIMEOUT_MS = GROWING_TIMEOUTS.remoteFetch.minMs
 const FROM_START = { start: { kind: 'earliest' }, until: null, clamp: false } as const
 
 export class RemoteFetchManager {
   readonly #context: RemoteFetchContext
-  readonly #budget = new WeightedSemaphore('reads at other brokers', limits.PLACE_READ_BYTES_MAX)
   /** How long `open` waits for the response of each leader. */
   readonly #timeout = new GrowingTimeout<number>(GROWING_TIMEOUTS.remoteFetch, () => this.#context.timers.nowMs())
 
-  constructor(context: Omit<RemoteFetchContext, 'fork' | 'largeBatches' | 'tryTakeCredit' | 'returnCredit'>) {
+  constructor(context: Omit<RemoteFetchContext, 'fork' | 'largeBatches' | 'memory'>, budgets: MemoryBudgets) {
+    const { peers, timers } = context
     this.#context = {
       ...context,
-      largeBatches: new LargeBatchLoader(context.peers, context.timers),
+      largeBatches: new LargeBatchLoader(peers, timers, budgets.placeCacheBytesMax),
+      memory: new RemoteReadMemory(budgets.placeReadBytesMax, () => timers.nowMs()),
       fork: (topic, partition, mode) => this.#createFetch(topic, partition, mode),
-      tryTakeCredit: () => this.#budget.tryTake(limits.PLACE_CREDIT_BYTES_MAX),
-      returnCredit: () => this.#budget.release(limits.PLACE_CREDIT_BYTES_MAX),
     }
   }
 
-  /** The total credit that is currently granted. */
+  /** The size of the batches that have been received but not read. */
   get usedBytes(): number {
-    return this.#budget.used
+    return this.#context.memory.usedBytes
+  }
+
+  get fetchCount(): number {
+    return this.#context.memory.fetchCount
   }
 
   get limitBytes(): number {
-    return this.#budget.limit
+    return this.#context.memory.limitBytes
   }
 
   /**
@@ -50,9 +53,7 @@ export class RemoteFetchManager {
     topic: TopicImage,
     partition: number,
     options: RemoteFetchOptions,
-  ): Promise<{ read: RemoteFetch; placed: ResolvedFetchRange | FetchRefusal } | FetchRefusal> {
-    if (!this.#budget.tryTake(limits.PLACE_CREDIT_BYTES_MAX) && !(await this.#waitForCredit()))
-      return { kind: 'busy', topic: topic.name }
+  ): Promise<{ read: RemoteFetch; placed: ResolvedFetchRange | FetchRefusal }> {
     const read = new RemoteFetch(this.#context, topic, partition, options)
     const { timers } = this.#context
     let waitedMs = 0
@@ -74,16 +75,6 @@ export class RemoteFetchManager {
     return { read, placed }
   }
 
-  /** Waits for room in the budget. Most fetches hold their credit only briefly, so a burst of them can take turns. */
-  async #waitForCredit(): Promise<boolean> {
-    const { timers } = this.#context
-    const waiter = this.#budget.wait(limits.PLACE_CREDIT_BYTES_MAX)
-    const timer = timers.at(timers.nowMs() + OPEN_TIMEOUT_MS, { expire: () => waiter.end() })
-    const isTaken = await waiter.taken
-    timers.cancel(timer)
-    return isTaken
-  }
-
   /** Opens a fetch of a new partition from its first record. */
   openAtStart(topic: TopicImage, partition: number, mode: ReadMode): RemoteFetch {
     const read = this.#createFetch(topic, partition, mode)
@@ -103,12 +94,7 @@ export class RemoteFetchManager {
     return read
   }
 
-  /**
-   * Creates a remote fetch for an existing session. Its buffer counts against the shared memory budget, but it is
-   * created even if the budget is exhausted.
-   */
   #createFetch(topic: TopicImage, partition: number, mode: RemoteReadMode): RemoteFetch {
-    this.#budget.take(limits.PLACE_CREDIT_BYTES_MAX)
     return new RemoteFetch(this.#context, topic, partition, { ...FROM_START, ...mode })
   }
 }

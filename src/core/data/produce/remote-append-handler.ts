@@ -46,12 +46,13 @@ const NOT_LEADER: ProduceRefusal = { kind: 'not-leader', topic: '', leader: null
 
 export class RemoteAppendHandler {
   readonly #context: RemoteAppendHandlerContext
-  readonly #budget = new WeightedSemaphore('batches forwarded here', limits.PLACE_SERVED_BYTES_MAX)
+  readonly #budget: WeightedSemaphore
   /** The open pipes, keyed by broker id and then by pipe id. */
   readonly #pipes = new Map<number, Map<number, Pipe>>()
 
-  constructor(context: RemoteAppendHandlerContext) {
+  constructor(context: RemoteAppendHandlerContext, bytesMax: number) {
     this.#context = context
+    this.#budget = new WeightedSemaphore('batches forwarded here', bytesMax)
   }
 
   get usedBytes(): number {

@@ -1,6 +1,6 @@
 // Runs key requests on the partitions that this broker leads, for its own clients and for other brokers.
 
-import { limits, schema, WeightedSemaphore } from '../../foundation/base/index.ts'
+import { type MemoryReservation, schema, WeightedSemaphore } from '../../foundation/base/index.ts'
 import type { KeyOperationResult, ProduceRefusal } from '../../data/contracts/index.ts'
 import { InvalidPeerMessageError } from '../../foundation/ports/index.ts'
 import { isForwardableBatch, type ProduceSessionDependencies } from '../../data/produce/index.ts'
@@ -23,18 +23,21 @@ export function isKeyWrite({ kind }: KeyRequest['operation']): boolean {
 export interface KeyLeaderContext extends KeyLeaderDependencies {
   readonly peers: PeerDataTransport
   readonly host: Pick<ProduceSessionDependencies, 'appendRefusal' | 'codec'>
+  /** The memory for the requests that other brokers have forwarded. */
+  readonly forwardedBytesMax: number
   isReady(): boolean
   readonly onFailure: (error: unknown) => void
 }
 
 export class KeyLeader {
   readonly #context: KeyLeaderContext
-  readonly #budget = new WeightedSemaphore('key requests forwarded here', limits.PLACE_SERVED_BYTES_MAX)
+  readonly #budget: WeightedSemaphore
   /** The running requests of other brokers, by broker id and then by request id. */
   readonly #forwarded = new Map<number, Map<number, Cancellation>>()
 
   constructor(context: KeyLeaderContext) {
     this.#context = context
+    this.#budget = new WeightedSemaphore('key requests forwarded here', context.forwardedBytesMax)
   }
 
   /** Runs a request. `key` and `batch` are the two parts of its payload. */
@@ -83,14 +86,22 @@ export class KeyLeader {
     const weight = bytes.length + REQUEST_OVERHEAD_BYTES
     const key = bytes.slice(0, keyBytes)
     if (operation.kind === 'state' && operation.isFiltered) decodeKeyFilter(key)
-    if (!this.#budget.tryTake(weight))
-      return peers.send(from, { kind: 'refused', id, refusal: { kind: 'busy', topic: '' } })
+    const refuse = (): void => peers.send(from, { kind: 'refused', id, refusal: { kind: 'busy', topic: '' } })
+    if (!this.#budget.tryTake(weight)) return refuse()
     this.#forwarded.set(from, running.set(id, cancellation))
-    Promise.resolve(this.run(request, key, batch, cancellation))
-      .then((result) => this.#respond(from, id, result))
+    const memory = peers.reserve(from, request.topicId)
+    const serve = async (): Promise<void> => {
+      const result = await this.run(request, key, batch, cancellation)
+      const bytes = result.kind === 'found' ? result.batch.length : result.kind === 'state' ? result.batches.length : 0
+      if (memory.tryGrow(bytes)) return this.#respond(from, id, result, memory.split(bytes))
+      // Only a read returns records, so the request can run again. Its result must not be kept during the wait.
+      return memory.wait(bytes, () => cancellation.isCancelled).then((isReserved) => (isReserved ? serve() : refuse()))
+    }
+    serve()
       .catch(onFailure)
       .finally(() => {
         running.delete(id)
+        memory.release()
         this.#budget.release(weight)
       })
   }
@@ -104,16 +115,16 @@ export class KeyLeader {
     this.#forwarded.delete(from)
   }
 
-  #respond(to: number, id: number, result: KeyOperationResult | ProduceRefusal): void {
+  #respond(to: number, id: number, result: KeyOperationResult | ProduceRefusal, memory: MemoryReservation): void {
     const { peers } = this.#context
     switch (result.kind) {
       case 'found': {
         const { batch, ...found } = result
-        return peers.send(to, { kind: 'key-result', id, result: found }, batch)
+        return peers.send(to, { kind: 'key-result', id, result: found }, batch, memory)
       }
       case 'state': {
         const { batches, ...page } = result
-        return peers.send(to, { kind: 'key-result', id, result: page }, batches)
+        return peers.send(to, { kind: 'key-result', id, result: page }, batches, memory)
       }
       case 'absent':
       case 'written':

@@ -124,6 +124,9 @@ export interface QueueServiceOptions
   readonly random: Random
   /** The memory budget for the unacknowledged records of all queues that this broker coordinates. */
   readonly stateBytesMax: number
+  /** The memory for the records that queues read ahead, and for those that they are pushing. */
+  readonly aheadBytesMax: number
+  readonly pushBytesMax: number
   /** Whether this broker holds the lease that allows it to respond as a leader. */
   readonly hasLease: () => boolean
 }
@@ -187,7 +190,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
         return (await options.finishedRecords.delete(topicId, partition, offset)) && offset === beforeOffset
       },
     })
-    this.push = new QueuePushService(options)
+    this.push = new QueuePushService(options, options.pushBytesMax)
     this.attempts = new QueueAttemptService({
       ...options,
       manualPush: this.push.manual,
@@ -201,7 +204,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       push: this.push,
       trimmer: this.#trimmer,
       pen: new StateBatchEncoder(codec, clock),
-      readAhead: new WeightedSemaphore('records read ahead by queues', limits.QUEUE_AHEAD_BYTES_MAX),
+      readAhead: new WeightedSemaphore('records read ahead by queues', options.aheadBytesMax),
       topics: createQueueTopicLookup(routes),
       queueCount: () => this.#queueCount(),
       has,

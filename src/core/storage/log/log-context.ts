@@ -1,5 +1,6 @@
 // The dependencies of a log and the listener for its events.
 
+import type { WeightedSemaphore } from '../../foundation/base/index.ts'
 import type { Clock, Codec, Disk, EventLogger } from '../../foundation/ports/index.ts'
 import type { DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
 import type { RecentWritesCache } from './recent-writes.ts'
@@ -15,6 +16,7 @@ export interface LogContext {
   readonly space?: DiskSpaceMonitor
   /** Cache of the most recent writes. Without it, all reads go to the files. */
   readonly recent?: RecentWritesCache
+  readonly diskReads?: WeightedSemaphore
   /** The memory for skip indexes. Without it, filtered reads scan. */
   readonly skipIndexes?: SkipIndexPool
   /** Overrides the size from which batches are written and cached without a copy, for tests. */

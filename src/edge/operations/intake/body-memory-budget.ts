@@ -20,9 +20,6 @@ const SMALL_BODIES_MIN = 8
 /** The fraction of the budget that is reserved for small bodies. */
 const SMALL_SHARE = 1 / 8
 
-/** The memory for the windows of decompressors, as a multiple of the budget. */
-const WINDOWS_SHARE = 2
-
 export class BodyMemoryBudget {
   readonly bytesMax: number
   readonly smallBytesMax: number
@@ -32,10 +29,14 @@ export class BodyMemoryBudget {
   readonly #windows: WeightedSemaphore
   readonly #deadlines: DeadlineList
 
-  constructor(deadlines: DeadlineList, bytesMax: number = limits.PRODUCE_BYTES_MAX) {
+  constructor(
+    deadlines: DeadlineList,
+    bytesMax: number = limits.PRODUCE_BYTES_MAX,
+    windowBytesMax: number = limits.DECOMPRESSION_BYTES_MAX,
+  ) {
     this.#deadlines = deadlines
     this.bytesMax = bytesMax
-    this.#windows = new WeightedSemaphore('decompression windows', bytesMax * WINDOWS_SHARE)
+    this.#windows = new WeightedSemaphore('decompression windows', windowBytesMax)
     const smallBytes = Math.floor(bytesMax * SMALL_SHARE)
     this.smallBytesMax = Math.min(SMALL_BODY_BYTES, smallBytes / SMALL_BODIES_MIN)
     this.budgets = [

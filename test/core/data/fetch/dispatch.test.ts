@@ -456,17 +456,17 @@ test('a read by key finds its records at the edges of the key groups of a large 
   expect(reader.records.map(({ offset }) => offset)).toEqual(offsets)
 })
 
-test('more readers than the remote read budget allows wait on one fetch per partition', () => {
+test('many idle readers wait on one fetch per partition, which holds no memory', () => {
   const rig = new DispatchRig(true, 16)
   const readers = range(200).map(() => new Reader(rig.path, ALL, { isStanding: false }))
   rig.pass(500)
-  expect([rig.served.readCount, rig.reads.usedBytes]).toEqual([16, 16 * limits.PLACE_CREDIT_BYTES_MAX])
+  expect([rig.served.readCount, rig.reads.usedBytes]).toEqual([16, 0])
   rig.write([1], 5)
   rig.pass(100)
   expect(readers.map(({ records }) => records.length)).toEqual(readers.map(() => 1))
 })
 
-test('a poll holds no credit for a partition whose leader did not respond', () => {
+test('a poll holds no memory for a partition whose leader did not respond', () => {
   const rig = new DispatchRig(true, 2)
   rig.wire.cut()
   const reader = new Reader(rig.path, ALL, { isStanding: false })
@@ -474,10 +474,10 @@ test('a poll holds no credit for a partition whose leader did not respond', () =
   expect([reader.problems, rig.reads.usedBytes]).toEqual([['not-leader'], 0])
 })
 
-test('more polls than the remote read budget allows resume on one fetch when their leader returns', () => {
+test('many polls resume on one fetch when their leader returns', () => {
   const rig = new DispatchRig(true)
   rig.wire.cut()
-  const count = rig.reads.limitBytes / limits.PLACE_CREDIT_BYTES_MAX + 10
+  const count = 100
   const request = buildFetchRequest('t', { dispatch: ALL, start: { kind: 'earliest' } })
   const sessions = range(count).map(() => rig.clock.run(Promise.resolve(rig.path.open(request))) as FetchSession)
   const readAll = () => sessions.map((session) => rig.clock.run(Promise.resolve(session.next(5_000))))
@@ -488,7 +488,7 @@ test('more polls than the remote read budget allows resume on one fetch when the
     expect(rig.reads.usedBytes).toBeLessThanOrEqual(rig.reads.limitBytes)
     readAll()
   }
-  expect(rig.reads.usedBytes).toBe(limits.PLACE_CREDIT_BYTES_MAX)
+  expect(rig.reads.fetchCount).toBe(1)
   rig.write([1])
   rig.pass(100)
   expect(readAll()).not.toContain(null)

@@ -8,7 +8,6 @@ import { concatBytes, type TopicId } from '../../../../src/core/foundation/base/
 import { Timers } from '../../../../src/core/foundation/timers/index.ts'
 import { BATCH_HEADER_BYTES } from '../../../../src/core/storage/record/index.ts'
 import { SimClock } from '../../../sim/clock.ts'
-import { withLimits } from '../../../sim/small-limits.ts'
 import { buildValueBatch } from './remote-partition-rig.ts'
 
 const BATCHES = ['a', 'b', 'c'].map((value) => buildValueBatch([value]).slice())
@@ -27,7 +26,7 @@ function createLoader() {
     send() {},
     forget() {},
   }
-  const loader = new LargeBatchLoader(peers as PeerDataTransport, new Timers(clock))
+  const loader = new LargeBatchLoader(peers as PeerDataTransport, new Timers(clock), 2 * A.length)
   const results: boolean[] = []
   const load = (batch: Uint8Array) => loader.load(1, nameOf(batch), (isLoaded) => results.push(isLoaded))
   const respond = (bytes: Uint8Array): void => {
@@ -63,12 +62,10 @@ test('readers share one load, and a load that has lost its readers does not star
 
 test('the cache evicts its oldest batch when it is full, and the others when they expire', () => {
   const { clock, load, respond, cached } = createLoader()
-  withLimits({ PLACE_CACHE_BYTES_MAX: 2 * A.length }, () => {
-    for (const batch of BATCHES) {
-      load(batch)
-      respond(batch)
-    }
-  })
+  for (const batch of BATCHES) {
+    load(batch)
+    respond(batch)
+  }
   expect(cached()).toEqual([null, ...BATCHES.slice(1)])
   clock.pass(10_000)
   expect(cached()).toEqual([null, null, null])

@@ -3,6 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import { FetchWaitManager, FetchWaitList } from '../../../../src/core/data/contracts/fetch-wait-manager.ts'
+import { MemoryPool } from '../../../../src/core/foundation/base/index.ts'
 import { RemoteFetchHandler } from '../../../../src/core/data/fetch/remote-fetch-handler.ts'
 import type { Replica } from '../../../../src/core/data/replicas/replica.ts'
 import type { TopicId } from '../../../../src/core/foundation/base/index.ts'
@@ -47,7 +48,10 @@ test('sends a batch that is committed just before the remote fetch starts waitin
     },
   }
   const sent: string[] = []
-  const peers = { send: (_: number, { kind }: { kind: string }) => void sent.push(kind) }
+  const peers = {
+    reserve: () => new MemoryPool(1 << 20, new SimClock()).reserve('t'),
+    send: (_: number, { kind }: { kind: string }) => void sent.push(kind),
+  }
   const read = new RemoteFetchHandler(
     {
       peers: peers as unknown as PeerDataTransport,

@@ -3,7 +3,7 @@
 // messages.
 
 import { drainMicrotasks } from 'bun:jsc'
-import { concatBytes } from '../../../../src/core/foundation/base/index.ts'
+import { concatBytes, limits, memoryBudgetsFor } from '../../../../src/core/foundation/base/index.ts'
 import { AppendSendWindows } from '../../../../src/core/data/forwarding/append-windows.ts'
 import {
   RemoteAppendStream,
@@ -180,6 +180,7 @@ export class RemotePartitionRig {
     commands.register(GROUP_PROTOCOL, (command) => this.leader.groups.handlePeerCommand(command))
     this.served = new PeerRequestHandler({
       peers: served,
+      appendBytesMax: limits.PLACE_SERVED_BYTES_MAX,
       routes,
       host: producePath,
       timers,
@@ -206,7 +207,7 @@ export class RemotePartitionRig {
     this.#locator = new LeaderLocator(REQUESTER_ID, () => this.#image)
     const there = { peers: this.peers, locator: this.#locator, timers: timersThere, waiting: this.waiting }
     this.#pipes = { ...there, windows: new AppendSendWindows() }
-    this.reads = new RemoteFetchManager(there)
+    this.reads = new RemoteFetchManager(there, memoryBudgetsFor(Infinity))
     const spanning = (topic: TopicImage): TopicRoutingTable => new TopicRoutingTable(topic, {}, [])
     const routesThere = {
       forwardsPerPartition: true,

@@ -2,7 +2,6 @@
 
 import { beforeEach, expect, test } from 'bun:test'
 import type { Grant } from '../../../../src/core/foundation/access/index.ts'
-import { withLimits } from '../../../sim/small-limits.ts'
 import { decodeBatches, encodeBatch } from '../../../support/kafka/batches.ts'
 import type { Request, WireClient } from '../../../support/kafka/wire-client.ts'
 import { errorOf, KafkaRig, override } from './kafka-rig.ts'
@@ -81,7 +80,8 @@ test('a session needs its epoch and its connection, and ends with a sessionless 
 })
 
 test('at the memory limit, clients are served without a session until another session ends', () => {
-  withLimits({ KAFKA_FETCH_SESSIONS_BYTES_MAX: 8 * 800 }, () => rig.listen())
+  Object.assign(rig.broker.budgets, { kafkaFetchSessionsBytesMax: 8 * 800 })
+  rig.listen()
   const openMany = (length: number) => Array.from({ length }, () => open(rig.listener.connect()))
   const sessions = openMany(9)
   expect(sessions.findIndex(({ sessionId }) => sessionId === 0)).toBe(8)

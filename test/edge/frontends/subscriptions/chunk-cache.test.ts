@@ -3,8 +3,8 @@
 
 import { heapStats } from 'bun:jsc'
 import { expect, test } from 'bun:test'
+import { limits } from '../../../../src/core/foundation/base/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
-import { CACHE_BYTES_MAX } from '../../../../src/edge/frontends/subscriptions/feed/chunk-cache.ts'
 import {
   ChunkReader,
   SharedChunkEncodingResources,
@@ -45,8 +45,8 @@ test.each([
   const withCache = measureHeap()
   // Evict every entry with ones that only claim to be large.
   for (let i = 0; i < 20; i++)
-    resources.chunkCache.put(key, `${i}`, { chunk: { memoryBytes: CACHE_BYTES_MAX / 16 }, moves: [] })
+    resources.chunkCache.put(key, `${i}`, { chunk: { memoryBytes: limits.CHUNK_CACHE_BYTES_MAX / 16 }, moves: [] })
   const retained = withCache - measureHeap()
-  expect(retained).toBeGreaterThan(0.25 * CACHE_BYTES_MAX)
-  expect(retained).toBeLessThan(1.5 * CACHE_BYTES_MAX)
+  expect(retained).toBeGreaterThan(0.25 * limits.CHUNK_CACHE_BYTES_MAX)
+  expect(retained).toBeLessThan(1.5 * limits.CHUNK_CACHE_BYTES_MAX)
 })

@@ -14,8 +14,8 @@ const SWEEP_INTERVAL_MS = 1_000
 interface RegistryHost extends DispatcherHost {
   /** Opens a reader at the position, wherever the partition is led now. Returns null on a standalone broker. */
   reopenReader(position: FetchPosition, skipHint: SkipHint | null): PartitionReader | null
-  /** The share of the budget for fetches from other brokers that is in use. */
-  remoteBudgetShare(): number
+  /** The number of open fetches from other brokers. */
+  readonly remoteFetchCount: number
 }
 
 export function dispatcherKey(topicId: TopicId, partition: number, mode: ReadMode, isIndexed: boolean): string {

@@ -1,6 +1,7 @@
 // Moves the positions of a session between the partitions' dispatchers and readers of their own. A position uses the
 // dispatcher whenever that has its offset. An unfiltered read of a local replica has nothing to gain, and never does.
 
+import { limits } from '../../../foundation/base/index.ts'
 import type { TopicImage } from '../../../cluster/metadata/index.ts'
 import type { SkipHint } from '../../../storage/log/index.ts'
 import {
@@ -18,8 +19,10 @@ import { DispatchedReader, type ReaderInterest } from './dispatched-reader.ts'
 import { dispatcherKey, type DispatcherRegistry } from './dispatcher-registry.ts'
 import { type IndexTerm, indexTermsOf } from './indexed-span.ts'
 
-/** Above this use of the remote read budget, new readers wait for a dispatcher instead of each opening a fetch. */
-const CROWDED_BUDGET_SHARE = 1 / 16
+/** From this number of fetches from other brokers, new readers wait for a dispatcher instead of each opening one. */
+const CROWDED_FETCHES = 64
+/** From this number, so do the readers that have fallen behind, because a leader limits the fetches of each broker. */
+const DETACHED_FETCHES_MAX = limits.PLACE_READS_MAX / 2
 /** The burst of requests can itself delay the leader's first response beyond its timeout. */
 const START_ATTEMPTS = 2
 
@@ -55,7 +58,7 @@ export class SessionDispatch implements ReaderInterest {
     mode: ReadMode,
   ): Promise<FetchPosition | null> {
     const key = dispatcherKey(topic.id, partition, mode, this.terms !== null)
-    const isCrowded = this.#registry.host.remoteBudgetShare() >= CROWDED_BUDGET_SHARE
+    const isCrowded = this.#registry.host.remoteFetchCount >= CROWDED_FETCHES
     for (let i = 0; isCrowded && i < START_ATTEMPTS && this.#registry.find(key) === null; i++)
       await this.#registry.startAtEnd(topic, partition, mode, this.terms !== null)
     const dispatcher = this.#registry.find(key)
@@ -87,7 +90,7 @@ export class SessionDispatch implements ReaderInterest {
     const { dispatcher } = reader
     if (dispatcher.serves(position.offset)) return
     const isRemote = dispatcher.position.reader instanceof RemoteFetch
-    if (isRemote && !dispatcher.hasEnded && this.#registry.host.remoteBudgetShare() >= 1)
+    if (isRemote && !dispatcher.hasEnded && this.#registry.host.remoteFetchCount >= DETACHED_FETCHES_MAX)
       dispatcher.wakeOnProgress(reader)
     else this.detach(position)
   }

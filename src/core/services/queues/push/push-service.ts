@@ -38,7 +38,7 @@ const ORDINARY_RETRY_AFTER_MS_MAX = 60_000
 
 export class QueuePushService {
   /** The requests that this broker has in flight, and the size of their records. */
-  readonly usage = { requests: 0, bytes: 0 }
+  readonly usage: QueuePusherContext['brokerUsage']
   readonly manual: ManualPushSender
   readonly #context: QueuePusherContext
   /** The pushers and their coordinators, by queue key. */
@@ -48,20 +48,12 @@ export class QueuePushService {
   >()
   #isDraining = false
 
-  constructor({
-    attempts,
-    pushSender,
-    meter,
-    traffic,
-    routes,
-    clock,
-    codec,
-    events,
-    random,
-    timers,
-  }: QueuePushServiceOptions) {
+  constructor(
+    { attempts, pushSender, meter, traffic, routes, clock, codec, events, random, timers }: QueuePushServiceOptions,
+    bytesMax: number,
+  ) {
     const counter = (outcome: PushOutcome): Counter => meter.counter('naru_queue_push_requests_total', { outcome })
-    const brokerUsage = this.usage
+    const brokerUsage = (this.usage = { requests: 0, bytes: 0, bytesMax })
     meter.gauge('naru_queue_push_in_flight', () => brokerUsage.requests)
     this.#context = {
       sender: pushSender,

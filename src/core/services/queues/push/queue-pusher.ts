@@ -60,7 +60,7 @@ export interface QueuePusherContext extends PushSettlerContext {
   readonly clock: Clock
   readonly codec: Codec
   readonly events: EventLogger
-  readonly brokerUsage: InFlightPushUsage
+  readonly brokerUsage: InFlightPushUsage & { readonly bytesMax: number }
   readonly requestCounters: Readonly<Record<PushOutcome, Counter>>
   readonly requestSeconds: Histogram
   readonly traffic: BrokerThroughputMetrics
@@ -256,9 +256,7 @@ export class QueuePusher {
     const { requests, bytes } = this.#usage
     const { brokerUsage } = this.#context
     const isLimited =
-      this.#endpoint.isProbing ||
-      bytes >= limits.QUEUE_PUSH_BYTES_MAX ||
-      brokerUsage.bytes >= limits.BROKER_PUSH_BYTES_MAX
+      this.#endpoint.isProbing || bytes >= limits.QUEUE_PUSH_BYTES_MAX || brokerUsage.bytes >= brokerUsage.bytesMax
     const free = Math.min(
       this.#record.settings.push!.concurrency - requests,
       limits.BROKER_PUSH_REQUESTS_MAX - brokerUsage.requests,

@@ -1,6 +1,6 @@
 // Result types of log reads, which return either owned or borrowed bytes, and the log interface that a reader needs.
 
-import type { Borrowed, BufferOwners } from '../../../foundation/base/index.ts'
+import type { Borrowed, BufferOwners, WeightedSemaphore } from '../../../foundation/base/index.ts'
 import type { Clock, Codec } from '../../../foundation/ports/index.ts'
 import type { ReadBuffer } from '../../volume/index.ts'
 import type { LogCorruption } from '../corruption.ts'
@@ -39,4 +39,6 @@ export interface LogReadContext {
   readonly clock: Clock
   readonly commits: { readonly readBuffer: ReadBuffer; readonly buffers: BufferOwners }
   readonly recent?: RecentWritesCache
+  /** The memory for the buffers of borrowed reads from the device. Replication does not borrow, so it never waits for it. */
+  readonly diskReads?: WeightedSemaphore | undefined
 }

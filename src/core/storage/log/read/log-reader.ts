@@ -15,7 +15,6 @@ import {
   type BorrowedBytesCallback,
   limits,
   type RetainedBuffers,
-  WeightedSemaphore,
   yieldToEventLoop,
 } from '../../../foundation/base/index.ts'
 import { type Codec, DiskError } from '../../../foundation/ports/index.ts'
@@ -75,8 +74,6 @@ export class LogReader {
   #wanted = 0
   #reachedPosition = 0
   #reachedOffset = 0
-  /** Each read from the device has its own buffer, so those of large batches take turns. Most logs never need it. */
-  #largeReads: WeightedSemaphore | null = null
 
   constructor(source: ReadableLogState, context: LogReadContext) {
     this.#source = source
@@ -144,7 +141,7 @@ export class LogReader {
     if (from >= upTo) return { kind: 'batches', bytes: NO_BYTES, nextOffset: from }
     const batchStart = this.#positions.at(from) ?? this.#lookUpIndex(segments.list[segments.indexOf(from)], from)
     const near = batchStart === null ? null : this.#tryReadCached(batchStart, from, upTo, bytesMax, buffer)
-    return near ?? this.#readUncachedWithRetry(segments, from, upTo, bytesMax, isPointRead(bytesMax, buffer))
+    return near ?? this.#readUncachedWithRetry(segments, from, upTo, bytesMax, buffer)
   }
 
   /** Reads off the event loop. Retries if the segment was deleted or replaced during the read. */
@@ -153,10 +150,10 @@ export class LogReader {
     from: number,
     upTo: number,
     bytesMax: number,
-    isPoint: boolean,
+    buffer: ReadBuffer | null,
   ): Promise<LogReadResult> {
     try {
-      return await this.#readUncached(from, upTo, bytesMax, isPoint)
+      return await this.#readUncached(from, upTo, bytesMax, buffer)
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
       if (this.#isOutdated(segments, error)) return this.read(from, upTo, bytesMax)
@@ -406,7 +403,8 @@ export class LogReader {
     }
   }
 
-  async #readUncached(from: number, upTo: number, bytesMax: number, isPoint: boolean): Promise<LogReadResult> {
+  async #readUncached(from: number, upTo: number, bytesMax: number, buffer: ReadBuffer | null): Promise<LogReadResult> {
+    const isPoint = isPointRead(bytesMax, buffer)
     const { segments } = this.#source
     const segment = segments.list[segments.indexOf(from)]
     if (segment === undefined)
@@ -418,16 +416,16 @@ export class LogReader {
     let batchStart = sequentialStart ?? this.#lookUpIndex(segment, from)!
     let { position, offset } = batchStart
     let want = wantedBytes(bytesMax, offset === from && !isCacheable, isPoint)
-    let turns: WeightedSemaphore | null = null
     for (;;) {
-      if (turns !== null) await turns.wait(1).taken
+      const memory = buffer !== null && want > limits.TRANSFER_ALLOWANCE_BYTES ? this.#context.diskReads : undefined
+      if (memory?.tryTake(want) === false) await memory.wait(want).taken
       const end = Math.min(position + want, segment.bytes)
       const bytes = new Uint8Array(Math.max(end - position, 0))
       let count = 0
       try {
         if (bytes.length > 0) count = await segment.readCold(bytes, position)
       } finally {
-        turns?.release(1)
+        memory?.release(want)
       }
       if (isCacheable && count === bytes.length && count <= CACHED_READ_BYTES_MAX)
         segment.cachePointRead(recent, bytes, position)
@@ -438,7 +436,6 @@ export class LogReader {
       offset = this.#reachedOffset
       if (this.#wanted > 0 && count === bytes.length && position + this.#wanted <= segment.bytes) {
         want = Math.max(this.#wanted, want)
-        if (this.#wanted > limits.BATCH_BYTES_MAX) turns = this.#largeReads ??= new WeightedSemaphore('large reads', 1)
         continue
       }
       if (position === batchStart.position && !isIndexFresh) {

@@ -1,6 +1,6 @@
 // The services and state that the handlers of all connections share.
 
-import { limits, type TopicId, WeightedSemaphore, type Partitioner } from '../../../../core/foundation/base/index.ts'
+import { type TopicId, WeightedSemaphore, type Partitioner } from '../../../../core/foundation/base/index.ts'
 import type { TopicDefaults } from '../../../../core/cluster/metadata/index.ts'
 import type { Replica } from '../../../../core/data/replicas/index.ts'
 import type { Clock, EventLogger, Random, Meter } from '../../../../core/foundation/ports/index.ts'
@@ -59,6 +59,7 @@ export interface HandlerContext extends HandlerDeps {
 }
 
 export function createHandlerContext(deps: HandlerDeps): HandlerContext {
+  const { budgets } = deps.broker
   return {
     ...deps,
     recorder: new OperationRecorder('kafka', deps),
@@ -67,8 +68,8 @@ export function createHandlerContext(deps: HandlerDeps): HandlerContext {
     outbound: new OutboundBatchWriter(deps.broker.codec),
     converted: new ConvertedRanges(deps.clock),
     compressedChunks: new WeakMap(),
-    sessionMemory: new WeightedSemaphore('Kafka fetch sessions', limits.KAFKA_FETCH_SESSIONS_BYTES_MAX),
-    expansionMemory: new WeightedSemaphore('expanded Kafka batches', 4 * limits.KAFKA_BATCH_BYTES_MAX),
+    sessionMemory: new WeightedSemaphore('Kafka fetch sessions', budgets.kafkaFetchSessionsBytesMax),
+    expansionMemory: new WeightedSemaphore('expanded Kafka batches', budgets.kafkaExpansionBytesMax),
     denialLoggedAtMs: -Infinity,
     departures: new Map(),
     responseMemory: new WeightedSemaphore('Kafka responses', deps.responseBytesMax),

@@ -3,10 +3,10 @@
 // cache has a byte limit and evicts the oldest entries first. Chunks are not cached for a filter with only one
 // subscription, because reusing the memory immediately is about 25% faster.
 
+import { limits } from '../../../../core/foundation/base/index.ts'
 import type { PartitionReader } from '../../../../core/data/contracts/index.ts'
 import type { RecordChunk } from './chunk.ts'
 
-export const CACHE_BYTES_MAX = 8 * 1024 * 1024
 /** Maximum size of a cached chunk. A larger one would evict many others. */
 const CACHED_CHUNK_BYTES_MAX = 1024 * 1024
 const RANGE_BYTES = 64
@@ -61,7 +61,7 @@ export class ChunkCache {
     this.#chunks.set(positionKey, cached)
     this.#bytes += memoryBytes
     for (const [oldest, entry] of this.#chunks) {
-      if (this.#bytes <= CACHE_BYTES_MAX) break
+      if (this.#bytes <= limits.CHUNK_CACHE_BYTES_MAX) break
       this.#chunks.delete(oldest)
       this.#bytes -= entryBytes(oldest, entry)
     }
