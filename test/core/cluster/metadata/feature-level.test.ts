@@ -137,3 +137,36 @@ test('the formats of version 0.3.0 have a level that this build supports and ver
   expect(FEATURE_LEVELS.sqs).toBeGreaterThan(RELEASES.find(({ version }) => version === '0.2.0')!.featureLevel)
   expect(FEATURE_LEVELS.sqs).toBeLessThanOrEqual(NEWEST_FEATURE_LEVEL)
 })
+
+test.each([
+  ['archive', 'off', 4],
+  ['archiveRetentionMs', -1, 4],
+  ['archiveRetentionBytes', -1, 4],
+  ['archiveCaching', 'none', 4],
+  ['writerHeader', 'on', 6],
+  ['keyIndex', 'on', 7],
+  ['compactionLagMs', 1, 9],
+  ['compactionLagMsMax', -1, 9],
+  ['kafkaProducers', 'on', 9],
+  ['keep', 'both', 9],
+  ['overdueBytesMax', -1, 9],
+  ['protected', 'on', 11],
+  ['recordBytesMax', 2 ** 20 + 1, 11],
+])('creating, changing and restoring a topic with %s=%p all need level %d', (key, value, needed) => {
+  const config = { [key]: value }
+  const restored = { id: ID, name: 'restored', partitionCount: 1, replicationFactor: 1, config, createdAt: 1 }
+  const submitAllAt = (level: number) => {
+    const bench = new ClusterMachineRig()
+    const able = [{ nodeId: 1, brokerEpoch: bench.image.broker(1)!.brokerEpoch, level }]
+    bench.submit({ kind: 'raise-feature-level', level, able })
+    bench.submit({ kind: 'create-topic', name: 'changed', config: { recordBytesMax: 2 ** 20 } })
+    return [
+      bench.submit({ kind: 'create-topic', name: 'created', config }),
+      bench.submit({ kind: 'alter-topic', name: 'changed', config }),
+      bench.submit({ kind: 'restore-topic', ...restored, removed: [], retiring: [], begins: [], epochAtLeast: 1 }),
+    ]
+  }
+  const errors = [{ pointer: `/config/${key}`, message: expect.stringContaining(`requires feature level ${needed}`) }]
+  for (const reply of submitAllAt(needed - 1)) expect(reply).toMatchObject({ kind: 'invalid-topic', errors })
+  expect(submitAllAt(needed).map(({ kind }) => kind)).toEqual(['created', 'altered', 'created'])
+})

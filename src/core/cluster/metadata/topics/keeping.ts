@@ -1,6 +1,5 @@
 // Validates the topic settings `keep` and `overdueBytesMax`, and derives how long unfinished records last.
 
-import { FEATURE_LEVELS, hasFeature } from '../features.ts'
 import type { InvalidField } from '../topic-config-check.ts'
 import { resolveTopicConfig, type TopicConfig, type TopicConfigPatch } from '../topic-config.ts'
 import { isArchived } from './archiving.ts'
@@ -8,16 +7,10 @@ import { isKeyed } from './key-rules.ts'
 
 /** Validates the explicit settings that a topic would have after a change. */
 export function validateKeep(
-  featureLevel: number,
   patch: TopicConfigPatch,
   brokerDefaults: TopicConfigPatch,
   isSqs: boolean,
 ): InvalidField[] {
-  const given = (['keep', 'overdueBytesMax'] as const).find((name) => patch[name] !== undefined)
-  if (given !== undefined && !hasFeature(featureLevel, 'keepUnfinished')) {
-    const message = `requires feature level ${FEATURE_LEVELS.keepUnfinished}. Upgrade all brokers, then run \`naru cluster upgrade\`.`
-    return [{ pointer: `/config/${given}`, code: 'unknown', message }]
-  }
   const { keep, cleanup, keyIndex } = resolveTopicConfig(patch, brokerDefaults).config
   const invalid = (message: string): InvalidField[] => [{ pointer: '/config/keep', code: 'bounds', message }]
   if (keep !== 'recent' && isSqs)

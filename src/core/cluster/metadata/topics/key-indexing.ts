@@ -1,17 +1,9 @@
 // Validates the topic setting `keyIndex`. Each key must stay in one partition, and its newest record on local disk.
 
 import type { TopicImage } from '../image.ts'
-import { hasFeature } from '../features.ts'
 import type { InvalidField } from '../topic-config-check.ts'
 import { resolveTopicConfig, type TopicConfigPatch } from '../topic-config.ts'
 import { isArchived } from './archiving.ts'
-
-/** Older brokers cannot read a topic that has the `keyIndex` setting. */
-export function validateKeyIndexLevel(featureLevel: number, { keyIndex }: TopicConfigPatch): InvalidField[] {
-  if (keyIndex === undefined || hasFeature(featureLevel, 'keyIndex')) return []
-  const message = 'requires feature level 7. Upgrade all brokers, then run `naru cluster upgrade`.'
-  return [{ pointer: '/config/keyIndex', code: 'unknown', message }]
-}
 
 /** Validates the explicit settings and the partitions that a topic would have after a change. */
 export function validateKeyIndex(

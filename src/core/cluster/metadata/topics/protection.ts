@@ -1,19 +1,11 @@
 // The topic setting `protected`. Only the value that a topic stores counts, so every controller decides alike.
 
-import { FEATURE_LEVELS, hasFeature } from '../features.ts'
+import { hasFeature } from '../features.ts'
 import type { ClusterImage } from '../image.ts'
-import type { InvalidField } from '../topic-config-check.ts'
 import type { TopicConfigPatch } from '../topic-config.ts'
 
 export function isProtected(config: TopicConfigPatch): boolean {
   return config.protected === 'on'
-}
-
-/** Older brokers cannot read a topic that has the setting. */
-export function validateProtectionLevel(image: ClusterImage, given: TopicConfigPatch): InvalidField[] {
-  if (given.protected === undefined || hasFeature(image, 'protectedTopics')) return []
-  const message = `requires feature level ${FEATURE_LEVELS.protectedTopics}. Upgrade all brokers, then run \`naru cluster upgrade\`.`
-  return [{ pointer: '/config/protected', code: 'unknown', message }]
 }
 
 /** Copies the broker's default into the settings of a new topic. */

@@ -10,8 +10,7 @@ import { replicasChangedRecord } from '../placement/alter-partition.ts'
 import { type ClusterRecord, clusterRecordCodec } from '../records.ts'
 import { hasFeature } from '../features.ts'
 import { clusterSnapshotRecords } from '../snapshot.ts'
-import { validateKeyIndexLevel } from './key-indexing.ts'
-import { validateProtectionLevel } from './protection.ts'
+import { validateSettingLevels } from './setting-levels.ts'
 import { topicCreationDecision, validateSqsLevel } from './topics.ts'
 import { RESIZE_LEVEL_MESSAGE } from './resizing.ts'
 import { partitionEndRecords } from '../partition-ends.ts'
@@ -91,8 +90,7 @@ export function decideRestoreTopic(
   const errors = [
     ...validateSqsLevel(image, topic),
     ...validateKafkaFieldsLevel(image, topic),
-    ...validateKeyIndexLevel(image.featureLevel, topic.config),
-    ...validateProtectionLevel(image, topic.config),
+    ...validateSettingLevels(image.featureLevel, topic.config),
   ]
   const hasSets = hasFeature(image, 'resizing')
   if (resizes.length > 0 && !hasSets)
