@@ -1,5 +1,5 @@
-// Watches the dead letters that are the only copies of their jobs. `keep` protects a dead job in its own topic, but with
-// `keepDead: false` the job is left to the retention of the dead-letter topic.
+// Watches the dead letters that are the only copies of their jobs. With `keepDead: false`, a dead job is left to the
+// retention of the dead-letter topic.
 
 import { limits } from '../foundation/base/index.ts'
 import type { Broker } from '../broker/index.ts'
@@ -25,8 +25,7 @@ export class DeadLetterMonitor {
     this.#losses = new Map()
     for (const { topicId, queue, settings, totals } of broker.queues.localQueues()) {
       const [source, letters] = [broker.image.topicById(topicId), broker.image.topicNamed(settings.deadLetter ?? '')]
-      if (totals?.deadMoved === undefined || letters === null || (source?.config.keep ?? 'recent') === 'recent')
-        continue
+      if (totals?.deadMoved === undefined || letters === null || source === null) continue
       const periodMs = retentionPeriodMs(broker.metadataRouteOf(letters).config)
       // A queue on the dead-letter topic reports its own risks and losses.
       if (periodMs === Infinity || (await broker.queues.listEverywhere(letters.id)).length > 0) continue
@@ -40,7 +39,7 @@ export class DeadLetterMonitor {
         if (startOffset < endOffset) oldestAt = Math.min(oldestAt, (await broker.queues.appendedAt(first)) ?? Infinity)
       }
       const common = { subject: { topic: letters.name }, doNext: ADVICE }
-      const copies = `the only copies of dead jobs of queue ${queue} of topic ${source!.name}`
+      const copies = `the only copies of dead jobs of queue ${queue} of topic ${source.name}`
       if (broker.nowMs() - oldestAt >= (periodMs * limits.RETENTION_NOTICE_PERCENT) / 100)
         findings.push({
           ...common,

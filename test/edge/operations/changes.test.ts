@@ -403,3 +403,18 @@ test('removing an ordinary push header or replacing a credential is harmless', (
   put({ Authorization: 'a', 'X-Routing-Key': 'b' })
   expect([put({ 'X-Api-Key': 'a' }), put({})]).toEqual([[], ['stops push-credential-removed']])
 })
+
+test.each(['recent', 'both'])(
+  'health reports that retention deletes the only copy of a dead job (keep: %s)',
+  (keep) => {
+    alter({ keep })
+    rig.http('PUT', 'topics/dead', { config: { retentionMs: 60_000, segmentMs: 1_000 } })
+    rig.http('PUT', 'topics/t/queues/q', { keepDead: false, deadLetter: 'dead' })
+    settle(4, 'nack', { dead: true })
+    rig.pass(45_000)
+    expect(JSON.stringify(health())).toContain('may soon delete the only copies of dead jobs of queue q')
+    rig.pass(600_000)
+    expect(health()).toMatchObject({ status: 'ok' })
+    expect(JSON.stringify(health())).toContain('has deleted the only copies of dead jobs of queue q')
+  },
+)
