@@ -300,11 +300,18 @@ test('serves the schema with the ranges of the topic and queue settings', async 
   expect(schema).toMatch(/"segmentBytes":\{[^}]*"minimum":65536.*"leaseMs":\{[^}]*"minimum"/)
 })
 
-test('--strict allows a push queue without tags only if the file also declares the tagged queues', async () => {
+test('--strict stops a push queue without tags if a tagged queue exists, unless it has tags: []', async () => {
   const push = `paused: true, push: {url: "${endpoint.url}/"}`
-  const [tagged, catchAll] = [`a: {tags: [a], ${push}}`, `all: {${push}}`]
-  const codes = []
-  for (const queues of [tagged, catchAll, `${tagged}, ${catchAll}`])
-    codes.push((await apply(`topics: {fanned: {queues: {${queues}}}}`, ['--strict'])).code)
-  expect(codes).toEqual([0, 1, 0])
+  const [tagged, forgotten] = [`a: {tags: [a], ${push}}`, `all: {${push}}`]
+  const run = (topic: string, ...queues: string[]) =>
+    apply(`topics: {${topic}: {queues: {${queues.join()}}}}`, ['--strict'])
+  const stopped = { code: 1, err: expect.stringContaining('write tags: []') }
+  expect(await run('fanned', tagged)).toMatchObject({ code: 0 })
+  expect(await run('fanned', forgotten)).toMatchObject(stopped)
+  expect(await run('fanned', tagged, forgotten)).toMatchObject(stopped)
+  expect(await run('fanned', tagged, `all: {tags: [], ${push}}`)).toMatchObject({ code: 0 })
+  expect(await run('fanned', tagged, forgotten)).toMatchObject({ code: 0 })
+  expect(await run('fresh', tagged, forgotten)).toMatchObject({ code: 0 })
+  expect(await run('bare')).toMatchObject({ code: 0 })
+  expect(await run('bare', tagged, forgotten)).toMatchObject({ code: 0 })
 })

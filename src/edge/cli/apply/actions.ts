@@ -11,7 +11,7 @@ import { listTopicNames, readClusterResources, requireVisibleSettings } from './
 import { executePlan } from './execute.ts'
 import { buildManifest } from './export.ts'
 import { readManifest } from './manifest.ts'
-import { checkNewQueues, isIntended } from './new-queues.ts'
+import { checkNewQueues } from './new-queues.ts'
 import { findUncompared, formatStep, hasSecrets, planChanges, type PlanOptions, type Step } from './plan.ts'
 import { labelOf, type Resource } from './resources.ts'
 import { findWarnings } from './warnings.ts'
@@ -48,7 +48,7 @@ export async function applyManifest(file: string, options: ApplyOptions): Promis
     const losses = describeLosses(steps)
     if (losses !== null && !options.yes && !isatty(0))
       throw new CommandError(`${losses}\nNothing was changed. Pass --yes to confirm.`)
-    const effects = steps.flatMap((step) => step.effects?.filter((one) => !isIntended(one, step, declared)) ?? [])
+    const effects = steps.flatMap((step) => step.effects ?? [])
     await confirmEffects(options, 'apply', effects, losses && `${losses}\nDiscarded data cannot be restored.`)
     await executePlan(api, steps, { secretsDir: options.secretsDir, onWarning })
   }

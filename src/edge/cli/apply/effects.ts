@@ -42,10 +42,16 @@ export async function addEffects(
     }
     const usage = usages.get(topic) ?? (await readUsage(api, topic))
     const changes = changesOf(step, topic, declared.get(label)!, usage.queueKeep)
-    planned.push({ ...step, effects: changes.flatMap((change) => planChange(change, usage, { isDryRun: true })) })
+    const effects = changes.flatMap((change) => planChange(change, usage, { isDryRun: true }))
+    planned.push({ ...step, effects: effects.filter((effect) => !isConfirmed(effect, step)) })
     usages.set(topic, { ...usage, uses: usesAfter(step, usage.uses) })
   }
   return planned
+}
+
+/** An explicit `tags: []` confirms that a push queue is meant to receive every record. */
+function isConfirmed({ code }: Effect, { resource }: Step): boolean {
+  return code === 'push-unfiltered' && Array.isArray(resource.given?.['tags'])
 }
 
 function usesAfter({ action, resource: { kind, name, settings } }: Step, uses: Usage['uses']): Usage['uses'] {
@@ -79,10 +85,9 @@ async function planOnNewTopic(api: ApiClient, step: Step, settings: Settings): P
 
 /** The next run would undo a setting that a command has changed, so the remedy must be made in the file. */
 export function adviseForManifest(message: string): string {
-  return message.replace(
-    /run `naru topic alter \S+ --config keep=both`/,
-    "set keep: both in the topic's config in the manifest",
-  )
+  return message
+    .replace(/run `naru topic alter \S+ --config keep=both`/, "set keep: both in the topic's config in the manifest")
+    .replace(/or give it tags\.$/, '$& If it is meant to receive every record, write tags: [] in the manifest.')
 }
 
 function readUsage(api: ApiClient, topic: Resource): Promise<TopicUsage> {

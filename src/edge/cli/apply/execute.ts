@@ -48,7 +48,7 @@ export async function executePlan(api: ApiClient, steps: readonly Step[], option
       for (const request of requestsOf(step)) {
         const reply = await callWithRetries<Reply>(api, ...request)
         if (request[0] === 'PUT' && generatesSecret(step)) saveSecret(step, reply.url ?? reply.push?.secret, options)
-        // The plan has checked the earlier queues. A queue that is declared beside tagged ones is no mistyped name.
+        // The plan has checked the queues that existed before. Those that this run has created are no sign of a mistake.
         const expected = reply.effects?.find(({ code }) => code === 'push-unfiltered')?.message
         for (const warning of reply.warnings ?? [])
           if (warning !== expected) onWarning(`${label}: ${typeof warning === 'string' ? warning : warning.detail}`)

@@ -1,6 +1,5 @@
 // Finds the existing records that the new queues of a plan will deliver.
 
-import type { Effect } from '../../../core/services/changes/index.ts'
 import { formatRecordCount } from '../output.ts'
 import type { Step } from './plan.ts'
 import { labelOf, type Resource } from './resources.ts'
@@ -47,12 +46,4 @@ export function checkNewQueues(
       losses: isLoss ? [...step.losses, message] : step.losses,
     }
   })
-}
-
-/** A push queue without tags is no mistyped name if the manifest also declares the tagged queue, so `--strict` allows it. */
-export function isIntended({ code, subject }: Effect, { resource }: Step, declared: readonly Resource[]): boolean {
-  return (
-    code === 'push-unfiltered' &&
-    declared.some(({ kind, topic, name }) => kind === 'queue' && topic === resource.topic && name === subject.name)
-  )
 }
