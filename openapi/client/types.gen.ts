@@ -861,6 +861,10 @@ export type TopicUse = {
      */
     hasTags?: boolean;
     /**
+     * Whether the queue has `order: key`.
+     */
+    isOrdered?: boolean;
+    /**
      * Whether the queue has `deleteDone`.
      */
     deletesDone?: boolean;

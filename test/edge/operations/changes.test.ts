@@ -331,9 +331,10 @@ test('a manifest that renames a queue repeats its jobs, but one that adds a queu
 test('apply and the API warn that a compacted topic refuses a webhook without its keyPointer', () => {
   alter({ cleanup: 'compact' })
   expect(harmsOf(rig.http('PUT', 'topics/t/webhooks/w', { keyPointer: '/id' }))).toEqual([])
+  expect(harmsOf(rig.http('PUT', 'topics/t/webhooks/w', { ratePerS: 5 }))).toEqual([])
   const plans = [
     rig.planManifest('t', declare('webhook', 'w', { keyPointer: null })),
-    rig.http('PUT', 'topics/t/webhooks/w', {}),
+    rig.http('PUT', 'topics/t/webhooks/w', { keyPointer: null }),
   ]
   for (const plan of plans) expect(harmsOf(plan)).toEqual(['stops key-required'])
 })
@@ -418,3 +419,22 @@ test.each(['recent', 'both'])(
     expect(JSON.stringify(health())).toContain('has deleted the only copies of dead jobs of queue q')
   },
 )
+
+test.each([
+  [{ tagPointer: '/a' }, { tagPointer: null }, { tags: ['a'] }, ['stops webhook-tags-removed']],
+  [{ tagHeader: 'x-a' }, { tagHeader: null }, { tags: ['a'] }, ['stops webhook-tags-removed']],
+  [{ tagPointer: '/a' }, { tagPointer: null, tagHeader: 'x-a' }, { tags: ['a'] }, []],
+  [{ tagPointer: '/a' }, { tagPointer: null }, { order: 'key' }, []],
+  [{ keyPointer: '/a' }, { keyPointer: null }, { order: 'key' }, ['reorders webhook-key-removed']],
+  [{ keyPointer: '/a' }, { keyPointer: null }, { tags: ['a'] }, []],
+  [{ keyPointer: '/a', tagPointer: '/a' }, { ratePerS: 5 }, { tags: ['a'], order: 'key' }, []],
+  [{}, { ratePerS: 5 }, { tags: ['a'], order: 'key' }, []],
+])('changing a webhook with %j by %j beside a queue with %j has the harms %j', (before, change, queue, harms) => {
+  rig.http('PUT', 'topics/t/queues/fed', queue)
+  expect(harmsOf(rig.http('PUT', 'topics/t/webhooks/w', before))).toEqual([])
+  const edit = declare('webhook', 'w', change)
+  expect(harmsOf(rig.planManifest('t', edit))).toEqual(harms)
+  const withPlainQueue = (all) => declare('queue', 'fed', { tags: [], order: 'none' })(edit(all))
+  expect(harmsOf(rig.planManifest('t', withPlainQueue)).join()).not.toContain('webhook')
+  expect(harmsOf(rig.http('PUT', 'topics/t/webhooks/w', change))).toEqual(harms)
+})

@@ -28,6 +28,7 @@ export interface Use {
   /** The size of the largest partition, unless some records are only in the archive. */
   readonly partitionBytes?: number | undefined
   readonly hasTags?: boolean | undefined
+  readonly isOrdered?: boolean | undefined
   readonly deletesDone?: boolean | undefined
   /** Whether it writes records that a compacted topic refuses. */
   readonly isKeyless?: boolean | undefined

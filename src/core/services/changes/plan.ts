@@ -3,7 +3,8 @@
 import { type Effect, type Harm, SURVEYED_KINDS, type Usage, type Use, type UseKind } from './effect.ts'
 import { findPartitionHarms, type PartitionChange } from './partition-harms.ts'
 import { findQueueHarms, type QueueChange } from './queue-harms.ts'
-import { findSettingHarms, type TopicState, findWebhookHarms, type WebhookChange } from './topic-harms.ts'
+import { findSettingHarms, type TopicState } from './topic-harms.ts'
+import { findWebhookHarms, type WebhookChange } from './webhook-harms.ts'
 
 /** `topic` is the state before the change. That of a new topic has the default settings. */
 export type Change = { readonly topic: TopicState } & (

@@ -82,21 +82,6 @@ export function countInSyncReplicas(partitions: readonly Pick<PartitionImage, 'i
   )
 }
 
-export interface WebhookChange {
-  readonly kind: 'webhook'
-  readonly settings: { readonly keyPointer?: unknown; readonly cloudEvents?: unknown }
-}
-
-export function isKeylessWebhook({ keyPointer = null, cloudEvents }: WebhookChange['settings']): boolean {
-  return keyPointer === null && cloudEvents !== true
-}
-
-export function findWebhookHarms(topic: TopicState, { settings }: WebhookChange): Harm[] {
-  if (!isCompacted(topic) || !isKeylessWebhook(settings)) return []
-  const message = `Topic "${topic.name}" is compacted, so it refuses every delivery without a key. Set the keyPointer of the webhook.`
-  return [{ kind: 'stops', code: 'key-required', on: ['topic'], isCertain: true, message }]
-}
-
 export function keepAdvice(topic: string): string {
   return `To keep unfinished work, run \`naru topic alter ${topic} --config keep=both\`.`
 }

@@ -17,7 +17,7 @@ import type { QueueService, QueueView } from '../queues/index.ts'
 import { retryTopicsOf } from '../redelivery/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
 import { SURVEYED_KINDS, type Usage, type Use } from './effect.ts'
-import { isKeylessWebhook } from './topic-harms.ts'
+import { isKeylessWebhook } from './webhook-harms.ts'
 
 const { isBoolean, isCount, isPartitionNumber, isString, listOf, objectWith, oneOf, optional } = schema
 
@@ -65,6 +65,7 @@ const PROTOCOL: PeerProtocol<ListUses> = {
           count: optional(isCount),
           deletesDone: optional(isBoolean),
           hasTags: optional(isBoolean),
+          isOrdered: optional(isBoolean),
           isKeyless: optional(isBoolean),
           recordBytes: optional(isCount),
         }),
@@ -192,6 +193,7 @@ export class UseSurvey {
           count: countUnfinished(view, ranges),
           deletesDone: settings.deleteDone,
           ...(settings.tags.length > 0 && { hasTags: true }),
+          ...(settings.order === 'key' && { isOrdered: true }),
         })
       if (settings.deadLetter === name) uses.push({ kind: 'dead-letters', name: queue, topic: source })
       if (settings.results === name) uses.push({ kind: 'results', name: queue, topic: source })

@@ -42,7 +42,8 @@ export async function addEffects(
     }
     const usage = usages.get(topic) ?? (await readUsage(api, topic))
     const changes = changesOf(step, topic, declared.get(label)!, usage.queueKeep)
-    const effects = changes.flatMap((change) => planChange(change, usage, { isDryRun: true }))
+    const uses = step.resource.kind === 'webhook' ? usesAfterQueueSteps(topic, steps, usage.uses) : usage.uses
+    const effects = changes.flatMap((change) => planChange(change, { ...usage, uses }, { isDryRun: true }))
     planned.push({ ...step, effects: effects.filter((effect) => !isConfirmed(effect, step)) })
     usages.set(topic, { ...usage, uses: usesAfter(step, usage.uses) })
   }
@@ -61,6 +62,19 @@ function usesAfter({ action, resource: { kind, name, settings } }: Step, uses: U
   return action === 'delete'
     ? others
     : [...others, { ...old, kind, name, deletesDone: settings['deleteDone'] === true }]
+}
+
+/** A webhook feeds the queues as the whole manifest leaves them, although deletions come last. */
+function usesAfterQueueSteps(topic: Resource, steps: readonly Step[], uses: Usage['uses']): Usage['uses'] {
+  const own = steps.filter(({ resource }) => resource.kind === 'queue' && resource.topic === topic.name)
+  const names = new Set<string | undefined>(own.map(({ resource }) => resource.name))
+  const declared = own
+    .filter(({ action }) => action !== 'delete')
+    .map(({ resource: { name, settings } }) => {
+      const hasTags = (settings['tags'] as string[]).length > 0
+      return { kind: 'queue', name, hasTags, isOrdered: settings['order'] === 'key' } as const
+    })
+  return [...uses.filter(({ kind, name }) => kind !== 'queue' || !names.has(name)), ...declared]
 }
 
 /** The broker's defaults are unknown here, so the notes that depend on them are left to the responses. */
@@ -112,7 +126,7 @@ function changesOf(
       changes.push({ kind: growsInPlace(settings, existing.settings) ? 'grow' : 'resize', topic })
     return changes
   }
-  if (kind === 'webhook' && action !== 'delete') return [{ kind, topic, settings }]
+  if (kind === 'webhook' && action !== 'delete') return [{ kind, topic, before: current, settings }]
   if (kind !== 'queue') return []
   if (action === 'delete') return [{ kind: 'delete-queue', topic, queue }]
   const startsLate = (settings['from'] ?? 'earliest') !== 'earliest'

@@ -25,6 +25,8 @@ export async function declareWebhook(
   const gated = findLevel7WebhookSetting(settings)
   const tooLow = gated === null ? null : await requireLevel7(broker, gated)
   if (tooLow !== null) return tooLow
+  const topicId = broker.image.topicNamed(topic)?.id
+  const before = (topicId && broker.image.webhooks.named(topicId, name)?.settings) ?? null
   const webhook = await changeWebhook(broker, {
     kind: 'put-webhook',
     topic,
@@ -35,7 +37,8 @@ export async function declareWebhook(
   })
   if (webhook instanceof Problem) return webhook
   watch?.claim(settingsOfWebhook(webhook.settings))
-  return { webhook, effects: await planFor(broker, { caller, topic, isDryRun: false }, { kind: 'webhook', settings }) }
+  const change = { kind: 'webhook', before, settings: webhook.settings } as const
+  return { webhook, effects: await planFor(broker, { caller, topic, isDryRun: false }, change) }
 }
 
 /** Returns an error if the cluster's feature level is too low for a setting of level 7, otherwise null. */

@@ -65,6 +65,7 @@ export const TopicUsesSchema = z
               .optional()
               .describe('Size of the largest partition, if all records are local.'),
             hasTags: z.boolean().optional().describe('Whether the queue selects its records by tag.'),
+            isOrdered: z.boolean().optional().describe('Whether the queue has `order: key`.'),
             deletesDone: z.boolean().optional().describe('Whether the queue has `deleteDone`.'),
             isKeyless: z.boolean().optional().describe('Whether it writes records that a compacted topic refuses.'),
             recordBytes: z.int().min(0).optional().describe('Size of the record of a schedule.'),
