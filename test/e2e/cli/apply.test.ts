@@ -315,3 +315,15 @@ test('--strict stops a push queue without tags if a tagged queue exists, unless 
   expect(await run('bare')).toMatchObject({ code: 0 })
   expect(await run('bare', tagged, forgotten)).toMatchObject({ code: 0 })
 })
+
+test.each([
+  ['{partitions: 3}', 'partitions must be 1'],
+  ['{config: {keep: both}}', 'keep must be "recent"'],
+  ['{config: {minInSyncReplicas: 7}}', 'must not exceed the replication factor'],
+])('the dry run and the real run refuse %s for an SQS FIFO queue before any change', async (settings, why) => {
+  await callSqs('CreateQueue', { QueueName: 'single.fifo', Attributes: { FifoQueue: 'true' } })
+  const manifest = `topics: {earlier: {}, single.fifo: ${settings}}`
+  for (const options of [['--dry-run'], ['--yes']])
+    expect(await apply(manifest, options)).toMatchObject({ code: 78, err: expect.stringContaining(why) })
+  expect((await fetch(`${broker.url}/v1/topics/earlier`)).status).toBe(404)
+})
