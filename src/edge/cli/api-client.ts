@@ -23,6 +23,8 @@ export const DEFAULT_SERVER_URL =
 /** Timeout for the readiness probes that choose one of several brokers. */
 const READINESS_PROBE_TIMEOUT_MS = 5_000
 const LOADING_RETRY_INTERVAL_MS = 200
+/** The statuses with which a proxy reports that it cannot reach the broker. Cloudflare uses those from 520. */
+const GATEWAY_STATUSES = [502, 503, 504, 520, 521, 522, 523, 524]
 
 /** Maps an HTTP error status to an exit code. The status alone determines whether a retry is worthwhile. */
 export function exitCodeForStatus(status: number | undefined): number {
@@ -79,6 +81,7 @@ export class ApiClient {
   readonly #fetch: ApiClientOptions['fetch']
   readonly #loadingWaitMs: number
   #chosen: BrokerChoice | null = null
+  #expectsOutages = false
 
   constructor(options: ApiClientOptions) {
     const {
@@ -103,6 +106,11 @@ export class ApiClient {
   /** Base URL of the broker that currently receives requests. */
   get base(): string {
     return this.#chosen?.base ?? this.bases[0]
+  }
+
+  /** From now on, a gateway's error counts as an unreachable broker. A command calls this before it waits or follows. */
+  expectOutages(): void {
+    this.#expectsOutages = true
   }
 
   /**
@@ -151,6 +159,11 @@ export class ApiClient {
       const response = await this.#sendOnce(path, init)
       if (response.ok) return response
       const error = await parseErrorResponse(response)
+      if (this.#expectsOutages && error.code === '' && GATEWAY_STATUSES.includes(response.status)) {
+        const message = `the proxy at ${this.base} cannot reach a broker: it returned status ${response.status}`
+        this.#chosen = null
+        throw new CommandError(message, EXIT_CODES.tryAgain)
+      }
       const hasNewKey = response.status === 401 && this.keySource?.renew() === true && this.keySource() !== sentKey
       if (hasNewKey && error.outcome === 'none' && !(init.body instanceof ReadableStream)) continue
       if (error.code !== 'loading' || error.outcome !== 'none' || performance.now() >= deadlineMs) throw error
@@ -265,7 +278,7 @@ export function bypassProxyForLoopback(base: string): void {
 
 /** Builds an error from a problem document (RFC 9457) or from any other error response, such as a proxy's. */
 async function parseErrorResponse(response: Response): Promise<BrokerResponseError> {
-  const text = await response.text()
+  const text = await response.text().catch(() => '')
   try {
     const problem = JSON.parse(text) as ProblemFields
     const summary = problem.detail ?? problem.title ?? `status ${response.status}`
@@ -274,7 +287,8 @@ async function parseErrorResponse(response: Response): Promise<BrokerResponseErr
       ({ pointer, message }) => !summary.includes(pointer) || !summary.includes(message),
     )
     return new BrokerResponseError(
-      problem.code ?? '',
+      // The JSON of a gateway can have a numeric code.
+      typeof problem.code === 'string' ? problem.code : '',
       problem.retryable === true,
       [summary, ...others.map(({ pointer, message }) => `${pointer}: ${message}`)].join('; '),
       response.status,
@@ -295,7 +309,7 @@ async function parseErrorResponse(response: Response): Promise<BrokerResponseErr
 
 /** The fields of a problem document that the CLI uses. */
 interface ProblemFields {
-  code?: string
+  code?: unknown
   why?: string
   outcome?: string
   restoreId?: string

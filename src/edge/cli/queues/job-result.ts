@@ -26,6 +26,7 @@ export function addResultCommand(
     .action(async (topic: string, queue: string, id: string, options: ResultOptions) => {
       if (!isValidJobId(id)) throw new UsageError(`the id must have 1 to ${limits.JOB_ID_CHARS_MAX} characters`)
       const api = new ApiClient(options)
+      if (options.wait !== undefined) api.expectOutages()
       const { results } = await api.call<Queue>('GET', queuePath(topic, queue))
       if (typeof results !== 'string')
         throw new CommandError(`queue ${queue} has no results topic, or your API key is not allowed to describe it`)

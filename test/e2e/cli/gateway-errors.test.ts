@@ -1,0 +1,67 @@
+// Runs commands through a proxy that answers for an absent broker. Those that wait or follow must outlast the outage.
+
+import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { BrokerProcess, createScratchFolder, runCli, waitUntil } from '../../support/broker-process.ts'
+
+const { folder, remove } = createScratchFolder('gateway')
+let broker: BrokerProcess
+
+beforeAll(async () => void (broker = await BrokerProcess.start({ data: folder })))
+afterAll(async () => {
+  await broker.kill()
+  remove()
+})
+
+/** Starts a proxy that forwards the requests whose path does not match `failing`, and all requests after `heal`. */
+function startProxy(failing: RegExp, respond: () => Response) {
+  const proxy = { failures: 0, isHealed: false }
+  const server = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    async fetch(request) {
+      const { method, headers } = request
+      const { pathname, search } = new URL(request.url)
+      if (!proxy.isHealed && failing.test(pathname)) {
+        proxy.failures++
+        return respond()
+      }
+      headers.delete('accept-encoding')
+      const body = method === 'GET' ? null : await request.bytes()
+      return fetch(broker.url + pathname + search, { method, headers, body, decompress: false })
+    },
+  })
+  return Object.assign(proxy, { url: server.url.origin, [Symbol.dispose]: () => void server.stop(true) })
+}
+
+const PAGE = () => new Response('<h1>Bad Gateway</h1>', { status: 502 })
+const JSON_ERROR = () => Response.json({ code: 503, message: 'no healthy upstream' }, { status: 503 })
+
+describe.each([
+  ['page', PAGE],
+  ['json', JSON_ERROR],
+])('after a gateway error (%s)', (topic, respond) => {
+  test.concurrent.each([
+    ['ready --wait 2m', /readyz/],
+    ['cluster health --wait 2m', /health/],
+    [`consume ${topic} --follow --group ${topic} --limit 1`, /poll/],
+    [`consume ${topic} --follow --limit 1`, /ws|records/],
+  ])('naru %s continues', async (command, failing) => {
+    await broker.produce(topic, [{ value: 1 }])
+    using proxy = startProxy(failing, respond)
+    const running = runCli([...command.split(' '), '--server', proxy.url])
+    await waitUntil(async () => proxy.failures > 1 || Bun.peek.status(running) !== 'pending')
+    proxy.isHealed = true
+    expect(await running).toMatchObject({ code: 0 })
+  })
+})
+
+test.each([
+  ['ready', 1],
+  ['cluster health', 1],
+  ['topic create once', 1],
+  ['ready --wait 1ms', 5],
+])('naru %s exits with code %d after status 502', async (command, code) => {
+  using proxy = startProxy(/./, PAGE)
+  expect(await runCli([...command.split(' '), '--server', proxy.url])).toMatchObject({ code })
+  if (code === 1) expect(proxy.failures).toBe(1)
+})
