@@ -19,7 +19,7 @@ export class TrustedProxies {
 
   /** Returns the client's address for a request whose connection comes from the address `peer`. */
   resolveClientAddress(peer: string, headers: Headers): string {
-    if (!this.#isTrusted(peer)) return peer
+    if (!this.isTrusted(peer)) return peer
     const clients = [
       headers.get('forwarded')?.split(',').map(parseForwardedElement),
       headers.get('x-forwarded-for')?.split(','),
@@ -31,7 +31,7 @@ export class TrustedProxies {
 
   #findClient(peer: string, hops: readonly string[]): string {
     let client = peer
-    for (let at = hops.length - 1; at >= 0 && this.#isTrusted(client); at--) {
+    for (let at = hops.length - 1; at >= 0 && this.isTrusted(client); at--) {
       const address = removePort(hops[at].trim())
       if (isIP(address) === 0) break
       client = address
@@ -39,7 +39,7 @@ export class TrustedProxies {
     return client
   }
 
-  #isTrusted(address: string): boolean {
+  isTrusted(address: string): boolean {
     return isIP(address) !== 0 && this.#networks.check(address, familyOf(address))
   }
 }

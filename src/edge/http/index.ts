@@ -37,7 +37,7 @@ export type {
   PushUpgradeHandler,
   EventStreamRequest,
 } from './call.ts'
-export { CONNECTION_IDLE_TIMEOUT_S, disableIdleTimeout, restoreIdleTimeout } from './idle-timeout.ts'
+export { CONNECTION_IDLE_TIMEOUT_S, disableIdleTimeout, extendIdleTimeout, restoreIdleTimeout } from './idle-timeout.ts'
 export type { ProcessMonitor } from './monitor.ts'
 export { negotiateFormat } from './negotiation.ts'
 export {

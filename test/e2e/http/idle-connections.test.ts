@@ -1,7 +1,8 @@
 // Tests every kind of request that may keep its connection silent. Once the response is complete, the normal idle
-// timeout must apply again and close the connection. All cases run concurrently.
+// timeout must apply again and close the connection, unless it is a trusted proxy's. All cases run concurrently.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { connect } from 'node:net'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 /** Deadline for the broker to close an idle connection. Its idle timeout is 32 s. */
@@ -9,9 +10,11 @@ const CLOSED_WITHIN_MS = 50_000
 
 const { folder, remove } = createScratchFolder('idle-connections')
 let broker: BrokerProcess
+/** Linux routes all of 127.0.0.0/8 to the loopback interface. */
+const PROXY_ADDRESS = '127.0.0.2'
 
 beforeAll(async () => {
-  broker = await BrokerProcess.start({ data: folder })
+  broker = await BrokerProcess.start({ data: folder, flags: ['--trusted-proxies', PROXY_ADDRESS] })
   for (const topic of ['t', 'gone']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
   await broker.call('POST', '/v1/topics/t/records', { value: 'one' })
   for (const member of ['polls', 'beats']) {
@@ -58,6 +61,15 @@ function isResponseComplete(answer: string): boolean {
 }
 
 test('a broker closes an idle connection after its long poll or streaming request has finished', async () => {
+  // These connections become idle first, so they would also be closed first. A member has only one poll at a time.
+  const proxied = Object.keys(REQUESTS)
+    .filter((name) => !/member|heartbeat/.test(name))
+    .map((name) => {
+      const socket = connect({ host: '127.0.0.1', port: broker.port, localAddress: PROXY_ADDRESS }).resume()
+      socket.write(buildRawRequest(name))
+      return socket
+    })
+  await pollUntilTrue(Date.now() + 10_000, async () => proxied.every(({ bytesRead }) => bytesRead > 0))
   const answers = new Map<string, string>()
   const closed = new Set<string>()
   for (const name of Object.keys(REQUESTS)) {
@@ -84,4 +96,7 @@ test('a broker closes an idle connection after its long poll or streaming reques
   expect([...answers.values()].filter((answer) => !answer.startsWith('HTTP/1.1 200'))).toEqual([])
   await pollUntilTrue(Date.now() + CLOSED_WITHIN_MS, async () => closed.size === names.length, 100).catch(() => {})
   expect(names.filter((name) => !closed.has(name))).toEqual([])
+  await broker.call('GET', '/v1/limits')
+  expect(proxied.map(({ readyState }) => readyState)).toEqual(proxied.map(() => 'open'))
+  for (const socket of proxied) socket.destroy()
 })
