@@ -93,12 +93,15 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   /** Number of invalid peer messages received since startup. */
   #refusedMessages = 0
   #cancelLivenessCheck: (() => void) | null = null
+  /** The seeds that may be other brokers. The set is emptied when any broker answers. */
+  readonly #silentSeeds: Set<string>
   #isClosed = false
 
   constructor(options: PeerTransportOptions) {
     const { clusterId, nodeId, directoryId, address, processId, clock, random } = options
     this.#options = options
     this.#self = { clusterId, nodeId, directoryId, address, processId }
+    this.#silentSeeds = new Set(options.seeds.filter((seed) => seed !== address))
     this.#retries = new PeerRetryScheduler(clock, random)
     this.#handshakeFailures = new HandshakeFailureReporter(clock, options.events, options.meter)
   }
@@ -108,6 +111,10 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     for (const [nodeId] of this.#options.book.entries()) this.#ensureConnected(nodeId)
     for (const seed of this.#options.seeds) this.#contactSeed(seed)
     this.#scheduleLivenessCheck()
+  }
+
+  get awaitsSeeds(): boolean {
+    return this.#silentSeeds.size > 0
   }
 
   isUp(nodeId: number): boolean {
@@ -365,6 +372,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   }
 
   #onUp({ peer }: PeerLink): void {
+    this.#silentSeeds.clear()
     this.#retries.reset(retryKey(peer.nodeId))
     this.#lastLoggedFailures.delete(`node ${peer.nodeId}`)
     this.#options.events.info('peer-up', { nodeId: peer.nodeId })
@@ -422,11 +430,14 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
       if (this.#isClosed) return
       if (introduction.kind === 'refused') {
         // The seed list may include this broker, so that all brokers can use the same list.
-        if (introduction.refused.code === PeerCloseCode.self) return
+        const { code, isOtherCluster = false } = introduction.refused
+        if (code === PeerCloseCode.self) return void this.#silentSeeds.delete(address)
+        if (code === PeerCloseCode.empty || isOtherCluster) this.#silentSeeds.clear()
         this.#logConnectionFailure(who, introduction.refused)
         void this.#adjustHandshakeTimeout(address, introduction.refused, timeoutMs)
         return onRefused?.()
       }
+      this.#silentSeeds.clear()
       const { peer, peers } = introduction
       for (const { nodeId, address: at } of [...peers, peer]) this.know(nodeId, at)
     })

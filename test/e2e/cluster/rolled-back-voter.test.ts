@@ -101,3 +101,25 @@ test('a cluster starts from copies of all its data folders, and can later restar
     expect(cluster.broker(3).output).not.toContain('metadata-rolled-back')
     expect(await topicNames(cluster, 3)).toEqual(['moved'])
   }))
+
+test.skipIf(SKIPS_REPETITIONS)('a copy from before the cluster grew to five voters waits for the new voters', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.stop(1)
+    const restore = backUp(cluster, 1, 'file copy')
+    await cluster.startBroker(1)
+    for (const id of [4, 5]) {
+      await cluster.startBroker(id)
+      await waitUntil(async () => (await fetch(`${cluster.urlOf(1)}/v1/cluster/voters/${id}`, { method: 'PUT' })).ok)
+    }
+    await cluster.settled(5)
+    for (const id of [2, 3]) await cluster.stop(id)
+    await waitUntil(async () => (await fetch(`${cluster.urlOf(1)}/v1/topics/late`, { method: 'PUT' })).ok)
+    await Promise.all([1, 4, 5].map((id) => cluster.broker(id).kill()))
+    restore()
+    const starts = [1, 2, 3].map((id) => cluster.startBroker(id))
+    await waitForLog(cluster, 1, 'metadata-rolled-back')
+    expect(await Promise.race([...starts, Bun.sleep(4_000).then(() => 'waiting')])).toBe('waiting')
+    await Promise.all([...starts, cluster.startBroker(4), cluster.startBroker(5)])
+    expect(await topicNames(cluster, 1)).toContain('late')
+  }),
+)

@@ -63,11 +63,7 @@ export class RollbackInjector {
 
   #takeCopy(): void {
     const victim = this.#victim
-    const raft = victim.life?.parts?.metadata.quorum.raft
     const take = (kind: string): void => {
-      // The guarantee excludes voters that are added after the copy, and a quorum has two only while it gains a third.
-      // A copy with one voter is covered, because that voter waits for others to contact it.
-      if (raft?.voters.length === 2) return
       this.#cluster.say(`${kind} of the folder of ${victim.nodeId}`)
       this.#copy = victim.disk.snapshot(victim.disk.clock)
     }

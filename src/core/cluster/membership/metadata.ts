@@ -361,6 +361,7 @@ export class MetadataService {
     const before = this.#image
     this.#image = image
     if (hasFeature(image, 'recovery')) this.quorum.reportToWitnesses()
+    if (hasFeature(image, 'sharedVoters')) this.quorum.shareVoters()
     if (image.access !== before.access) this.onAccess?.()
     if (image.haveBrokersChangedSince(before)) this.onBrokers?.()
     this.onImage?.(before, image)

@@ -5,7 +5,7 @@
 //   unpacked over the folder also causes a mismatch.
 // - `witness` stores, for each other voter, the last committed entry that the voter reported having on disk. If that
 //   voter later lacks the entry, its folder was rolled back. This also detects block-level snapshots, which preserve
-//   file ids. The file is written from feature level 6 on.
+//   file ids. The file is written from feature level 6 on. From level 12, it also notes that pre-votes may list voters.
 //
 // Each file is one line of JSON followed by a line with its CRC-32. Detection is best effort: an absent or corrupt file
 // is ignored, and so is a failed write. Only `origin` is synced, once per start. Older versions ignore the files.
@@ -28,6 +28,7 @@ const WITNESS = 'witness'
  * is therefore still treated as rolled back after a restart.
  */
 const ROLLED_BACK = 'rolled-back'
+const SHARES_VOTERS = 'shares-voters'
 const FILE_BYTES_MAX = 16_384
 const WITNESSED_MAX = 64
 
@@ -38,6 +39,7 @@ export class DiskRollbackEvidenceStore implements RollbackEvidenceStore {
   readonly #context: Context
   readonly #witnessed = new Map<ReplicaId, RaftLogPosition>()
   #isRolledBack: boolean
+  #sharesVoters: boolean
 
   /**
    * If `isTrusted` is true, a copied data folder is not treated as rolled back. Pass true if the folder has no log, or
@@ -53,6 +55,7 @@ export class DiskRollbackEvidenceStore implements RollbackEvidenceStore {
     // and the rollback would go undetected.
     if (!this.#isRolledBack) this.#writeOrigin()
     const witnessed = this.#read(WITNESS)
+    this.#sharesVoters = Array.isArray(witnessed) && witnessed.includes(SHARES_VOTERS)
     for (const entry of Array.isArray(witnessed) ? witnessed : []) {
       const [voter, index, term]: unknown[] = Array.isArray(entry) ? entry : []
       if (typeof voter === 'string' && isReplicaId(voter) && typeof index === 'number' && typeof term === 'number')
@@ -84,6 +87,17 @@ export class DiskRollbackEvidenceStore implements RollbackEvidenceStore {
     this.#writeOrigin()
   }
 
+  get sharesVoters(): boolean {
+    return this.#sharesVoters
+  }
+
+  shareVoters(): void {
+    if (this.#sharesVoters) return
+    this.#sharesVoters = true
+    // A broker without other voters stores the note with the first report that it receives.
+    if (this.#witnessed.size > 0) this.#writeWitness()
+  }
+
   witnessed(voter: ReplicaId): RaftLogPosition | null {
     return this.#witnessed.get(voter) ?? null
   }
@@ -96,8 +110,12 @@ export class DiskRollbackEvidenceStore implements RollbackEvidenceStore {
     for (const other of this.#witnessed.keys()) if (nodeIdOf(other) === nodeIdOf(voter)) this.#witnessed.delete(other)
     this.#witnessed.set(voter, stored)
     if (this.#witnessed.size > WITNESSED_MAX) this.#witnessed.delete(this.#witnessed.keys().next().value!)
+    this.#writeWitness()
+  }
+
+  #writeWitness(): void {
     const entries = [...this.#witnessed].map(([replica, { index, term }]) => [replica, index, term])
-    ignoreDiskError(() => this.#write(WITNESS, () => entries))
+    ignoreDiskError(() => this.#write(WITNESS, () => (this.#sharesVoters ? [...entries, SHARES_VOTERS] : entries)))
   }
 
   #fileId(name: string): string | null {

@@ -151,6 +151,11 @@ export class RaftDriver implements RaftStoreListener {
     return this.#wasRolledBack
   }
 
+  /** Starts to list the voters in pre-votes. Call this once every broker can decode that list. */
+  shareVoters(): void {
+    this.#dependencies.rollback.shareVoters()
+  }
+
   /** Starts to report each commit to the other voters. Call this once every broker can decode `witness` messages. */
   reportToWitnesses(): void {
     if (this.#reportsToWitnesses) return
@@ -377,11 +382,13 @@ export class RaftDriver implements RaftStoreListener {
   }
 
   #send(message: RaftMessage): void {
-    const { peers, codec } = this.#dependencies
+    const { peers, codec, rollback } = this.#dependencies
     // Send the `witness` message first. The channel delivers in order, so a voter learns that its data folder was
     // rolled back before it handles the election message.
     if (ELECTION_KINDS.has(message.kind)) this.#sendWitness(message.to)
-    const sent = peers.send(nodeIdOf(message.to), 'control', 'raft', [encodeRaftMessage(message, codec)])
+    const decodable =
+      message.kind === 'pre-vote' && !rollback.sharesVoters ? { ...message, voters: undefined } : message
+    const sent = peers.send(nodeIdOf(message.to), 'control', 'raft', [encodeRaftMessage(decodable, codec)])
     if (!sent && message.kind === 'append') this.#raft?.unreachable(message.to)
   }
 
@@ -432,6 +439,7 @@ export class RaftDriver implements RaftStoreListener {
         if (this.msSincePause === 0) this.#resumedAtMs = clock.monotonic()
         this.#cancelTick = null
         this.#tickCount++
+        if (this.#dependencies.peers.awaitsSeeds === true) this.#raft?.awaitOtherVoters()
         if (this.#tickCount % CONGESTED_TIMEOUT_FACTOR === 0 || !this.#isCongestedFollower) this.#raft?.tick()
         this.#pump()
       }),

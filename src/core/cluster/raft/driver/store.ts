@@ -33,6 +33,12 @@ export interface RaftStore extends RaftStorage {
  * Stores evidence that the data folder of this replica, or of another voter, was rolled back. Writes are best effort.
  */
 export interface RollbackEvidenceStore {
+  /**
+   * Whether pre-votes may list the voters. It is stored, because a restarted broker does not know the feature level until
+   * a leader has been elected.
+   */
+  readonly sharesVoters: boolean
+  shareVoters(): void
   /** True if this replica's folder may have been rolled back and the replica has not caught up since. */
   readonly isRolledBack: boolean
   setRolledBack(isRolledBack: boolean): void

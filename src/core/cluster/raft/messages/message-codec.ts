@@ -51,6 +51,10 @@ export function encodeRaftMessage(message: RaftMessage, codec: Codec): Uint8Arra
     case 'install':
       parts.push(Uint8Array.of(message.head.voters.length), ...message.head.voters.map(nameBytes))
       break
+    case 'pre-vote':
+      if (message.voters !== undefined)
+        parts.push(Uint8Array.of(message.voters.length), ...message.voters.map(nameBytes))
+      break
     case 'leader-hint':
       if (message.leader !== null) parts.push(nameBytes(message.leader))
       break
@@ -127,8 +131,10 @@ function bodyOf(
   codec: Codec,
 ): RaftMessage | null {
   switch (kind) {
-    case 'pre-vote':
-      return { ...envelope, kind, lastIndex: reader.number(), lastTerm: reader.number() }
+    case 'pre-vote': {
+      const end = { lastIndex: reader.number(), lastTerm: reader.number() }
+      return { ...envelope, kind, ...end, ...(!reader.isAtEnd && { voters: reader.names() }) }
+    }
     case 'vote':
       return { ...envelope, kind, lastIndex: reader.number(), lastTerm: reader.number(), transfer: flag }
     case 'pre-vote-reply':

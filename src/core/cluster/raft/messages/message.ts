@@ -14,7 +14,13 @@ export interface RaftEnvelope {
 }
 
 export type RaftMessageBody =
-  | { readonly kind: 'pre-vote'; readonly lastIndex: number; readonly lastTerm: number }
+  /** `voters` is the newest voter set in the sender's log. It is sent from feature level 12. */
+  | {
+      readonly kind: 'pre-vote'
+      readonly lastIndex: number
+      readonly lastTerm: number
+      readonly voters?: readonly ReplicaId[] | undefined
+    }
   | { readonly kind: 'pre-vote-reply'; readonly granted: boolean }
   /**
    * `transfer` means that the leader requested this election. A voter then does not reject the request merely because

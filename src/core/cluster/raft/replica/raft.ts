@@ -280,6 +280,11 @@ export class Raft {
     if (this.#state.role !== 'follower') this.#becomeFollower(this.term, null)
   }
 
+  /** Restarts the time for which the sole voter of a copied data folder waits for other voters. */
+  awaitOtherVoters(): void {
+    this.#rollback?.postponeSoleVoter(this.#now + this.#options.copiedSoleVoterTicks)
+  }
+
   /** Adds non-voters that may know the leader. The broker learns of them from `--join` and from peer handshakes. */
   contact(replicas: readonly ReplicaId[]): void {
     for (const replica of replicas) if (replica !== this.id) this.#contacts.add(replica)
@@ -615,8 +620,9 @@ export class Raft {
 
   #sendPreVotes(): void {
     const { lastIndex, lastTerm } = this.#log
-    for (const voter of this.voters)
-      if (voter !== this.id) this.#send(voter, { kind: 'pre-vote', lastIndex, lastTerm }, this.term + 1)
+    const { voters } = this
+    for (const voter of this.#knownVoters)
+      if (voter !== this.id) this.#send(voter, { kind: 'pre-vote', lastIndex, lastTerm, voters }, this.term + 1)
   }
 
   /** Starts an election. The replica's own vote counts only once it is saved. */
@@ -725,19 +731,27 @@ export class Raft {
     return index <= this.#log.lastIndex && (this.#log.term(index) ?? term) === term
   }
 
-  #notePoll({ from, term, lastIndex, lastTerm }: RaftMessageOf<'pre-vote'>): void {
+  #notePoll({ from, term, lastIndex, lastTerm, voters }: RaftMessageOf<'pre-vote'>): void {
     const guard = this.#rollback
     if (guard === null || guard.isPolled) return
     const end = { index: lastIndex, term: lastTerm }
-    if (this.voters.includes(from)) guard.report(from, end, term - 1)
-    else if (isPositionBefore({ index: this.#log.lastIndex, term: this.#log.lastTerm }, end)) guard.noteUnknownVoter()
+    guard.report(from, { end, term: term - 1, voters })
+    if (!this.voters.includes(from) && isPositionBefore(this.#logEnd, end)) guard.noteUnknownVoter()
     this.#checkPoll()
+  }
+
+  get #logEnd(): RaftLogPosition {
+    return { index: this.#log.lastIndex, term: this.#log.lastTerm }
+  }
+
+  /** Equals `voters`, unless the data folder was rolled back and another replica has reported further voters. */
+  get #knownVoters(): readonly ReplicaId[] {
+    return this.#rollback?.knownVoters(this.#logEnd, this.voters) ?? this.voters
   }
 
   #checkPoll(): void {
     const guard = this.#rollback
-    if (guard === null || guard.isPolled || !guard.hasPolled(this.voters, this.#now)) return
-    guard.isPolled = true
+    if (guard === null || guard.isPolled || !guard.finishPoll(this.#knownVoters, this.#now)) return
     if (guard.termMax > this.term) this.#becomeFollower(guard.termMax, null)
     this.#forfeitVote()
   }

@@ -130,6 +130,49 @@ describe('a rolled-back voter', () => {
     expect([bench.raft(1).rollbackEvidence, bench.raft(1).voters.length]).toEqual([null, 3])
   })
 
+  test('a Raft voter that is restored from a copy also polls the voters that were added after the copy', () => {
+    const bench = new RaftClusterRig(5, { voters: [1, 2, 3] })
+    bench.elect(1)
+    const restore = backUp(bench, 1)
+    bench.pass(13)
+    for (const node of [4, 5]) {
+      expect(bench.raft(1).changeMembership({ kind: 'add', replica: testReplicaIdOf(node) }).kind).toBe('proposed')
+      bench.pass(2)
+    }
+    bench.isolate(2, 3)
+    const index = bench.propose(1, 'committed')
+    bench.settle()
+    expect(bench.raft(1).commitIndex).toBe(index)
+    const term = bench.raft(1).termOf(index)
+    restore()
+    bench.raft(1).suspectRollback('copied-folder')
+    bench.isolate(4, 5)
+    bench.pass(200)
+    expect(leaders(bench, [1, 2, 3])).toEqual([])
+    bench.heal()
+    bench.pass(60)
+    expect([bench.raft(1).rollbackEvidence, bench.raft(1).termOf(index)]).toEqual([null, term])
+  })
+
+  test('Raft voters that are all restored from copies elect a leader, although one copy predates a voter and another was retired', () => {
+    const bench = new RaftClusterRig(5, { voters: [1, 2, 3, 5] })
+    bench.elect(2)
+    const change = (kind: 'add' | 'remove', node: number): void => {
+      bench.pass(13)
+      expect(bench.raft(2).changeMembership({ kind, replica: testReplicaIdOf(node) }).kind).toBe('proposed')
+      bench.pass(3)
+    }
+    change('remove', 5)
+    const restore = backUp(bench, 1)
+    change('add', 4)
+    restore()
+    bench.isolate(5)
+    for (const node of [1, 2, 3, 4]) bench.raft(node).suspectRollback('copied-folder')
+    bench.pass(100)
+    expect(leaders(bench, [1, 2, 3, 4])).toHaveLength(1)
+    expect(bench.raft(1).rollbackEvidence).toBeNull()
+  })
+
   test('the only Raft voter becomes leader after waiting copiedSoleVoterTicks if its data folder was restored from a copy', () => {
     const bench = new RaftClusterRig(1)
     bench.raft(1).suspectRollback('copied-folder')
