@@ -8,7 +8,7 @@ import { readRecordsFrom } from '../../redelivery/index.ts'
 import { cancellationTest, type DelayedJob } from '../../schedules/index.ts'
 import { hasRun, JobFinder, type JobFinderContext, type JobRecord, SEARCH_RETRY_MS } from '../inspection/job-finder.ts'
 import { checkCancellable } from '../machine/cancelling.ts'
-import type { QueueId } from '../machine/commands.ts'
+import type { CancelJobCommand, QueueId } from '../machine/commands.ts'
 import { jobStateOf } from '../machine/job-state.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { QueueSettings } from '../machine/settings.ts'
@@ -22,11 +22,12 @@ import type {
   RecordLocation,
 } from '../requests.ts'
 import type { JobResultWriter } from '../results/job-result-writer.ts'
-import { candidateOf, chooseJob, outranksAllDelayed } from '../inspection/job-choice.ts'
+import { candidateOf, chooseJob, outranksAllDelayed, recallDeletedJob, type SentJob } from '../inspection/job-choice.ts'
 
 type FoundJob = RecordLocation & Pick<JobRecord, 'keyHash'> & Partial<Pick<JobRecord, 'batch' | 'isCancelled'>>
 /** `moved` means that the job has changed its place since it was found, so the request must start again. */
 type Outcome = JobCancelResult | QueueServiceRefusal | typeof MOVED
+type Candidate = SentJob & FoundJob & Pick<JobRecord, 'appendedAt'>
 type DelayedLookup = Promise<readonly DelayedJob[] | null>
 
 /** The queue as it was before a search. */
@@ -102,7 +103,9 @@ export class JobCanceller {
       (newest === undefined || chooseJob(candidateOf(search.state, record), newest) === 'in-topic')
     ) {
       const seenUntil = delayed && (newest?.scheduledAt ?? 0)
-      return withRemaining(await this.#cancelRecord(search, record, seenUntil), delayed ?? [])
+      const [sentAt, appendedAt] = [record.sentAt, record.appendedAt].map((time) => Math.max(0, Math.floor(time)))
+      const cancelled = { idHash: this.#hashId(search), sentAt, appendedAt }
+      return withRemaining(await this.#cancelRecord(search, record, { seenUntil, cancelled }), delayed ?? [])
     }
     return (
       (await this.#passOver(search, record, newest)) ??
@@ -114,7 +117,7 @@ export class JobCanceller {
   async #findCandidates(
     search: Search,
     known?: readonly DelayedJob[],
-  ): Promise<{ record: JobRecord | null; delayed: readonly DelayedJob[] | undefined } | Outcome> {
+  ): Promise<{ record: Candidate | null; delayed: readonly DelayedJob[] | undefined } | Outcome> {
     const { route, state, settings, before } = search
     const { timers } = this.#context
     const finder = new JobFinder(this.#context, route, settings, search, state)
@@ -124,9 +127,12 @@ export class JobCanceller {
     const starts = new Map(state.view.places.map((place) => [place.partition, place.firstHeld ?? place.nextOffset]))
     const offsetOf = (partition: number): number =>
       Math.min(starts.get(partition) ?? 0, ...(state.partitions.get(partition)?.cancelled.lowest(1) ?? []))
-    const record = await finder.findRecord(null, [], before, newest && { time: newest.scheduledAt, offsetOf })
+    const found = await finder.findRecord(null, [], before, newest && { time: newest.scheduledAt, offsetOf })
     const mayMissJob = finder.unsearched.entries().some(([partition, end]) => end > (starts.get(partition) ?? 0))
-    if (record === null && mayMissJob) return withContinuation(NOT_FOUND, finder)
+    if (found === null && mayMissJob) return withContinuation(NOT_FOUND, finder)
+    // If no other job has the id, a repeated request has nothing to spare.
+    const hasRival = before === undefined && (found !== null || newest !== undefined)
+    const record = (hasRival ? recallDeletedJob(state, this.#hashId(search), found) : null) ?? found
     if (newest !== undefined || (record !== null && outranksAllDelayed(candidateOf(state, record))))
       return { record, delayed }
     if (delayed === undefined) {
@@ -156,13 +162,17 @@ export class JobCanceller {
   }
 
   /** Stores that a finished job precedes the cancellation of a delayed one, unless their times show that. */
-  async #passOver({ state }: Search, record: JobRecord | null, delayed: DelayedJob): Promise<Outcome | null> {
+  async #passOver({ state }: Search, record: Candidate | null, delayed: DelayedJob): Promise<Outcome | null> {
     if (record === null || chooseJob(candidateOf(state, record), { ...delayed, isCancelled: true }) === 'delayed')
       return null
     const { partition, offset, keyHash } = record
     const job = { ...state.name, partition, offset, keyHash, seenUntil: delayed.scheduledAt }
     const reply = await this.#coordinator.submit({ kind: 'cancel', ...job, isPassedOver: true })
     return reply.kind === 'cancelled' ? null : reply
+  }
+
+  #hashId({ id }: Search): number {
+    return this.#context.fetchPath.codec.crc32(new TextEncoder().encode(id))
   }
 
   async #cancelAll(search: Search): Promise<Outcome> {
@@ -206,7 +216,11 @@ export class JobCanceller {
     return refusal === null ? { job: null, isCancelled: true, delayed: { deliverAt } } : { kind: 'unknown-outcome' }
   }
 
-  async #cancelRecord({ state: queue, rewinds }: Target, found: FoundJob, seenUntil?: number): Promise<Outcome> {
+  async #cancelRecord(
+    { state: queue, rewinds }: Target,
+    found: FoundJob,
+    order?: Pick<CancelJobCommand, 'seenUntil' | 'cancelled'>,
+  ): Promise<Outcome> {
     const { partition, offset, keyHash, batch } = found
     if (found.isCancelled === true) return { job: { partition, offset, state: 'finished' }, isCancelled: true }
     const log = await this.#coordinator.rewindIfTruncated(queue, partition)
@@ -219,7 +233,7 @@ export class JobCanceller {
       partition,
       offset,
       keyHash,
-      seenUntil,
+      ...order,
       epoch: batch && leaderEpochOf(batch, 0),
     } as const
     const { results } = queue.record!.settings

@@ -44,11 +44,35 @@ export function outranksAllDelayed(inTopic: Candidate): boolean {
   return chooseJob(inTopic, { scheduledAt: Infinity, isCancelled: false }) === 'in-topic'
 }
 
+/**
+ * Returns the job of the latest cancellation with an id, if the queue remembers it and cleanup has deleted its record.
+ * `found` is the newest record that still has the id.
+ */
+export function recallDeletedJob(
+  { cancellations }: QueueState,
+  idHash: number,
+  found: (RecordLocation & { readonly appendedAt: number }) | null,
+): (SentJob & { readonly appendedAt: number }) | null {
+  const [position, entry] = [...cancellations].findLast(([, { cancelled }]) => cancelled?.idHash === idHash) ?? []
+  if (position === undefined || entry?.cancelled === undefined) return null
+  const [partition, offset] = position.split('/').map(Number)
+  const { sentAt, appendedAt } = entry.cancelled
+  const isNewest =
+    found === null ||
+    // After a truncation, a newer record can have a lower offset.
+    (found.partition === partition
+      ? found.offset < offset && found.appendedAt <= appendedAt
+      : found.appendedAt < appendedAt)
+  // A job that is marked as cancelled outranks the delayed jobs up to its `sentAt`.
+  const rank = Math.max(sentAt, entry.until)
+  return isNewest ? { partition, offset, appendedAt, keyHash: null, isCancelled: true, sentAt: rank } : null
+}
+
 /** A cancellation whose order is not stored counts as having seen every job. */
 export function candidateOf(queue: QueueState, job: SentJob): Candidate {
   const { partition, offset, sentAt } = job
   if (job.isCancelled) return { state: 'cancelled', sentAt, seenUntil: sentAt }
-  const stored = queue.ordersCancellations ? queue.cancellations.get(`${partition}/${offset}`) : Infinity
+  const stored = queue.ordersCancellations ? queue.cancellations.get(`${partition}/${offset}`)?.until : Infinity
   if (queue.partitions.get(partition)?.cancelled.has(offset) === true)
     return { state: 'cancelled', sentAt, seenUntil: Math.max(stored ?? Infinity, sentAt) }
   const state = jobStateOf(queue, job, job.keyHash) === 'finished' ? 'finished' : 'unfinished'

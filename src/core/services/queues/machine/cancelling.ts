@@ -16,12 +16,13 @@ import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-se
 export function decideCancelJob(
   queue: QueueState,
   job: CancelJobCommand,
-  { has, now }: DecisionContext,
+  context: DecisionContext,
 ): QueueDecision<'cancel'> {
+  const { has } = context
   const { partition, offset, keyHash } = job
   const state = jobStateOf(queue, job, keyHash)
   if (job.isPassedOver)
-    return { records: orderRecords(queue, job, now), reply: { kind: 'cancelled', state, isCancelled: false } }
+    return { records: orderRecords(queue, job, context), reply: { kind: 'cancelled', state, isCancelled: false } }
   if (state === 'finished')
     return { records: [], reply: { kind: 'cancelled', state, isCancelled: skipReasonOf(queue, job) === 'cancelled' } }
   const refusal = checkCancellable(queue, job)
@@ -34,7 +35,7 @@ export function decideCancelJob(
   if (isTracked) draft.set(partition, offset, staysLeased ? { ...tracked, reason: CANCELLED_REASON } : null)
   else if (state === 'dead') draft.setBit('evicted', partition, offset, false)
   draft.setBit('cancelled', partition, offset, true)
-  const records = [...draft.records(), ...orderRecords(queue, job, now)]
+  const records = [...draft.records(), ...orderRecords(queue, job, context)]
   if (known !== undefined && !hasRoomToCancel(known, offset))
     records.push({ kind: 'cancelled', ...queue.name, partition, page: findPassedPage(known)!, bits: null })
   if (offset >= (known?.nextOffset ?? 0)) {
@@ -57,13 +58,14 @@ export function decideCancelJob(
 
 function orderRecords(
   queue: QueueState,
-  { partition, offset, seenUntil }: CancelJobCommand,
-  now: number,
+  { partition, offset, seenUntil, cancelled }: CancelJobCommand,
+  { has, now }: DecisionContext,
 ): QueueRecord[] {
   if (!queue.ordersCancellations) return []
+  const seen = { until: seenUntil ?? Math.ceil(now), ...(cancelled && has('cancelledIds') && { cancelled }) }
   return [
     ...forgetCancellations(queue, queue.cancellations.size + 1 - limits.QUEUE_ORDERED_CANCELLATIONS_MAX),
-    { kind: 'seen', ...queue.name, job: `${partition}/${offset}`, until: seenUntil ?? Math.ceil(now) },
+    { kind: 'seen', ...queue.name, job: `${partition}/${offset}`, ...seen },
   ]
 }
 

@@ -34,6 +34,7 @@ export type QueueFeature =
   | 'fullCancellation'
   | 'storedFairness'
   | 'cancellationOrder'
+  | 'cancelledIds'
 
 /** The circumstances under which a command is decided. */
 export interface DecisionContext {

@@ -312,7 +312,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return NO_TIMERS
       case 'seen':
         queue.cancellations.delete(record.job)
-        if (record.until !== null) queue.cancellations.set(record.job, record.until)
+        if (record.until !== null)
+          queue.cancellations.set(record.job, { until: record.until, cancelled: record.cancelled })
         return NO_TIMERS
       case 'served':
         queue.servedAt.delete(record.keyHash)
@@ -398,7 +399,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
       if (record !== null) records.push(record)
       if (totals !== null) records.push({ kind: 'totals', ...name, totals })
       if (history !== null) records.push({ kind: 'removals', ...name, history })
-      for (const [job, until] of cancellations) records.push({ kind: 'seen', ...name, job, until })
+      for (const [job, seen] of cancellations) records.push({ kind: 'seen', ...name, job, ...seen })
       for (const [keyHash, at] of servedAt) records.push({ kind: 'served', ...name, keyHash, at })
       for (const {
         partition,

@@ -19,6 +19,7 @@ import {
 } from './unacknowledged-record.ts'
 import type { QueueSettings } from './settings.ts'
 import type { QueueTotals } from './totals.ts'
+import type { CancelledJob } from './records.ts'
 import type { QueueFeature } from './decision.ts'
 import type { RemovalHistory } from './removals.ts'
 import { applyPatch, type BlockMask } from './block-patches.ts'
@@ -60,7 +61,7 @@ export class QueueState {
   /** The wall-clock time of the latest delivery of each key under a low rate limit, oldest first (see served-times.ts). */
   readonly servedAt = new Map<number, number>()
   /** The `seenUntil` of the latest cancellations by `partition/offset`, oldest first (see job-choice.ts). */
-  readonly cancellations = new Map<string, number>()
+  readonly cancellations = new Map<string, { readonly until: number; readonly cancelled?: CancelledJob | undefined }>()
   /**
    * Maps each timer to a set of offset blocks. When the timer fires, a lease or a retry backoff ends for some records
    * in those blocks.

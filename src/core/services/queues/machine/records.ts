@@ -154,11 +154,17 @@ export interface ServedTimeRecord extends QueueId {
   readonly at: number | null
 }
 
+const CANCELLED_JOB_SCHEMA = { idHash: isCount, sentAt: isCount, appendedAt: isCount }
+
+/** Describes a job that was cancelled by its id, because cleanup may delete its record. Stored from feature level 12. */
+export type CancelledJob = Infer<typeof CANCELLED_JOB_SCHEMA>
+
 /** An entry of `QueueState.cancellations`, or its tombstone if `until` is null. Stored from feature level 11. */
 interface SeenJobsRecord extends QueueId {
   readonly kind: 'seen'
   readonly job: string
   readonly until: number | null
+  readonly cancelled?: CancelledJob | undefined
 }
 
 /** An entry of `Reservations`, or its tombstone if `starts` is null. Stored from feature level 9. */
@@ -296,8 +302,9 @@ export const queueRecordCodec = {
       return { kind, topicId, queue, partition, page: block, bits }
     }
     if (kind === 'seen' && numbers.length === 2) {
-      const until = value && parseStoredJson(kind, value, { until: isCount }).until
-      return { kind, topicId, queue, job: numbers.join('/'), until }
+      const fields = { until: isCount, cancelled: optional(strictObject(CANCELLED_JOB_SCHEMA)) }
+      const { until = null, cancelled } = value === null ? {} : parseStoredJson(kind, value, fields)
+      return { kind, topicId, queue, job: numbers.join('/'), until, ...(cancelled && { cancelled }) }
     }
     if (kind === 'served' && numbers.length === 1) {
       const at = value === null ? null : parseStoredJson(kind, value, { at: isCount }).at
@@ -351,7 +358,9 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
       return encoder.encode(JSON.stringify({ packed, strings, mask: record.mask }))
     }
     case 'seen':
-      return record.until === null ? null : encoder.encode(JSON.stringify({ until: record.until }))
+      return record.until === null
+        ? null
+        : encoder.encode(JSON.stringify({ until: record.until, cancelled: record.cancelled }))
     case 'served':
       return record.at === null ? null : encoder.encode(JSON.stringify({ at: record.at }))
     case 'reserved':

@@ -161,3 +161,45 @@ test('an id does not select the delayed job of another topic', () => {
   }
   expect(sequence.cancel()).toEqual({ job: null, isCancelled: false })
 })
+
+const cleaningRig = () => new QueueRig().start().create('jobs', 1, { keep: 'unfinished', segmentMs: 1_000 }).put({})
+
+/** Lets cleanup delete the cancelled job, and restarts the broker. */
+function cleanUp({ rig, jobs }: Sequence, index: number): void {
+  rig.pass(600_000)
+  rig.restart().pass(1_000)
+  expect(rig.values('jobs')).not.toContain(jobs[index].value)
+}
+
+test('a repeated cancellation spares a delayed job after cleanup has deleted the cancelled record', () => {
+  const sequence = new Sequence(cleaningRig()).send(86_400_000)
+  const other = new Sequence(sequence.rig).send(86_400_000)
+  const first = sequence.send(0).cancel()
+  expect(first).toMatchObject({ job: { offset: 0 }, isCancelled: true, leavesDelayed: true })
+  cleanUp(sequence, 1)
+  expect(sequence.cancel()).toEqual({ ...first, job: { ...first.job, state: 'finished' } })
+  expect(other.cancel()).toHaveProperty('delayed')
+  expect(sequence.send(3_600_000).cancel()).toMatchObject({ delayed: { deliverAt: sequence.jobs[2].deliverAt } })
+  expect(sequence.send(0).cancel()).toMatchObject({ job: { offset: 1, state: 'waiting' }, isCancelled: true })
+})
+
+test('a repeated cancellation spares an older job in the topic after cleanup has deleted the cancelled record', () => {
+  const sequence = new Sequence(cleaningRig()).send(0)
+  // Cleanup removes records from behind an unfinished one only if that frees enough space.
+  sequence.rig.produce('jobs', Array(20).fill('x'.repeat(100_000)))
+  sequence.send(0)
+  sequence.rig.produce('jobs', Array(20).fill('x'.repeat(100_000)))
+  sequence.cancel()
+  const [oldest] = sequence.rig.receive(1)
+  for (let received = [oldest]; (received = sequence.rig.receive(50)).length > 0;) sequence.rig.settle(received)
+  cleanUp(sequence, 1)
+  sequence.cancel()
+  expect(sequence.rig.receive(5).map(({ value }) => value)).toEqual([oldest.value])
+})
+
+test('a cancelled job that cleanup has deleted is not found if no other job has its id', () => {
+  const sequence = new Sequence(cleaningRig()).send(0)
+  sequence.cancel()
+  cleanUp(sequence, 0)
+  expect(sequence.cancel()).toEqual({ job: null, isCancelled: false })
+})
