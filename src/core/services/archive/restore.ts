@@ -428,6 +428,10 @@ export class ArchiveRestoreJob {
       const reply = await submit({ kind: 'restore-topic', ...restored })
       // A producer may have just auto-created a topic with this name.
       if ('topic' in reply && reply.kind === 'exists' && reply.topic.id !== id) throw topicExistsError(name)
+      if ('errors' in reply && reply.kind === 'invalid-topic') {
+        const reasons = reply.errors.map(({ pointer, message }) => `${pointer.split('/').at(-1)} ${message}`)
+        throw new RestoreError('level-too-low', `topic "${name}" cannot be restored: ${reasons.join(' ')}`)
+      }
       return reply
     })
   }
