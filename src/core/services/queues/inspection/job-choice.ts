@@ -57,12 +57,9 @@ export function recallDeletedJob(
   if (position === undefined || entry?.cancelled === undefined) return null
   const [partition, offset] = position.split('/').map(Number)
   const { sentAt, appendedAt } = entry.cancelled
+  // The time also counts within a partition, because a truncation can give a newer record a lower offset.
   const isNewest =
-    found === null ||
-    // After a truncation, a newer record can have a lower offset.
-    (found.partition === partition
-      ? found.offset < offset && found.appendedAt <= appendedAt
-      : found.appendedAt < appendedAt)
+    found === null || (found.appendedAt <= appendedAt && (found.partition !== partition || found.offset < offset))
   // A job that is marked as cancelled outranks the delayed jobs up to its `sentAt`.
   const rank = Math.max(sentAt, entry.until)
   return isNewest ? { partition, offset, appendedAt, keyHash: null, isCancelled: true, sentAt: rank } : null
