@@ -4,6 +4,7 @@ import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { keepAllUnsynced, loseAllUnsynced, randomPowerLossPolicy, SimDisk } from '../../../sim/disk.ts'
 import { SimRandom } from '../../../sim/random.ts'
+import { testReplicaIdOf } from '../raft/raft-rig.ts'
 
 const FOLDER = 'metadata'
 
@@ -46,4 +47,14 @@ test('once the rollback flag of a restored Raft folder is cleared, the next star
   const disk = copiedDisk()
   open(disk).setRolledBack(false)
   expect(open(disk.kill()).isRolledBack).toBe(false)
+})
+
+test('the permission to list voters in pre-votes survives a restart, beside the reports of other voters', () => {
+  const disk = copiedDisk()
+  const [voter, stored] = [testReplicaIdOf(2), { index: 3, term: 1 }]
+  open(disk).witness(voter, stored)
+  expect(open(disk).sharesVoters).toBe(false)
+  open(disk).shareVoters()
+  const reopened = open(disk)
+  expect([reopened.sharesVoters, reopened.witnessed(voter)]).toEqual([true, stored])
 })

@@ -68,6 +68,7 @@ const entries = fc
 
 const body: fc.Arbitrary<RaftMessageBody> = fc.oneof(
   fc.record({ kind: fc.constant('pre-vote' as const), lastIndex: number, lastTerm: number }),
+  fc.record({ kind: fc.constant('pre-vote' as const), lastIndex: number, lastTerm: number, voters }),
   fc.record({ kind: fc.constant('pre-vote-reply' as const), granted: fc.boolean() }),
   fc.record({ kind: fc.constant('vote' as const), lastIndex: number, lastTerm: number, transfer: fc.boolean() }),
   fc.record({ kind: fc.constant('vote-reply' as const), granted: fc.boolean() }),
