@@ -1,4 +1,5 @@
 export type { RouteParams, RouteTarget, HttpMethod } from './address.ts'
+export { ReservedReads } from './reserved-read.ts'
 export { ResponseBufferPool } from './response-buffer-pool.ts'
 export {
   bodyResponse,

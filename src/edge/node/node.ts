@@ -250,7 +250,6 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
       events,
       meter: metrics,
       coordinators,
-      bufferedBytesMax: broker.budgets.pushBufferedBytesMax,
     },
     config,
   )
@@ -318,7 +317,6 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
         audit,
         ...quotas,
         bodyMemory,
-        responseBytesMax: broker.budgets.kafkaResponseBytesMax,
         hasRoom: () => connections.hasRoomForSubscriber,
         topicDefaults: parseTopicDefaults(config),
         fetchCompression: config.kafkaFetchCompression,
@@ -504,16 +502,7 @@ async function startBroker(
 function startPush(
   parts: Pick<
     PushServerOptions,
-    | 'broker'
-    | 'gate'
-    | 'quotas'
-    | 'audit'
-    | 'proxies'
-    | 'clock'
-    | 'events'
-    | 'meter'
-    | 'coordinators'
-    | 'bufferedBytesMax'
+    'broker' | 'gate' | 'quotas' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'coordinators'
   >,
   config: Config,
 ): PushServer {

@@ -6,6 +6,7 @@
 // clients receive a `loading` error.
 
 import { InvariantViolationError } from '../../core/foundation/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import { convertUnavailableResponse, isSqsRequest } from '../frontends/sqs/index.ts'
 import type { Config } from '../config.ts'
@@ -68,7 +69,6 @@ export interface HttpServer {
   stop(drainMs: number, afterDrain: () => Promise<void>): Promise<void>
 }
 
-const BODY_BYTES_PER_S = 64 * 1024
 const LINGER_MS = 200
 const HEARTBEAT_MS = 15_000
 const TOO_MANY_FORWARDED = new Problem(
@@ -91,7 +91,7 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
     uploads: {
       requestBytesMax: config.requestBytesMax,
       bodyMs: config.bodyMs,
-      bodyBytesPerS: BODY_BYTES_PER_S,
+      bodyBytesPerS: limits.TRANSFER_BYTES_PER_S_MIN,
       uploadIdleMs: config.uploadIdleMs,
     },
     lingerMs: LINGER_MS,

@@ -121,9 +121,9 @@ testRequiring('bwrap')(
     await broker.ready()
     const page = await (await fetch(`${broker.url}/metrics`)).text()
     const pools = [...page.matchAll(/^naru_budget_limit_bytes\{pool="(?:answers|bodies|small-bodies|push)"\} (\d+)$/gm)]
-    expect(pools.reduce((sum, [, bytes]) => sum + Number(bytes), 0)).toBe(51 * MIB)
+    expect(pools.reduce((sum, [, bytes]) => sum + Number(bytes), 0)).toBe(63 * MIB)
     expect(await broker.call('GET', '/v1/limits')).toMatchObject({
-      answerBytesMax: 16 * MIB,
+      answerBytesMax: 22 * MIB,
       produceBytesMax: 19 * MIB,
     })
     await broker.call(

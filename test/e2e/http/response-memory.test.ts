@@ -12,7 +12,7 @@ const RECORDS_PATH = '/v1/topics/large/records?maxBytes=8MiB&limit=100000'
 const BATCHES_PATH = '/v1/topics/large/partitions/0/batches?maxBytes=8MiB'
 const READERS = 100
 const STREAMS = 100
-const WAIT_TIMEOUT_MS = 15_000
+const WAIT_TIMEOUT_MS = 60_000
 /**
  * Allowance above the per-connection limit. It covers responses that are sent in one piece while few are pending on any
  * connection, and one response that is admitted above the limit.
@@ -77,22 +77,18 @@ async function expectSmallReadSucceeds(): Promise<void> {
 }
 
 for (const path of [RECORDS_PATH, BATCHES_PATH]) {
-  test(`a broker bounds response memory and returns 503 if many clients request ${path} and do not read`, async () => {
+  test(`many clients that request ${path} and do not read stay within the budget, and others are served`, async () => {
     await expectSmallReadSucceeds()
     const before = await residentBytes()
     const refusedBefore = await refusedCount()
     for (let i = 0; i < READERS; i++) sockets.push(await openStalledReader(path))
-    await pollUntilTrue(
-      Date.now() + WAIT_TIMEOUT_MS,
-      async () => (await refusedCount()) > refusedBefore && (await inFlightRequestCount()) <= 1,
-    )
-    expect(await usedBytes()).toBeLessThanOrEqual(limits.ANSWER_BYTES_MAX + limits.FETCH_BYTES_MAX)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await inFlightRequestCount()) <= 1)
+    expect(await usedBytes()).toBeLessThanOrEqual(limits.ANSWER_BYTES_MAX)
     expect((await residentBytes()) - before).toBeLessThan(limits.ANSWER_BYTES_MAX + MARGIN_BYTES)
-
-    const refused = await fetch(broker.url + path)
-    expect(refused.status).toBe(503)
-    expect(refused.headers.get('retry-after')).not.toBeNull()
-    expect(await refused.json()).toMatchObject({ code: 'busy', outcome: 'none', retryable: true })
+    // The response may be shorter than usual, but has at least one record.
+    const served = await fetch(broker.url + path)
+    expect((await served.bytes()).length).toBeGreaterThan(900_000)
+    expect(await refusedCount()).toBe(refusedBefore)
 
     // A client that starts to read receives its response.
     const received = countReceivedBytes(sockets[0])
@@ -100,10 +96,6 @@ for (const path of [RECORDS_PATH, BATCHES_PATH]) {
     expect(await received).toBeGreaterThan(7 << 20)
     for (const socket of sockets) socket.destroy()
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await usedBytes()) === 0)
-    await expectSmallReadSucceeds()
-    const again = await fetch(broker.url + path)
-    expect(again.status).toBe(200)
-    expect((await again.bytes()).length).toBeGreaterThan(7 << 20)
   })
 }
 

@@ -3,6 +3,7 @@
 import { afterEach, expect, jest, test } from 'bun:test'
 import type { Peer } from '../../../src/core/foundation/ports/index.ts'
 import type { AuthenticatedCaller } from '../../../src/edge/auth/index.ts'
+import { systemClock } from '../../../src/edge/host/index.ts'
 import { ResponseBufferPool, ResponseMemoryBudget } from '../../../src/edge/http/index.ts'
 import { ForwardedRequestServer } from '../../../src/edge/peer/requests/request-server.ts'
 
@@ -13,7 +14,13 @@ afterEach(() => void jest.useRealTimers())
 
 test('an unread response counts against the budget, does not delay a shutdown, and is finally aborted', async () => {
   jest.useFakeTimers()
-  const budget = new ResponseMemoryBudget(new ResponseBufferPool(), () => 0, 64 << 20)
+  const budget = new ResponseMemoryBudget({
+    bytesMax: 64 << 20,
+    slowMs: 30_000,
+    clock: systemClock,
+    buffers: new ResponseBufferPool(),
+    pushedStreams: () => 0,
+  })
   const caller = { fetchAllowance: null } as AuthenticatedCaller
   const sent: string[] = []
   const server = new ForwardedRequestServer({
@@ -22,7 +29,7 @@ test('an unread response counts against the budget, does not delay a shutdown, a
     sendHeader: (_, { kind }) => void sent.push(kind),
   })
   server.handler = (request) =>
-    budget.reserve({ request, headers: {}, connection: null, caller }).send(BODY, 'text/plain', {})
+    budget.reserve({ request, headers: {}, connection: null, caller }, 't').send(BODY, 'text/plain', {})
   server.onMessage(
     { nodeId: 1 } as Peer,
     { kind: 'ask', id: 1, method: 'GET', target: '/', headers: [], more: false },

@@ -27,7 +27,6 @@ export class InProcessListener {
       meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },
       topicDefaults: { partitions: 1, replicationFactor: 3, config: {} },
       fetchCompression: 'none',
-      responseBytesMax: 128 << 20,
       quotas: new QuotaRegistry(NO_QUOTAS, nowMs),
       strangers: new AuthFailureThrottle(nowMs),
       bodyMemory: new BodyMemoryBudget(new DeadlineList()),

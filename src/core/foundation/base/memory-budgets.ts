@@ -21,14 +21,14 @@ interface MemoryBudgetRow {
 const WAITS = 'Smaller pieces, then readers wait'
 
 /**
- * The budgets, by their names in `GET /v1/limits`. Invariant: the shares add up to at most 0.7, because garbage and
+ * The budgets, by their names in `GET /v1/limits`. Invariant: the shares add up to at most 0.75, because garbage and
  * connections need the rest.
  */
 export const MEMORY_BUDGETS = {
-  answerBytesMax: { limit: 'ANSWER_BYTES_MAX', share: 1 / 8, holds: 'HTTP and SQS responses', whenFull: WAITS },
+  answerBytesMax: { limit: 'ANSWER_BYTES_MAX', share: 1 / 6, holds: 'HTTP and SQS responses', whenFull: WAITS },
   pushBufferedBytesMax: {
     limit: 'PUSH_BUFFERED_BYTES_MAX',
-    share: 1 / 8,
+    share: 1 / 6,
     holds: 'Records and jobs for WebSockets and event streams',
     whenFull: WAITS,
   },
@@ -64,7 +64,7 @@ export const MEMORY_BUDGETS = {
   },
   placeReadBytesMax: {
     limit: 'PLACE_READ_BYTES_MAX',
-    share: 1 / 16,
+    share: 1 / 32,
     holds: 'Unread records from other brokers',
     whenFull: 'The oldest are fetched again',
   },

@@ -46,8 +46,8 @@ export class MemoryPool {
   /** The reservations that clients are reading, oldest first. */
   readonly lent = new Set<MemoryReservation>()
   /**
-   * Invariant: each share stays within its limit. The exception is a transfer that exceeds the whole general share,
-   * which gets that share alone.
+   * Invariant: each share stays within its limit. A transfer that exceeds the whole general share gets that share
+   * alone, and `MemoryReservation.split` describes the only other exception.
    */
   readonly #used = { general: 0, spare: 0 }
   readonly #spareBytesMax: number
@@ -196,6 +196,12 @@ export class MemoryReservation {
     return this.bytes === bytes
   }
 
+  /** Like `tryGrow`, but also lowers the size. */
+  tryResize(bytes: number): boolean {
+    this.shrink(bytes)
+    return this.tryGrow(bytes)
+  }
+
   /** Lowers the size to at most `bytes`. */
   shrink(bytes: number): void {
     if (bytes >= this.bytes) return
@@ -218,14 +224,18 @@ export class MemoryReservation {
     return new Promise((resolve) => this.pool.enqueue({ reservation: this, bytes, isAbandoned, resolve }))
   }
 
-  /** Moves `bytes` into a new reservation, for a buffer that outlives the work that has produced it. */
+  /**
+   * Moves `bytes` into a new reservation, for a buffer that outlives the work that has produced it. If this reservation
+   * is smaller, the rest is counted even above the limit. That is for an encoding that has exceeded its estimate and
+   * cannot be undone, such as that of a leased job which consists of escapes.
+   */
   split(bytes: number): MemoryReservation {
-    const { pool, share } = this
+    const { pool } = this
     const part = pool.reserve(this.topic)
     if (bytes <= pool.allowanceBytes) return part
-    assert(bytes <= this.bytes, 'a transfer has reserved the memory that it hands to a client')
-    const leftBytes = this.bytes - bytes
-    pool.assign(this, leftBytes <= pool.allowanceBytes ? 'allowance' : share, leftBytes)
+    const share = this.tryGrow(bytes) ? this.share : 'general'
+    const leftBytes = Math.max(0, this.bytes - bytes)
+    pool.assign(this, leftBytes <= pool.allowanceBytes ? 'allowance' : this.share, leftBytes)
     pool.assign(part, share, bytes)
     return part
   }

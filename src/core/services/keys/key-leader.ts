@@ -1,6 +1,6 @@
 // Runs key requests on the partitions that this broker leads, for its own clients and for other brokers.
 
-import { type MemoryReservation, schema, WeightedSemaphore } from '../../foundation/base/index.ts'
+import { limits, type MemoryReservation, schema, WeightedSemaphore } from '../../foundation/base/index.ts'
 import type { KeyOperationResult, ProduceRefusal } from '../../data/contracts/index.ts'
 import { InvalidPeerMessageError } from '../../foundation/ports/index.ts'
 import { isForwardableBatch, type ProduceSessionDependencies } from '../../data/produce/index.ts'
@@ -95,15 +95,30 @@ export class KeyLeader {
       const bytes = result.kind === 'found' ? result.batch.length : result.kind === 'state' ? result.batches.length : 0
       if (memory.tryGrow(bytes)) return this.#respond(from, id, result, memory.split(bytes))
       // Only a read returns records, so the request can run again. Its result must not be kept during the wait.
-      return memory.wait(bytes, () => cancellation.isCancelled).then((isReserved) => (isReserved ? serve() : refuse()))
+      return serveInTurn(bytes)
     }
-    serve()
-      .catch(onFailure)
-      .finally(() => {
-        running.delete(id)
-        memory.release()
-        this.#budget.release(weight)
-      })
+    const serveInTurn = async (bytes: number): Promise<void> => {
+      if (!(await memory.wait(bytes, () => cancellation.isCancelled))) return refuse()
+      await this.#context.yieldToEventLoop()
+      return serve()
+    }
+    const likelyBytes = this.#estimateResultBytes(request)
+    const serving = likelyBytes > limits.PLACE_CREDIT_BYTES_MAX ? serveInTurn(likelyBytes) : serve()
+    serving.catch(onFailure).finally(() => {
+      running.delete(id)
+      memory.release()
+      this.#budget.release(weight)
+    })
+  }
+
+  /** Estimates the size of a record that a request would return at once. It is 0 for a write or a long poll. */
+  #estimateResultBytes({ topicId, partition, operation }: KeyRequest): number {
+    const returnsRecords = operation.kind === 'read' ? operation.wait === null : operation.kind === 'state'
+    const replica = returnsRecords ? this.#context.routes.route(topicId)?.replica(partition) : null
+    if (!replica) return 0
+    const offset =
+      operation.kind === 'state' ? Math.max(operation.from, replica.startOffset) : replica.highWatermark - 1
+    return replica.bytesBetween(offset, offset + 1)
   }
 
   cancel(from: number, id: number): void {

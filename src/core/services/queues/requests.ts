@@ -133,6 +133,11 @@ export interface QueueReceiveRequest {
    * records that were already leased for that client are then released.
    */
   readonly onPark: (cancel: () => void) => void
+  /**
+   * Called before records are leased, with the memory that their delivery needs, and with 0 if they were not leased after
+   * all. If it returns false, the request gets an empty delivery. It must not wait for the memory.
+   */
+  readonly reserve?: ((bytes: number) => boolean | Promise<boolean>) | undefined
   /** Ready records that the queue passes over while this request waits. */
   readonly skipped?: SkippedRecords
 }

@@ -92,10 +92,10 @@ export async function lease(
   leaseMs: number,
   waitMs: number,
 ): Promise<QueueDelivery> {
-  const { permit, signal, caller } = call
+  const { permit, signal, caller, share } = call
   // The request counts before it waits, so that a burst cannot pass the quota of waiting requests.
   caller.allowance?.countLongLived(1)
-  const delivery = await receiveJobs(call.deps.queues, { permit, signal, isCounted: false }, addressOf(queue), {
+  const delivery = await receiveJobs(call.deps.queues, { permit, signal, share, isCounted: false }, addressOf(queue), {
     receiver: { name: call.receiverName, transport: 'sqs' },
     recordsMax,
     perKeyMax: recordsMax,

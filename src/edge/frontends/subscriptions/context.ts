@@ -8,6 +8,7 @@ import type {
   QueueCoordinatorClient,
   Broker,
   OperationRecorder,
+  SharedCopies,
 } from '../../operations/index.ts'
 import type { SharedFeedRegistry } from './feed/feed-registry.ts'
 import type { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
@@ -28,6 +29,7 @@ export interface PushContext {
   /** The memory budget for produce operations, which they share with HTTP request bodies. */
   bodyMemory: BodyMemoryBudget
   readonly drafts: SharedChunkEncodingResources
+  readonly copies: SharedCopies
   readonly feeds: SharedFeedRegistry
   readonly pulse: PushHeartbeatTimer
   readonly slow: SlowConsumerTracker

@@ -1,8 +1,9 @@
 // Delivers one subscription as Server-Sent Events. The id of each event is the cursor. A browser's EventSource
 // therefore resumes at the right record after a lost connection, a broker restart or a system sleep.
 
-import { limits } from '../../../core/foundation/base/index.ts'
+import type { MemoryReservation } from '../../../core/foundation/base/index.ts'
 import type { PrincipalQuota } from '../../auth/index.ts'
+import { OutputStream } from '../../operations/index.ts'
 import { Problem } from '../../wire/index.ts'
 import type { SubscriptionSink, Subscription } from './subscription.ts'
 import type { SubscriptionOffsetReset } from './feed/chunk-reader.ts'
@@ -19,25 +20,16 @@ import { PushQuotaThrottle } from './quota-throttle.ts'
 import type { SlowConsumerConnection } from './slow-consumer-tracker.ts'
 import type { PushContext } from './context.ts'
 
-const LARGE_EVENT_BYTES_MIN = limits.BATCH_BYTES_MAX
-/** Bun copies all that it takes from the queue, so it gets a large event in pieces of this size. */
-const PIECE_BYTES = 256 * 1024
-
 export class PushEventStream implements SubscriptionSink, SlowConsumerConnection {
   readonly transport = 'sse'
-  readonly readable: ReadableStream<Uint8Array>
+  readonly #output: OutputStream
   readonly #context: PushContext
   readonly #onEnd: () => void
   readonly #throttle: PushQuotaThrottle
-  #controller!: ReadableStreamDefaultController<Uint8Array>
   #subscription: Subscription | null = null
   #isStalled = false
+  /** The time at which the client last read data while the stream was stalled. */
   #stalledAtMs = 0
-  /** The room in the queue at `#stalledAtMs`. It grows while the client reads. */
-  #stalledRoom = 0
-  /** The bytes that this stream holds in `largeEvents`, until its queue is drained. */
-  #reservedBytes = 0
-  #cancelReservation: (() => void) | null = null
   #hasEnded = false
 
   /** `onEnd` is called once, whichever side ends the stream. */
@@ -45,16 +37,16 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
     this.#throttle = new PushQuotaThrottle(allowance, context, () => this.#subscription?.resume())
     this.#context = context
     this.#onEnd = onEnd
-    // Use the default queuing strategy of one chunk. Bun implements it natively, with half the memory of other
-    // strategies.
-    this.readable = new ReadableStream<Uint8Array>({
-      start: (controller) => {
-        this.#controller = controller
-      },
-      pull: () => this.#onDrained(),
-      cancel: () => this.#end(),
+    this.#output = new OutputStream(context.copies, {
+      onDrained: () => this.#onDrained(),
+      onProgress: () => (this.#stalledAtMs = context.monotonicMs()),
+      onEnd: () => this.#end(),
     })
     this.#write(encodeRetryEvent())
+  }
+
+  get readable(): ReadableStream<Uint8Array> {
+    return this.#output.readable
   }
 
   /**
@@ -91,49 +83,21 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
    * Disconnects the client if it has been stalled for `slowMs`. Called on every timer tick while the client is slow.
    */
   checkTimeout(nowMs: number): void {
-    if (this.#reservedBytes > 0 && (this.#controller.desiredSize ?? 0) > this.#stalledRoom) this.#noteStall(nowMs)
-    if (nowMs - this.#stalledAtMs >= this.#context.slowMs) this.disconnect()
-  }
-
-  disconnect(): void {
-    if (this.#hasEnded) return
     // Unread events are dropped. The client receives them again when it resumes.
-    this.#controller.error(new Error('the client is reading too slowly'))
-    this.#end()
+    if (nowMs - this.#stalledAtMs >= this.#context.slowMs) this.#output.failAsTooSlow()
   }
 
   // --- Subscription output ---
 
   get isWritable(): boolean {
-    return !this.#hasEnded && !this.#isStalled && !this.#throttle.isThrottled && this.#cancelReservation === null
-  }
-
-  tryReserve({ event: { length } }: RecordChunk): boolean {
-    if (length < LARGE_EVENT_BYTES_MIN || this.#reservedBytes > 0) return true
-    const { largeEvents } = this.#context.slow
-    if (largeEvents.tryTake(length)) this.#reservedBytes = length
-    else void this.#awaitReservation(length)
-    return this.#reservedBytes > 0
-  }
-
-  async #awaitReservation(bytes: number): Promise<void> {
-    const waiter = this.#context.slow.largeEvents.wait(bytes)
-    this.#cancelReservation = () => waiter.end()
-    if (await waiter.taken) this.#reservedBytes = bytes
-    this.#cancelReservation = null
-    if (this.#hasEnded) this.#releaseReservation()
-    else this.#subscription?.resume()
-  }
-
-  #releaseReservation(): void {
-    if (this.#reservedBytes === 0) return
-    this.#context.slow.largeEvents.release(this.#reservedBytes)
-    this.#reservedBytes = 0
+    return !this.#hasEnded && !this.#isStalled && !this.#throttle.isThrottled
   }
 
   /** Sends a chunk and returns its size in bytes. Events have no size limit, so this never fails. */
-  sendChunk(_subscription: Subscription, { event }: RecordChunk): number {
-    this.#write(event)
+  sendChunk(_subscription: Subscription, chunk: RecordChunk, memory: MemoryReservation): number {
+    const { event } = chunk
+    this.#output.writeReserved(event, () => chunk.keepEvent(), memory)
+    this.#noteStall(event.length)
     this.#throttle.spend(event.length)
     return event.length
   }
@@ -161,37 +125,29 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
 
   // --- Stream handling ---
 
-  /** Queues an event. If the client has not read the queued data, marks it as a slow reader. */
   #write(event: Uint8Array): void {
-    if (this.#hasEnded) return
-    if (event.length < LARGE_EVENT_BYTES_MIN) this.#controller.enqueue(event)
-    else
-      for (let at = 0; at < event.length; at += PIECE_BYTES)
-        this.#controller.enqueue(event.subarray(at, at + PIECE_BYTES))
-    if (this.#isStalled) return
-    if ((this.#controller.desiredSize ?? 0) > 0) return this.#releaseReservation()
-    this.#isStalled = true
-    this.#noteStall(this.#context.monotonicMs())
-    this.#context.slow.add(this, event.length)
+    this.#output.write(event)
+    this.#noteStall(event.length)
   }
 
-  #noteStall(nowMs: number): void {
-    this.#stalledAtMs = nowMs
-    this.#stalledRoom = this.#controller.desiredSize ?? 0
+  /** Marks the client as a slow reader if it has not read the queued data. */
+  #noteStall(bytes: number): void {
+    if (this.#hasEnded || this.#isStalled || !this.#output.isStalled) return
+    this.#isStalled = true
+    this.#stalledAtMs = this.#context.monotonicMs()
+    this.#context.slow.add(this, bytes)
   }
 
   /** Resumes the subscription once the client has read the queued events. */
   #onDrained(): void {
-    if (!this.#isStalled || (this.#controller.desiredSize ?? 0) <= 0) return
+    if (!this.#isStalled) return
     this.#isStalled = false
     this.#context.slow.delete(this)
-    this.#releaseReservation()
     this.#subscription?.resume()
   }
 
   #close(): void {
-    if (this.#hasEnded) return
-    this.#controller.close()
+    this.#output.close()
     this.#end()
   }
 
@@ -199,9 +155,7 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
   #end(): void {
     if (this.#hasEnded) return
     this.#hasEnded = true
-    this.#cancelReservation?.()
     this.#context.slow.delete(this)
-    this.#releaseReservation()
     if (this.#subscription !== null) {
       this.#context.pulse.delete(this.#subscription)
       this.#subscription.close()

@@ -137,7 +137,8 @@ export class PushGroupMember implements ActiveSubscription {
   beat(): void {
     if (this.#isClosed || !this.#outlet.isWritable) return
     this.#owesPosition = !this.#isIdle
-    if (this.#isIdle) this.#outlet.sendPosition(this, this.#reader!.cursor, this.#reader!.isAtEnd)
+    if (this.#isIdle || this.#reader?.isWaitingForMemory === true)
+      this.#outlet.sendPosition(this, this.#reader!.cursor, this.#reader!.isAtEnd)
   }
 
   /** Commits the client's offsets. Resolves to null on success, or to the error. */
@@ -210,7 +211,8 @@ export class PushGroupMember implements ActiveSubscription {
     while (!this.#isClosed) {
       const request = { ...this.#memberIdentity, commit: [], owned: this.#assigned.owned, waitMs: 0 } as const
       const poll = await this.#groups.poll(request, this.#isUncommitted)
-      const status = 'session' in poll ? await this.#readUntilChanged(poll) : poll
+      const status =
+        'session' in poll ? await this.#readUntilChanged(poll).finally(() => this.#reader?.release()) : poll
       if ('settings' in status) await this.#revokeAndAwaitRelease(status)
       else await this.#handleGroupError(status)
     }
@@ -255,6 +257,7 @@ export class PushGroupMember implements ActiveSubscription {
         if (this.#send(step)) this.#assigned.markSent()
         else this.#resetReader(poll)
         step.free()
+        this.#reader!.releaseChunk()
         await this.#yieldIfDue()
       } else if (step.kind === 'gone' && step.problem.code !== 'unknown-topic') {
         this.#outlet.sendEnd(this, step.problem)
@@ -275,13 +278,23 @@ export class PushGroupMember implements ActiveSubscription {
    * Creates a reader that starts after the last record sent. With `from: none`, missing records are an error, so the
    * reader does not skip them.
    */
-  #resetReader({ session, tags, membership }: MemberPoll): void {
+  #resetReader(poll: MemberPoll): void {
+    const { session, tags, membership } = poll
+    this.#reader?.release()
     this.#needsSeek = false
     this.#assigned.rewind()
     const key = `member ${this.group} ${this.member}`
     const jumps = membership.settings.from !== 'none'
     const { acceptsBatches = false } = this.#outlet
-    this.#reader = new ChunkReader(this.#context.drafts, session, tags, { key, sub: this.name, jumps, acceptsBatches })
+    const isAbandoned = (): boolean =>
+      this.#isClosed || poll.isChanged || this.#context.monotonicMs() >= this.#nextPollAtMs
+    this.#reader = new ChunkReader(this.#context.drafts, session, tags, {
+      key,
+      sub: this.name,
+      jumps,
+      acceptsBatches,
+      isAbandoned,
+    })
   }
 
   /** Sends a chunk with at-most-once delivery, by committing its end offsets first. */
@@ -300,7 +313,7 @@ export class PushGroupMember implements ActiveSubscription {
 
   /** Sends a chunk and deducts it from the credit. Returns false if it does not fit in a frame. */
   #send(chunk: RecordChunk): boolean {
-    const bytes = this.#outlet.sendChunk(this, chunk)
+    const bytes = this.#outlet.sendChunk(this, chunk, this.#reader!.memory)
     this.#isTooLarge = bytes < 0
     if (this.#isTooLarge) return false
     this.#owesPosition = false
@@ -319,6 +332,7 @@ export class PushGroupMember implements ActiveSubscription {
 
   /** Waits for records, or until the member must poll again to stay in the group. */
   async #waitForRecords({ session }: MemberPoll): Promise<void> {
+    this.#reader!.release()
     this.#isIdle = true
     if (this.#owesPosition) this.beat()
     // Check for available records before waiting, so that only records that arrive afterwards end the wait.

@@ -2,6 +2,7 @@
 // credit and its connection is writable. Once it has caught up, it joins a shared feed. It delivers records in order
 // and without gaps, and always tracks its cursor.
 
+import type { MemoryReservation } from '../../../core/foundation/base/index.ts'
 import type { DeliveryMode } from '../../../core/data/replicas/index.ts'
 import { changesCursor, Problem } from '../../wire/index.ts'
 import type { PushContext } from './context.ts'
@@ -39,13 +40,11 @@ export interface SubscriptionSink {
   readonly transport: Extract<DeliveryMode, 'ws' | 'sse'>
   /** True if the client decodes stored batches. Otherwise all records are sent as JSON. */
   readonly acceptsBatches?: boolean
-  /** Returns false if the chunk must wait for memory. The connection is then not writable until it calls `resume`. */
-  tryReserve?(chunk: RecordChunk): boolean
   /**
    * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error to the client and
-   * returns -1.
+   * returns -1. If the client cannot read it at once, the connection takes over its part of `memory`.
    */
-  sendChunk(to: ActiveSubscription, chunk: RecordChunk): number
+  sendChunk(to: ActiveSubscription, chunk: RecordChunk, memory: MemoryReservation): number
   sendPosition(to: ActiveSubscription, cursor: string, isCaughtUp: boolean): void
   /** Sends the marker between the state of a topic and its changes. */
   sendStateComplete(to: ActiveSubscription, cursor: string): void
@@ -76,6 +75,8 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
   #reader: ChunkReader | null
   #feed: SharedFeed | null = null
   #isRunning = false
+  /** True while the subscription has caught up, but its feed has not. */
+  #isJoining = false
   /** Bytes sent since the last yield to the event loop. */
   #bytesSinceYield = 0
   /** The state is `paused` if the next record does not fit in a frame. */
@@ -140,10 +141,10 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
    * Sends the next read result, such as a chunk of records, to the client. Returns false if it cannot be sent now and
    * must be read again later.
    */
-  offer(step: ChunkReadResult): boolean {
+  offer(step: ChunkReadResult, memory: MemoryReservation): boolean {
     switch (step.kind) {
       case 'unit':
-        return step.recordCount === 0 ? this.#handleEmptyChunk(step) : this.#canSend && this.#send(step)
+        return step.recordCount === 0 ? this.#handleEmptyChunk(step) : this.#canSend && this.#send(step, memory)
       case 'reset':
         this.#outlet.sendReset(this, step)
         return true
@@ -179,6 +180,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
 
   /** The current cursor, or null while a read is in progress. */
   get #idleCursor(): string | null {
+    if (this.#isJoining || this.#reader?.isWaitingForMemory === true) return this.#reader!.cursor
     if (this.#isRunning) return null
     if (this.#unsent !== null) return this.#unsent.cursor
     this.#reader?.skipExcluded()
@@ -193,6 +195,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     } catch (error) {
       this.#outlet.failed(this, error)
     } finally {
+      if (this.#unsent === null || this.#state === 'paused') this.#reader?.release()
       this.#isRunning = false
     }
   }
@@ -204,15 +207,18 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     if (this.#state === 'closed') return
     if (step === null) {
       if (reader.isAtEnd) this.reportEnd(reader.cursor)
+      reader.release()
       const joined = this.#context.feeds.join(this, reader)
-      if (joined instanceof Promise) return joined
+      this.#isJoining = joined instanceof Promise
+      if (joined instanceof Promise) return joined.finally(() => (this.#isJoining = false))
       this.#feed = joined
       this.#reader = null
       return
     }
     const sentBefore = this.#bytesSinceYield
     // The connection may have become unwritable during the read.
-    const isSent = this.offer(step)
+    const isSent = this.offer(step, reader.memory)
+    reader.releaseChunk()
     if (step.kind === 'unit') step.free()
     if (!isSent) {
       this.#reader = reader.fork()
@@ -228,7 +234,9 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     const { cursor, step } = this.#unsent ?? { cursor: reader.cursor, step: await reader.next() }
     if (this.#reader !== reader) return
     if (step !== null) {
-      this.#unsent = this.offer(step) ? null : { step, cursor }
+      this.#unsent = this.offer(step, reader.memory) ? null : { step, cursor }
+      if (this.#unsent === null) reader.releaseChunk()
+      if (this.#unsent === null && step.kind === 'unit') step.free()
       return reader.yieldToEventLoop()
     }
     const completeAt = changesCursor(reader.state!)
@@ -241,9 +249,8 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     for (const reset of changes.resets) this.#outlet.sendReset(this, reset)
   }
 
-  #send(chunk: RecordChunk): boolean {
-    if (this.#outlet.tryReserve?.(chunk) === false) return false
-    const bytes = this.#outlet.sendChunk(this, chunk)
+  #send(chunk: RecordChunk, memory: MemoryReservation): boolean {
+    const bytes = this.#outlet.sendChunk(this, chunk, memory)
     if (bytes < 0) {
       this.#state = 'paused'
       return false

@@ -286,7 +286,8 @@ export class RecordsJsonWriter {
 
   /** Leaves a batch to the caller, which passes it to `inflate`. */
   #defer(batches: Uint8Array, at: number): true {
-    this.#largeBatch = batches.slice(at, at + batchBytesOf(batches, at))
+    // The caller frees the copy, and `slice` does not copy a `Buffer`.
+    this.#largeBatch = new Uint8Array(batches.subarray(at, at + batchBytesOf(batches, at)))
     return true
   }
 

@@ -3,7 +3,7 @@
 
 import { heapStats } from 'bun:jsc'
 import { expect, test } from 'bun:test'
-import { limits } from '../../../../src/core/foundation/base/index.ts'
+import { limits, MemoryPool } from '../../../../src/core/foundation/base/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import {
   ChunkReader,
@@ -31,7 +31,11 @@ test.each([
   rig.createTopic('t', partitions)
   const request = { topics: ['t'], partition: null, start: { kind: 'latest' }, keys: null, tags: null }
   const { session } = rig.clock.run(openPushSession(rig.broker, request))
-  const resources = new SharedChunkEncodingResources(new RecordsJsonWriter(bunCodec), 1 << 20)
+  const resources = new SharedChunkEncodingResources(
+    new RecordsJsonWriter(bunCodec),
+    1 << 20,
+    new MemoryPool(64 << 20, rig.clock),
+  )
   const key = 'k'.repeat(keyLength)
   const reader = new ChunkReader(resources, session, null, { key, sub: 'first' })
   resources.chunkCache.join(key)

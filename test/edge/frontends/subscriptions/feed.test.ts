@@ -1,6 +1,7 @@
 // Unit tests for a shared feed: how members join and drop out, and which cursor the feed reports.
 
 import { expect, test } from 'bun:test'
+import { MemoryPool } from '../../../../src/core/foundation/base/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { SharedFeed, type SharedFeedSubscriber } from '../../../../src/edge/frontends/subscriptions/feed/feed.ts'
 import { SharedFeedRegistry } from '../../../../src/edge/frontends/subscriptions/feed/feed-registry.ts'
@@ -54,7 +55,7 @@ function createReader(rig: PushRig): ChunkReader {
   const opened = rig.clock.run(openPushSession(rig.broker, asked))
   if (opened instanceof Problem) throw new Error(opened.detail)
   return new ChunkReader(
-    new SharedChunkEncodingResources(new RecordsJsonWriter(bunCodec), 1 << 20),
+    new SharedChunkEncodingResources(new RecordsJsonWriter(bunCodec), 1 << 20, new MemoryPool(64 << 20, rig.clock)),
     (opened as OpenedPushSession).session,
     null,
     {

@@ -1,6 +1,7 @@
 // Tests continuous reads of topics that have a large record among small ones.
 
 import { expect, test } from 'bun:test'
+import { MemoryPool } from '../../../../src/core/foundation/base/index.ts'
 import type { FetchSession } from '../../../../src/core/data/fetch/index.ts'
 import type { ProduceSession } from '../../../../src/core/data/produce/index.ts'
 import { FetchResponseBuilder } from '../../../../src/edge/frontends/api/records/fetch/fetch-response-builder.ts'
@@ -36,9 +37,13 @@ function openReader(smallRecordsBefore: number, largeBytes = LARGE_BYTES) {
     clamp: false,
   })
   const session = clock.run(Promise.resolve(opening)) as FetchSession
-  const resources = new SharedChunkEncodingResources(new RecordsJsonWriter(bunCodec), 1 << 20)
+  const resources = new SharedChunkEncodingResources(
+    new RecordsJsonWriter(bunCodec),
+    1 << 20,
+    new MemoryPool(64 << 20, rig.clock),
+  )
   const reader = new ChunkReader(resources, session, null, { key: 'k', sub: 's' })
-  return { rig, reader, session, turns: resources.largeDrafts }
+  return { rig, reader, session, pool: resources.pool }
 }
 
 async function run<Result>(rig: PushRig, task: Result | Promise<Result>): Promise<Result> {
@@ -52,15 +57,18 @@ async function run<Result>(rig: PushRig, task: Result | Promise<Result>): Promis
   }
 }
 
-test('a large record waits for a turn although the average record of its segment is small', async () => {
-  const { rig, reader, turns } = openReader(0)
-  turns.take(turns.limit)
+test('a large record waits for memory although the average record of its segment is small', async () => {
+  const { rig, reader, pool } = openReader(0)
+  const other = pool.reserve('t')
+  other.tryGrow(pool.limitBytes)
   const next = reader.next()
   rig.pass(100)
-  expect(turns.hasWaiters).toBe(true)
-  turns.release(turns.limit)
+  expect([pool.hasWaiters, reader.memory.bytes]).toEqual([true, 0])
+  other.release()
   expect(((await run(rig, next)) as RecordChunk).event.length).toBeGreaterThan(LARGE_BYTES)
-  expect(turns.used).toBe(0)
+  expect(pool.usedBytes).toBeGreaterThan(LARGE_BYTES)
+  reader.releaseChunk()
+  expect(pool.usedBytes).toBe(0)
 })
 
 test.each([LARGE_BYTES / 2, LARGE_BYTES])(
@@ -76,10 +84,10 @@ test.each([LARGE_BYTES / 2, LARGE_BYTES])(
 )
 
 test('the next response of a session starts with the record that did not fit', async () => {
-  const { rig, session } = openReader(1)
+  const { rig, session, pool } = openReader(1)
   type Arguments = ConstructorParameters<typeof FetchResponseBuilder>
   const call = { form: 'records', tags: null, match: null, request: {} } as Arguments[1]
-  const memory = { set(_bytes: number) {} } as Arguments[4]
+  const memory = pool.reserve('t')
   for (let i = 0; i < 4; i++) {
     rig.produce('t', [i], 1)
     const builder = new FetchResponseBuilder(session, call, new RecordsJsonWriter(bunCodec), new ByteWriter(), memory)

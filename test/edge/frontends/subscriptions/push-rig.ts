@@ -41,8 +41,9 @@ export class PushRig {
   readonly broker: Broker
   readonly gate: RequestAuthenticator
   readonly push: PushServer
+  readonly gauges = new Map<string, () => number>()
 
-  constructor(seed = 1, connectionsMax = 1_000) {
+  constructor(seed = 1, connectionsMax = 1_000, budgets = {}) {
     const failed = (event: string, fields: unknown): never => {
       throw new Error(`${event}: ${JSON.stringify(fields)}`)
     }
@@ -58,6 +59,7 @@ export class PushRig {
         autoCreateTopics: true,
         topicDefaults: { partitions: 1, replicationFactor: 3, config: {} },
         foreignFiles: [],
+        budgets,
       },
       halt: (why, error) => {
         throw new Error(why, { cause: error })
@@ -72,7 +74,7 @@ export class PushRig {
         reportPushFailure(events, error),
       ),
       clock: this.clock,
-      meter: noopMeter,
+      meter: { ...noopMeter, gauge: (name, read) => void this.gauges.set(name, read) },
       events,
       nodeId: 7,
       connectionsMax,
@@ -162,6 +164,7 @@ export class FakeSocket {
       },
       getBufferedAmount: () => this.bufferedBytes,
       close: (code: number, reason: string) => this.#end(code, reason),
+      terminate: () => this.#end(1006, ''),
       pause: () => {
         this.isPaused = true
       },

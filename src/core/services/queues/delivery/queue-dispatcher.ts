@@ -4,7 +4,6 @@
 // are available, or while the queue is paused or at its rate or in-flight limit.
 
 import { assert, InvariantViolationError, limits } from '../../../foundation/base/index.ts'
-import { hasOneLargeRecord } from '../../../storage/record/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
 import type { Clock, EventLogger, Random } from '../../../foundation/ports/index.ts'
 import { buildLeaseId } from '../machine/lease-name.ts'
@@ -32,6 +31,7 @@ import { ALL_KEYS_HASH } from '../machine/served-times.ts'
 import { decideAdmission, type KeyProgress, READ_RETRY_INTERVAL_MS } from './admission.ts'
 import { lacksKeys, readLackingKeys } from './key-reading.ts'
 import type { SelectionOptions } from '../scheduling/scheduler.ts'
+import { deliveryMemoryBytes, JOB_COPIES } from './delivery-memory.ts'
 import { isTopicCompacted } from './absence.ts'
 import { findAtMostOnceConflict } from '../machine/leasing.ts'
 
@@ -55,6 +55,8 @@ const TURNS_PER_RESPONSE_MIN = 10
 /** Maximum time for which a fair queue reads ahead before it serves its receivers. */
 const READ_AHEAD_MS_MAX = 200
 const RECEIVERS_PER_ROUND = 64
+/** A round reads no further jobs while receivers have yet to confirm this much memory for theirs. */
+const UNCONFIRMED_BYTES_MAX = 8 << 20
 /** Delay before the next round if records were skipped and the queue's new position could not be stored. */
 const REOPEN_DELAY_MS = 100
 /** How long a receiver waits beyond its deadline for jobs that are on their way from another broker. */
@@ -88,6 +90,8 @@ export class QueueDispatcher {
   #source: QueueRecordPrefetcher | null = null
   /** True while there are receivers. Rounds never overlap, because each relies on the positions that the last one left. */
   #isRunning = false
+  /** The memory for a single job that a receiver could not reserve. Later receivers are asked before it is read again. */
+  #refusedBytes = 0
 
   constructor(name: QueueId, coordinator: QueueOperationsForDispatcher, context: QueueDispatcherContext) {
     this.#name = name
@@ -203,23 +207,67 @@ export class QueueDispatcher {
     return { source, keys, nowMs, receivers, skipping, wakeCount }
   }
 
-  /** Leases up to `allowance` jobs to the receivers of a round, in their order. */
+  /**
+   * Leases up to `allowance` jobs to the receivers of a round, in their order. Each receiver reserves the memory for its
+   * jobs first. Receivers on other brokers do that in parallel, but the leases must be proposed in order.
+   */
   async #serve(round: Round, allowance: number): Promise<QueueServiceRefusal | null> {
     const { source, receivers, nowMs } = round
     const leasing: Promise<QueueServiceRefusal | null>[] = []
+    let isConfirmed: boolean | Promise<boolean> = true
+    let unconfirmedBytes = 0
     let left = allowance
     for (const receiver of receivers) {
-      const found = await this.#findFor(receiver.ask, source, Math.min(receiver.ask.recordsMax, left))
+      const { ask } = receiver
+      const likelyBytes = left > 0 ? this.#likelyMemoryBytes(source) : 0
+      if (likelyBytes > 0 && (await ask.reserve?.(likelyBytes)) === false) {
+        leasing.push(Promise.resolve(this.#turnAway(receiver)))
+        continue
+      }
+      this.#refusedBytes = 0
+      const found = await this.#findFor(ask, source, Math.min(ask.recordsMax, left))
       // No records are available for the later receivers either.
-      if (found.length === 0) break
+      if (found.length === 0) {
+        if (likelyBytes > 0) void ask.reserve?.(0)
+        break
+      }
       for (const { take, slice } of found) left -= Math.min(countUnexpired(slice), take.recordsMax)
       assert(left >= 0, 'a round stays within the rate and the in-flight limit')
-      leasing.push(this.#lease(receiver, source, found, nowMs))
-      // A round holds its jobs until their leases are committed, and no budget counts a large one before that.
-      if (found.some(({ slice }) => slice.batches.some((batch) => hasOneLargeRecord(batch, 0)))) break
+      const bytes = deliveryMemoryBytes(found)
+      const isReserved = ask.reserve?.(bytes) ?? true
+      const lease = (mayLease: boolean, hasMemory: boolean): boolean => {
+        if (mayLease && hasMemory) leasing.push(this.#lease(receiver, source, found, nowMs))
+        else if (hasMemory) void ask.reserve?.(0)
+        else {
+          if (mayLease && found.length === 1 && found[0].slice.offsets.length === 1) this.#refusedBytes = bytes
+          this.#turnAway(receiver)
+        }
+        return mayLease && hasMemory
+      }
+      if (isConfirmed === true && typeof isReserved === 'boolean') isConfirmed = lease(true, isReserved)
+      else {
+        isConfirmed = Promise.all([isConfirmed, isReserved]).then((both) => lease(...both))
+        unconfirmedBytes += bytes
+      }
+      if (isConfirmed === false || unconfirmedBytes > UNCONFIRMED_BYTES_MAX) break
     }
-    if (leasing.length === 0) return this.#endEmptyRound(round)
-    return (await Promise.all(leasing)).find((one) => one !== null) ?? null
+    const isComplete = isConfirmed instanceof Promise ? await isConfirmed : isConfirmed
+    if (isComplete && leasing.length === 0) return this.#endEmptyRound(round)
+    const refusal = (await Promise.all(leasing)).find((one) => one !== null) ?? null
+    // The prefetcher has passed jobs that were not leased, so it must start again at the queue's positions.
+    if (!isComplete) this.close()
+    return refusal
+  }
+
+  /** Returns the memory for the next job if that is probably too large to read in vain, and otherwise 0. */
+  #likelyMemoryBytes({ nextRecordBytes }: QueueRecordPrefetcher): number {
+    return Math.max(this.#refusedBytes, nextRecordBytes > limits.BATCH_BYTES_MAX ? JOB_COPIES * nextRecordBytes : 0)
+  }
+
+  /** Ends a receive that has no memory. Its caller waits for the memory, and then receives again. */
+  #turnAway(receiver: Receiver): null {
+    this.#respond(receiver, this.#delivery())
+    return null
   }
 
   /** Ends a round that has found no job. It waits only if the next round could not find one either. */
@@ -351,6 +399,7 @@ export class QueueDispatcher {
     for (const { attempts } of parts)
       this.#coordinator.turnsOf(queue).rate.consume(ALL_KEYS_HASH, attempts.size, roundAtMs)
     source.reportLeaseResult(parts.length > 0)
+    if (parts.length === 0) void receiver.ask.reserve?.(0)
     if (!this.#receivers.has(receiver)) await this.#releaseLeases(parts)
     else if (parts.length > 0) {
       const isAlone = all.some((found) => found.isAlone)

@@ -252,6 +252,12 @@ export class QueueRecordPrefetcher {
     return count
   }
 
+  /** Estimates the stored size of the next unread record, without reading it. */
+  get nextRecordBytes(): number {
+    const position = this.session.ready()
+    return position?.reader.bytesBetween(position.offset, position.offset + 1) ?? 0
+  }
+
   /** Reports whether a receiver got any of the proposed records. If not, the next scan reads more records. */
   reportLeaseResult(isAny: boolean): void {
     this.#width = isAny ? 1 : Math.min(this.#width * SCAN_GROWTH_FACTOR, SCAN_RECORDS_MAX)

@@ -113,8 +113,14 @@ export class LogReader {
   ): BorrowedLogReadResult | Promise<BorrowedLogReadResult> {
     const read = this.#read(from, upTo, bytesMax, this.#context.commits.readBuffer)
     return read instanceof Promise
-      ? read.then((late) => this.#deliverBorrowed(late, use))
+      ? read.then((late) => this.#deliverAndFree(late, use))
       : this.#deliverBorrowed(read, use)
+  }
+
+  #deliverAndFree(read: LogReadResult, use: BorrowedBytesCallback<Uint8Array>): BorrowedLogReadResult {
+    const result = this.#deliverBorrowed(read, use)
+    if (read.kind === 'batches') this.#context.commits.buffers.release(read.bytes)
+    return result
   }
 
   #deliverBorrowed(read: LogReadResult, use: BorrowedBytesCallback<Uint8Array>): BorrowedLogReadResult {
@@ -430,6 +436,7 @@ export class LogReader {
       if (isCacheable && count === bytes.length && count <= CACHED_READ_BYTES_MAX)
         segment.cachePointRead(recent, bytes, position)
       else segment.warm(position, end)
+      if (buffer !== null && count > CACHED_READ_BYTES_MAX) this.#context.commits.buffers.adopt(bytes)
       const read = this.#parse(bytes, count, segment, position, offset, from, upTo, bytesMax, codec, isPoint)
       if (read !== null) return read
       position = this.#reachedPosition

@@ -53,7 +53,7 @@ import {
   FetchResponseBuilder,
   LongPoll,
   REMOTE_FETCH_TIMEOUT_MS,
-  estimateFetchResponseBytes,
+  topicOf,
   fetchPositionHeaders,
   formatFetchPositionJson,
 } from '../records/index.ts'
@@ -215,7 +215,7 @@ async function awaitPollResponse(
   call: HttpRequestContext,
 ): Promise<Response> {
   const waiter = new LongPoll(path, poll.session, fetchRequest, call, () => poll.isChanged)
-  const share = path.responseMemory.reserve(call)
+  const share = path.responseMemory.reserve(call, topicOf(poll.session))
   const deadlineMs = path.broker.monotonicMs() + READ_TIME_MS_MAX
   disableIdleTimeout(call)
   try {
@@ -230,7 +230,7 @@ async function awaitPollResponse(
     }
   } finally {
     restoreIdleTimeout(call)
-    share.end()
+    share.release()
     waiter.end()
   }
 }
@@ -248,14 +248,22 @@ async function tryBuildPollResponse(
   deadlineMs: number,
 ): Promise<Response | null> {
   const { session } = poll
-  if (!share.admits(estimateFetchResponseBytes(session, fetchRequest))) return busyResponse(poll, share)
+  const refused = share.refusalFor()
+  if (refused !== null) return deniedResponse(poll, refused)
   const out = share.buffer()
   if (fetchRequest.form === 'json') out.append(RECORDS_JSON_PREFIX)
-  const gathering = new FetchResponseBuilder(session, fetchRequest, path.records, out, share, deadlineMs)
+  const gathering = new FetchResponseBuilder(session, fetchRequest, path.records, out, share.memory, deadlineMs)
   const bounds = { ...fetchRequest, mayRead: (position: FetchPosition) => poll.mayRead(position) }
   await gathering.fill(bounds)
   if (session.isPending)
     await gathering.fillFromRemoteLeaders(bounds, path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS)
+  if (gathering.lacksMemory) {
+    share.release()
+    // The member's session is safe only for the time that the poll has asked to wait.
+    const isOver = share.waitLimit(waiter.deadlineMs)
+    waiter.hasEnded = true
+    return waitForPollMemory(gathering, poll, share, isOver)
+  }
   if (gathering.recordCount === 0) {
     const refusal = firstPartitionRefusal(session)
     if (refusal !== null) {
@@ -265,7 +273,7 @@ async function tryBuildPollResponse(
     const canKeepWaiting =
       !waiter.hasEnded && !gathering.isScanLimitReached && !poll.isFull && session.problemOfAll === null
     if (canKeepWaiting && (gathering.scannedBytes > 0 || session.isCaughtUp)) {
-      share.releaseBuffer()
+      share.release()
       return null
     }
     if (waiter.hasEnded && !fetchRequest.isGenerationStale && gathering.scannedBytes === 0 && poll.undecided !== null) {
@@ -273,7 +281,8 @@ async function tryBuildPollResponse(
       return memberErrorResponse(path, poll.undecided, poll.membership.member.member)
     }
   }
-  if (!share.admits(out.length)) return await busyResponse(poll, share)
+  const overLimit = share.refusalFor(out.length)
+  if (overLimit !== null) return deniedResponse(poll, overLimit)
   // Serialize the session's positions before the poll ends, because ending it closes the remote partition readers.
   const isComplete = poll.undecided === null
   const includesStartOffsets = hasFeature(path.broker.image, 'cursorStartOffsets')
@@ -315,10 +324,15 @@ async function statusOnlyResponse(
   return bodyResponse(NO_BYTES, 'application/x-ndjson', { ...nowhere, ...memberHeaders(memberStatus) })
 }
 
-/** Ends the poll without delivering records and returns an overload error that the member can retry. */
-async function busyResponse(poll: MemberPoll, share: ResponseMemoryReservation): Promise<Response> {
-  await poll.end()
-  return problemResponse(share.refusal())
+/** Returns null once the poll has its memory or a new status. Otherwise ends it with an error that the member can retry. */
+async function waitForPollMemory(
+  gathering: FetchResponseBuilder,
+  poll: MemberPoll,
+  share: ResponseMemoryReservation,
+  isOver: () => boolean,
+): Promise<Response | null> {
+  const isReserved = await gathering.waitForMemory(() => poll.isChanged || isOver())
+  return isReserved || poll.isChanged ? null : deniedResponse(poll, share.busyProblem())
 }
 
 function memberHeaders({ member }: Membership): Record<string, string> {

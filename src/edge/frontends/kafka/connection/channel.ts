@@ -1,6 +1,12 @@
 // Buffers the bytes of one connection in both directions, and stops reading while nobody takes them.
 
-import { assert, Deque, type WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
+import {
+  assert,
+  Deque,
+  type MemoryReader,
+  type MemoryReservation,
+  totalByteLength,
+} from '../../../../core/foundation/base/index.ts'
 import { recycleBuffer } from '../protocol/buffer-pool.ts'
 
 /** Up to this backlog the socket is still read, which is the only way to notice that the client has gone. */
@@ -23,7 +29,7 @@ export class Channel {
   /** The total of the bytes that the socket has accepted. */
   sentBytes = 0
   readonly #transport: Transport
-  readonly #memory: WeightedSemaphore
+  readonly #onTooSlow: () => void
   readonly #onFlushed: () => void
   /** The unread input is these chunks without the first `#inputAt` bytes, and has `#backlogBytes`. */
   readonly #input = new Deque<Uint8Array>()
@@ -31,13 +37,15 @@ export class Channel {
   #backlogBytes = 0
   #isPaused = false
   #read: { readonly into: Uint8Array; at: number; readonly resolve: (isFilled: boolean) => void } | null = null
-  /** The unsent output is these chunks without the first `#outputAt` bytes. Each is reserved in `#memory`. */
+  /** The unsent output is these chunks without the first `#outputAt` bytes. */
   readonly #output = new Deque<Uint8Array>()
   #outputAt = 0
+  /** The reservations of the output, which are released when all of it has been sent. */
+  readonly #readers: MemoryReader[] = []
 
-  constructor(transport: Transport, memory: WeightedSemaphore, onFlushed: () => void) {
+  constructor(transport: Transport, onFlushed: () => void, onTooSlow: () => void) {
     this.#transport = transport
-    this.#memory = memory
+    this.#onTooSlow = onTooSlow
     this.#onFlushed = onFlushed
   }
 
@@ -66,11 +74,11 @@ export class Channel {
     })
   }
 
-  send(chunks: readonly Uint8Array[]): void {
-    for (const chunk of chunks) {
-      this.#memory.take(chunk.length)
-      this.#output.push(chunk)
-    }
+  /** Queues a response, and takes over its part of `memory`. */
+  send(chunks: readonly Uint8Array[], memory: MemoryReservation): void {
+    const bytes = totalByteLength(chunks)
+    if (bytes > memory.pool.allowanceBytes) this.#readers.push(memory.split(bytes).lend(this.#onTooSlow))
+    for (const chunk of chunks) this.#output.push(chunk)
     this.flush()
   }
 
@@ -82,12 +90,13 @@ export class Channel {
       if (chunk !== this.#output.first()) break
       this.sentBytes += written
       this.#outputAt += written
+      for (const reader of this.#readers) reader.noteProgress(written)
       if (written < rest.length) return
       this.#output.shift()
       this.#outputAt = 0
-      this.#memory.release(chunk.length)
       recycleBuffer(chunk)
     }
+    while (this.#readers.length > 0) this.#readers.pop()!.end()
     this.#onFlushed()
   }
 

@@ -67,7 +67,11 @@ export class KafkaConnection {
   constructor(context: ConnectionContext, transport: Transport, addresses: ConnectionAddresses) {
     this.#context = context
     this.#transport = transport
-    this.channel = new Channel(transport, context.responseMemory, () => this.#progress())
+    this.channel = new Channel(
+      transport,
+      () => this.#progress(),
+      () => this.abort(new ProtocolError('the client is reading a response too slowly')),
+    )
     this.#sasl = new SaslExchange(context, addresses.remoteAddress)
     this.#openedAtMs = context.clock.monotonic()
     this.#session = {
@@ -76,6 +80,7 @@ export class KafkaConnection {
       caller: this.#sasl.caller,
       isClosed: false,
       cancelWait: null,
+      responseMemory: context.responseMemory.reserve(''),
       fetchCount: 0,
       fetchSession: null,
       expulsion: null,
@@ -148,11 +153,15 @@ export class KafkaConnection {
       const quota = this.#applyQuota()
       if (quota !== null) await this.#awaitQuota(quota, key, size)
 
-      const memory = await this.#reserve(size, isProduce)
+      // A frame within the allowance is reserved once it has arrived, so that stalled clients leave room for others.
+      const early = size > limits.TRANSFER_ALLOWANCE_BYTES ? await this.#reserve(size, isProduce) : null
+      if (this.#isEnding) return early?.end()
       // A Produce request keeps no part of its frame, because the records are converted.
       const frame = isProduce ? takeBuffer(size) : new Uint8Array(size)
       head.copy(frame, 0, SIZE_BYTES)
-      if (this.#isEnding || !(await this.#read(frame, API_KEY_BYTES, false)) || this.#isEnding) return memory.end()
+      if (!(await this.#read(frame, API_KEY_BYTES, false))) return early?.end()
+      const memory = early ?? (await this.#reserve(size, isProduce))
+      if (this.#isEnding) return memory.end()
       // A join can wait for minutes, and for members that need this memory.
       if (!isProduce) memory.end()
       // A closed connection can leave hundreds of fetches behind. Its writes and commits still take effect.
@@ -180,7 +189,8 @@ export class KafkaConnection {
   }
 
   async #read(into: Uint8Array, at: number, isIdle: boolean): Promise<boolean> {
-    const timeoutMs = isIdle ? limits.KAFKA_IDLE_MS : limits.KAFKA_STALL_MS
+    const transferMs = (1_000 * into.length) / limits.TRANSFER_BYTES_PER_S_MIN
+    const timeoutMs = isIdle ? limits.KAFKA_IDLE_MS : limits.KAFKA_STALL_MS + Math.floor(transferMs)
     this.#inputDeadline = { atMs: this.#context.clock.monotonic() + timeoutMs, isIdle }
     const isFilled = await this.channel.read(into, at)
     this.#inputDeadline = null
@@ -244,13 +254,14 @@ export class KafkaConnection {
         const chunks = await this.#handle(frame, slices, allowNext)
         recycleBuffer(frame)
         await earlier
-        this.channel.send(chunks)
+        this.channel.send(chunks, this.#session.responseMemory)
       } catch (error) {
         this.#isEnding = true
         await earlier
         this.abort(error)
       }
       memory.end()
+      this.#session.responseMemory.release()
       this.#inFlight--
       this.#progress()
       allowNext()
@@ -304,7 +315,7 @@ export class KafkaConnection {
     const { errorCode, errorMessage } = await this.#sasl.authenticate(message)
     if (errorCode !== 0) throw new ProtocolError(errorMessage ?? '')
     this.#context.handshaking.delete(this)
-    this.channel.send([new Uint8Array(SIZE_BYTES)])
+    this.channel.send([new Uint8Array(SIZE_BYTES)], this.#session.responseMemory)
   }
 
   #nextProgress(): Promise<void> {

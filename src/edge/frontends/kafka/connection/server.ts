@@ -43,12 +43,12 @@ export class KafkaServer {
     }
     const { responseMemory, sessionMemory } = this.#context
     meter.gauge('naru_kafka_connections', () => this.#connections.size)
-    for (const [pool, memory] of Object.entries({
-      'kafka-responses': responseMemory,
-      'kafka-fetch-sessions': sessionMemory,
-    })) {
-      meter.gauge('naru_budget_used_bytes', () => memory.used, { pool })
-      meter.gauge('naru_budget_limit_bytes', () => memory.limit, { pool })
+    for (const [pool, [usedBytes, limitBytes]] of Object.entries({
+      'kafka-responses': [() => responseMemory.usedBytes, responseMemory.limitBytes],
+      'kafka-fetch-sessions': [() => sessionMemory.used, sessionMemory.limit],
+    } as const)) {
+      meter.gauge('naru_budget_used_bytes', usedBytes, { pool })
+      meter.gauge('naru_budget_limit_bytes', () => limitBytes, { pool })
     }
     broker.changes.survey.hasLocalKafkaListener = true
     broker.member.onWithdrawal((isWithdrawn) => {

@@ -1,6 +1,6 @@
 // One request as its handler sees it. Handlers know nothing of sockets.
 
-import { isValidGroupName, type TimeSlicer } from '../../../../core/foundation/base/index.ts'
+import { isValidGroupName, type MemoryReservation, type TimeSlicer } from '../../../../core/foundation/base/index.ts'
 import type { AuthenticatedCaller, AuditDetails } from '../../../auth/index.ts'
 import type { Problem } from '../../../wire/index.ts'
 import {
@@ -36,6 +36,8 @@ export interface ClientSession {
   softwareName?: string
   /** Ends the wait of a fetch. */
   cancelWait: (() => void) | null
+  /** The memory of the fetch in progress, until its response is in the channel. */
+  readonly responseMemory: MemoryReservation
   fetchCount: number
   fetchSession: KafkaFetchSession | null
   /** The group that has rejected this client's membership, until the client joins it again. */

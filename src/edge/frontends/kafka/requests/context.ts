@@ -1,6 +1,12 @@
 // The services and state that the handlers of all connections share.
 
-import { type TopicId, WeightedSemaphore, type Partitioner } from '../../../../core/foundation/base/index.ts'
+import {
+  limits,
+  MemoryPool,
+  type TopicId,
+  WeightedSemaphore,
+  type Partitioner,
+} from '../../../../core/foundation/base/index.ts'
 import type { TopicDefaults } from '../../../../core/cluster/metadata/index.ts'
 import type { Replica } from '../../../../core/data/replicas/index.ts'
 import type { Clock, EventLogger, Random, Meter } from '../../../../core/foundation/ports/index.ts'
@@ -26,7 +32,6 @@ export interface HandlerDeps {
   readonly fetchCompression: 'none' | 'gzip' | 'zstd'
   /** The partitioner of the topics that clients create without naming one. */
   readonly partitioner?: Partitioner
-  readonly responseBytesMax: number
 }
 
 export interface HandlerContext extends HandlerDeps {
@@ -42,7 +47,7 @@ export interface HandlerContext extends HandlerDeps {
   /** The bytes by which unacknowledged batches exceed the compressed form in which they arrived. */
   readonly expansionMemory: WeightedSemaphore
   /** The responses that are being built or have not been sent. Stalled Kafka clients cannot use up those of HTTP. */
-  readonly responseMemory: WeightedSemaphore
+  readonly responseMemory: MemoryPool
   /** The changes in flight that turn on a topic's `kafkaProducers` setting. */
   readonly topicMarks: Map<TopicId, Promise<unknown>>
   /** The member ids that have been issued but have not joined yet, oldest first. */
@@ -72,7 +77,7 @@ export function createHandlerContext(deps: HandlerDeps): HandlerContext {
     expansionMemory: new WeightedSemaphore('expanded Kafka batches', budgets.kafkaExpansionBytesMax),
     denialLoggedAtMs: -Infinity,
     departures: new Map(),
-    responseMemory: new WeightedSemaphore('Kafka responses', deps.responseBytesMax),
+    responseMemory: new MemoryPool(budgets.kafkaResponseBytesMax, deps.clock, limits.KAFKA_STALL_MS),
     topicMarks: new Map(),
     invitations: new Set(),
     patterns: new TopicPatterns(),

@@ -16,16 +16,21 @@ import {
 } from './partition-fetch.ts'
 
 export const READ_UNCOMMITTED = 0
-/** A response takes at most this share of the free memory, so consumers that have stopped reading cannot use it all. */
-const FREE_MEMORY_SHARE = 1 / 8
-/** How often a fetch checks whether memory has become free. */
-const MEMORY_RETRY_MS = 50
+/** How long a fetch waits for memory. It then has an empty response, and the consumer fetches again. */
+const MEMORY_WAIT_MS = 5_000
+/** How often a fetch that waits for more records checks whether others need its memory. */
+const MEMORY_CHECK_MS = 250
 
 export async function fetchListed(request: KafkaRequest<'Fetch'>, call: Call): Promise<KafkaResponse<'Fetch'>> {
-  const { responseMemory } = call.context
-  const shareBytes = Math.floor((responseMemory.limit - responseMemory.used) * FREE_MEMORY_SHARE)
+  const memory = call.session.responseMemory
+  memory.release()
   const quotaBytes = call.caller.allowance?.rates.fetchBytesPerS || Infinity
-  const size = { bytes: 0, bytesMax: Math.min(request.maxBytes, limits.FETCH_BYTES_MAX, shareBytes, quotaBytes) }
+  const size = {
+    bytes: 0,
+    bytesMax: Math.min(request.maxBytes, limits.FETCH_BYTES_MAX, quotaBytes),
+    memory,
+    lackingBytes: 0,
+  }
   const topics = await call.map(request.topics, async ({ topic, topicId, partitions }) => {
     const found = findFetchedTopic(call, topic, topicId)
     return { topic, topicId, partitions: await call.map(partitions, (one) => open(request, call, found, one, size)) }
@@ -35,24 +40,20 @@ export async function fetchListed(request: KafkaRequest<'Fetch'>, call: Call): P
   const hasFailure = all.some((one) => 'errorCode' in one)
   // The response may be smaller than the client allows, so its last partitions must sometimes come first.
   const first = call.session.fetchCount++ % Math.max(1, fetches.length)
-  try {
-    const waitMs = hasFailure ? 0 : Math.min(request.maxWaitMs, limits.FETCH_WAIT_MS_MAX)
-    await readUntil(
-      call,
-      [...fetches.slice(first), ...fetches.slice(0, first)],
-      waitMs,
-      () => fetches.reduce((sum, { markerBytes }) => sum + markerBytes, size.bytes) >= request.minBytes,
-    )
-    call.caller.allowance?.take('fetchBytes', size.bytes)
-    const responses = await call.map(topics, async (topic) => ({
-      ...topic,
-      partitions: await call.map(topic.partitions, (one) => (one instanceof PartitionFetch ? one.finish() : one)),
-    }))
-    return { responses }
-  } finally {
-    // The connection reserves the encoded response until it has been sent.
-    responseMemory.release(size.bytes)
-  }
+  const waitMs = hasFailure ? 0 : Math.min(request.maxWaitMs, limits.FETCH_WAIT_MS_MAX)
+  await readUntil(
+    call,
+    [...fetches.slice(first), ...fetches.slice(0, first)],
+    waitMs,
+    size,
+    () => fetches.reduce((sum, { markerBytes }) => sum + markerBytes, size.bytes) >= request.minBytes,
+  )
+  call.caller.allowance?.take('fetchBytes', size.bytes)
+  const responses = await call.map(topics, async (topic) => ({
+    ...topic,
+    partitions: await call.map(topic.partitions, (one) => (one instanceof PartitionFetch ? one.finish() : one)),
+  }))
+  return { responses }
 }
 
 export function usesTopicIds({ header }: Call): boolean {
@@ -90,18 +91,30 @@ async function readUntil(
   call: Call,
   fetches: readonly PartitionFetch[],
   waitMs: number,
+  size: ResponseSize,
   isEnough: () => boolean,
 ): Promise<void> {
-  const { broker, session, context } = call
+  const { broker, session } = call
+  const { memory } = size
   const deadlineMs = broker.monotonicMs() + waitMs
   const waitLists = fetches.map(({ replica }) => replica.waitList)
   for (;;) {
     const wakes = countWakes(waitLists)
     await call.map(fetches, (one) => one.read())
+    memory.shrink(size.bytes)
     const nowMs = broker.monotonicMs()
+    const { lackingBytes } = size
+    size.lackingBytes = 0
+    if (lackingBytes > 0 && size.bytes === 0 && fetches.every(({ failure }) => failure === null)) {
+      if (await memory.wait(lackingBytes, () => session.isClosed || broker.monotonicMs() >= nowMs + MEMORY_WAIT_MS))
+        continue
+      return
+    }
+    const isHolding = size.bytes > memory.pool.allowanceBytes
     const isDone = isEnough() || fetches.some(({ failure, isFull }) => isFull || failure !== null)
-    if (isDone || nowMs >= deadlineMs || session.isClosed) return
-    const untilMs = context.responseMemory.isFull ? Math.min(deadlineMs, nowMs + MEMORY_RETRY_MS) : deadlineMs
+    if (isDone || lackingBytes > 0 || (isHolding && memory.pool.hasWaiters) || nowMs >= deadlineMs || session.isClosed)
+      return
+    const untilMs = isHolding ? Math.min(deadlineMs, nowMs + MEMORY_CHECK_MS) : deadlineMs
     if (!(await awaitWake(call, waitLists, wakes, untilMs))) return
   }
 }

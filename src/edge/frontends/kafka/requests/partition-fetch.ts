@@ -3,7 +3,7 @@
 // Markers, aborted and expired records and compaction leave gaps between offsets. The fetch reads on to the next visible
 // record. If it finds none, a gap batch moves the client to the end of the partition.
 
-import { assert } from '../../../../core/foundation/base/index.ts'
+import { type MemoryReservation, assert } from '../../../../core/foundation/base/index.ts'
 import { findPartition, type TopicImage, usesAppendTime } from '../../../../core/cluster/metadata/index.ts'
 import { FetchSession } from '../../../../core/data/fetch/index.ts'
 import type { Replica } from '../../../../core/data/replicas/index.ts'
@@ -25,6 +25,7 @@ import {
   hasOneLargeRecord,
 } from '../../../../core/storage/record/index.ts'
 import { recycleBuffer, takeBuffer } from '../protocol/buffer-pool.ts'
+import { estimateRecordMemoryBytes, preparedMemoryBytes, recordMemoryBytes } from '../../../wire/index.ts'
 import { Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { totalBytes } from '../protocol/message-writer.ts'
@@ -59,6 +60,9 @@ export type FetchedPartition = NonNullable<
 export interface ResponseSize {
   bytes: number
   readonly bytesMax: number
+  readonly memory: MemoryReservation
+  /** The memory that a partition needed for its next record and could not reserve, or 0. */
+  lackingBytes: number
 }
 
 /** Each use ends before the fetch yields. */
@@ -177,7 +181,18 @@ export class PartitionFetch {
   }
 
   get #bytesLeft(): number {
-    return Math.min(this.#requested.partitionMaxBytes - this.#bytes, this.#response.bytesMax - this.#response.bytes)
+    const { bytes, bytesMax, memory } = this.#response
+    return Math.min(this.#requested.partitionMaxBytes - this.#bytes, Math.min(bytesMax, memory.roomBytes) - bytes)
+  }
+
+  /** Reserves `bytes` in addition to the response so far. */
+  #reserve(bytes: number): boolean {
+    const response = this.#response
+    const { memory } = response
+    if (memory.bytes === 0) memory.topic = this.#topic.name
+    if (memory.tryGrow(response.bytes + bytes)) return true
+    response.lackingBytes ||= bytes
+    return false
   }
 
   async #readLog(): Promise<void> {
@@ -205,7 +220,7 @@ export class PartitionFetch {
       const deadlineMs = broker.monotonicMs() + SEARCH_MS_MAX
       // The topic may have been replaced by another with the same name.
       while (!this.isFull && this.failure === null && position.reader === this.replica && session.ready() !== null) {
-        if (context.responseMemory.isFull || broker.monotonicMs() > deadlineMs || !(await this.#step(session))) break
+        if (broker.monotonicMs() > deadlineMs || !(await this.#step(session))) break
         position.offset = this.#offset
         if (!session.isCaughtUp && this.#call.slices.pause() !== undefined) await session.yieldToEventLoop()
       }
@@ -217,9 +232,9 @@ export class PartitionFetch {
 
   /** Adds the next range if another fetch has converted it. Returns false if this fetch must read the log. */
   #takeShared(): boolean {
-    const { converted, responseMemory } = this.#call.context
+    const { converted } = this.#call.context
     const range = this.#shares ? converted.find(this.replica, this.#offset, this.#isUncommitted) : undefined
-    if (range === undefined || responseMemory.isFull) return false
+    if (range === undefined) return false
     if (range.bytes > this.#bytesLeft) {
       // Ending the response here keeps this consumer at the same offsets as the others.
       this.isFull = this.#bytes > 0
@@ -236,17 +251,27 @@ export class PartitionFetch {
     this.#chunks.push(...chunks)
     this.#bytes += bytes
     this.#response.bytes += bytes
-    this.#call.context.responseMemory.take(bytes)
+    this.#reserve(0)
   }
 
   /** Converts the next stored batches. Resolves to false if none could be read. */
   async #step(session: FetchSession): Promise<boolean> {
     if (this.#takeShared()) return true
+    if (!this.#reserve(estimateRecordMemoryBytes(session.positions[0]))) return false
+    let hasMemory = true
     let large = null as Uint8Array | null
     const readBytes = Math.max(READ_BYTES_MIN, Math.min(STEP_BYTES, this.#bytesLeft))
     const outcome = await session.read(session.positions[0], readBytes, (bytes): undefined => {
       if (this.#takeShared()) return
-      if (!needsSeveralSteps(bytes, 0)) return void this.#convert(bytes, null, null)
+      const isCopied = needsSeveralSteps(bytes, 0)
+      hasMemory = this.#reserve(
+        Math.max(
+          recordMemoryBytes(bytes),
+          isCopied ? preparedMemoryBytes(bytes.subarray(0, batchBytesOf(bytes, 0))) : 0,
+        ),
+      )
+      if (!hasMemory) return
+      if (!isCopied) return void this.#convert(bytes, null, null)
       large = takeBuffer(batchBytesOf(bytes, 0))
       large.set(bytes.subarray(0, large.length))
     })
@@ -259,7 +284,7 @@ export class PartitionFetch {
       while (this.#convert(large, records, text)) await this.#call.slices.pause()
     }
     if (large !== null) recycleBuffer(large)
-    return outcome === 'batches'
+    return outcome === 'batches' && hasMemory
   }
 
   async #prepareText(batch: Uint8Array, inflated: Uint8Array | null): Promise<LargeText | null> {
@@ -273,11 +298,9 @@ export class PartitionFetch {
 
   /** Returns true if the step has ended within a batch, whose conversion can continue. */
   #convert(bytes: Uint8Array, inflated: Uint8Array | null, text: LargeText | null): boolean {
-    const { outbound, responseMemory, converted } = this.#call.context
+    const { outbound, converted } = this.#call.context
     const [from, countBefore] = [this.#offset, this.#recordCount]
     assert(outbound.length === 0, 'the shared writer holds the records of another fetch')
-    // Other fetches may have filled the memory during the read.
-    if (responseMemory.isFull) return false
     try {
       for (let at = 0; at < bytes.length && outbound.work < 0.75 * STEP_WORK_MAX; at += batchBytesOf(bytes, at)) {
         if (at > 0 && needsSeveralSteps(bytes, at)) break

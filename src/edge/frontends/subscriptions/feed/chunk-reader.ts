@@ -4,8 +4,17 @@
 //
 // If an offset cannot be read, the reader reports a reset and continues at the nearest readable offset. If the topic
 // has been deleted, the reader ends.
+//
+// A reader reserves the memory of a chunk before it builds it. If memory is short, the chunk is smaller. If not even one
+// record fits, the reader waits for its turn.
 
-import { type Borrowed, type TopicId, limits, WeightedSemaphore } from '../../../../core/foundation/base/index.ts'
+import {
+  type Borrowed,
+  type TopicId,
+  limits,
+  type MemoryPool,
+  type MemoryReservation,
+} from '../../../../core/foundation/base/index.ts'
 import type {
   FetchPosition,
   OutOfRangeOffsetReset,
@@ -19,10 +28,14 @@ import {
   type StateLagGuard,
   StateSession,
 } from '../../../../core/data/fetch/index.ts'
-import { batchBytesOf, hasTtl } from '../../../../core/storage/record/index.ts'
+import { hasTtl } from '../../../../core/storage/record/index.ts'
 import {
   ByteWriter,
+  estimateRecordMemoryBytes,
+  freePrepared,
   fetchSessionCursor,
+  preparedMemoryBytes,
+  recordMemoryBytes,
   type InflatedBatch,
   type Problem,
   refusalToProblem,
@@ -44,7 +57,8 @@ const SCAN_BYTES_MAX = 2 * 1024 * 1024
 /** Maximum bytes decompressed for one chunk. This takes a few milliseconds. */
 const INFLATED_BYTES_MAX = 1024 * 1024
 const POOLED_BUFFERS_MAX = 16
-const LARGE_DRAFTS_MAX = 2
+/** A chunk is in memory as text and as the bytes that are sent, together with its cursor and its names. */
+const CHUNK_COPIES = 2.25
 /**
  * Minimum size of a read that is sent as stored batches. A smaller read is always sent as JSON, which is cheaper to
  * decode if there are only a few records.
@@ -103,8 +117,8 @@ interface ChunkDraft {
   isFull: boolean
   /** True if some records have a TTL. Such a chunk is not cached, because it could be delivered after they expire. */
   hasTtl: boolean
-  /** True if the reader holds a place in `largeDrafts`. */
-  readonly hasTurn: boolean
+  /** The read that could not continue, and the memory that it needs. */
+  lack: { readonly position: FetchPosition; readonly bytes: number } | null
 }
 
 /** The encoder, cache and output buffers that all chunk readers share. Encoding is synchronous, so sharing is safe. */
@@ -113,19 +127,17 @@ export class SharedChunkEncodingResources {
   /** Maximum size of a chunk. Only a chunk with a single oversized record exceeds it. */
   readonly chunkBytesMax: number
   readonly chunkCache = new ChunkCache()
-  /** Limits the readers that encode a large record at once, because no budget counts it until it is sent. */
-  readonly largeDrafts = new WeightedSemaphore('drafts of large records', LARGE_DRAFTS_MAX)
-  /** The same for queue receivers. Their leases are running, so they must not wait for a reader of the archive. */
-  readonly largeJobs = new WeightedSemaphore('frames of large jobs', LARGE_DRAFTS_MAX)
+  readonly pool: MemoryPool
   readonly #freeBuffers: ByteWriter[] = []
 
-  constructor(records: RecordsJsonWriter, chunkBytesMax: number) {
+  constructor(records: RecordsJsonWriter, chunkBytesMax: number, pool: MemoryPool) {
+    this.pool = pool
     this.records = records
     this.chunkBytesMax = chunkBytesMax
   }
 
   /** Returns an empty message to fill with records, reusing a pooled output buffer if one is available. */
-  acquire(hasTurn = false): ChunkDraft {
+  acquire(): ChunkDraft {
     return {
       out: this.acquireBuffer(),
       sections: null,
@@ -139,7 +151,7 @@ export class SharedChunkEncodingResources {
       inflatedBytes: 0,
       isFull: false,
       hasTtl: false,
-      hasTurn,
+      lack: null,
     }
   }
 
@@ -174,6 +186,10 @@ interface LargeBatch {
 export class ChunkReader {
   /** Identifies the partitions and the filter. Readers with the same key can share chunks. */
   readonly key: string
+  /** Covers the chunk that `next` has returned, until `releaseChunk` or `release` is called. */
+  readonly memory: MemoryReservation
+  /** True while `next` waits for memory. The cursor is valid meanwhile. */
+  isWaitingForMemory = false
   /**
    * The subscription name that this reader writes into its WebSocket frames. Other subscriptions that receive the same
    * records get a copy of the frame with their own name.
@@ -197,8 +213,7 @@ export class ChunkReader {
   /** Cache key of the chunk being built, made from the reader's key and the start cursor. Null for a sole reader. */
   #cacheKey: string | null = null
   #large: LargeBatch | null = null
-  /** True if a read has found a large batch, and has left it to the next chunk. */
-  #isAtLargeBatch = false
+  readonly #isAbandoned: () => boolean
   #isClosed = false
 
   constructor(
@@ -212,6 +227,7 @@ export class ChunkReader {
       match = null,
       acceptsBatches = false,
       guard = null,
+      isAbandoned = () => false,
     }: {
       key: string
       sub: string
@@ -219,9 +235,13 @@ export class ChunkReader {
       match?: RecordMatcher | null
       acceptsBatches?: boolean
       guard?: StateLagGuard | null
+      /** Ends a wait for memory, after which `next` returns null. */
+      isAbandoned?: () => boolean
     },
   ) {
     this.#skipsUnreadable = jumps
+    this.#isAbandoned = isAbandoned
+    this.memory = drafts.pool.reserve(session.positions[0]?.topic.name ?? '')
     this.key = key
     this.#sub = sub
     this.#drafts = drafts
@@ -258,6 +278,7 @@ export class ChunkReader {
    * Returns the next chunk of records, offset reset or final error. Returns null if there is currently nothing to read.
    */
   next(): ChunkReadResult | null | Promise<ChunkReadResult | null> {
+    this.releaseChunk()
     const step = this.#read()
     if (this.#guard === null) return step
     return step instanceof Promise ? step.then((late) => this.#checkLag(late)) : this.#checkLag(step)
@@ -274,7 +295,8 @@ export class ChunkReader {
       this.#session.close()
       this.#session = session
       this.#guard = this.#guard.fork(session)
-      this.#cursor = this.#large = null
+      this.#cursor = null
+      this.#setLarge(null)
       if ('kind' in stale) return { kind: 'gone', problem: refusalToProblem(stale) }
       this.#guard.noteReset()
       return { kind: 'reset', ...toOffsetResetView(stale), cursor: this.cursor }
@@ -287,26 +309,42 @@ export class ChunkReader {
     this.#previousOffsets = this.#session.positions.map(({ offset }) => offset)
     const step = this.#nextResetOrEnd()
     const position = step === null ? this.#session.ready() : null
-    if (position === null) return step
+    if (position === null || this.#isClosed) return step
     this.#cacheKey = this.#drafts.chunkCache.isShared(this.key) ? this.key + this.cursor : null
     const cached = this.#takeFromCache()
     if (cached !== null) return cached
-    // The estimate only saves a read. It can be an average, which hides a large record among small ones.
-    const isLarge =
-      this.#isAtLargeBatch ||
-      position.reader.bytesBetween(position.offset, position.offset + 1) > limits.BATCH_BYTES_MAX
-    return isLarge ? this.#gatherInTurn() : this.#gather(this.#drafts.acquire())
+    const likelyBytes = this.#large === null ? estimateRecordMemoryBytes(position) : 0
+    return this.memory.tryGrow(likelyBytes)
+      ? this.#gather(this.#drafts.acquire())
+      : this.#readAfterWait(position, likelyBytes)
   }
 
-  async #gatherInTurn(): Promise<ChunkReadResult | null> {
-    const { largeDrafts } = this.#drafts
-    this.#isAtLargeBatch = false
-    await largeDrafts.wait(1).taken
-    try {
-      return this.#isClosed ? null : await this.#gather(this.#drafts.acquire(true))
-    } finally {
-      largeDrafts.release(1)
-    }
+  async #readAfterWait(position: FetchPosition, bytes: number): Promise<ChunkReadResult | null> {
+    const isOver = (): boolean => this.#isClosed || this.#isAbandoned()
+    this.#setLarge(null)
+    this.isWaitingForMemory = true
+    const isReserved = await this.#session.waitForMemory(position, this.memory, bytes, isOver)
+    this.isWaitingForMemory = false
+    if (isReserved && !this.#isClosed) return this.#read()
+    this.release()
+    return null
+  }
+
+  #setLarge(large: LargeBatch | null): void {
+    freePrepared(this.#large?.inflated)
+    this.#large = large
+  }
+
+  /** Releases the memory of the latest chunk, which has been sent. */
+  releaseChunk(): void {
+    this.memory.shrink(preparedMemoryBytes(this.#large?.batch))
+  }
+
+  /** Also drops what the reader keeps for its next chunk. Call it before any wait for the client or for records. */
+  release(): void {
+    this.#setLarge(null)
+    this.#session.dropBuffered()
+    this.memory.release()
   }
 
   /** Moves past the records that the filter has excluded since the last read. No read may be in progress. */
@@ -322,6 +360,7 @@ export class ChunkReader {
 
   /** Resolves when more records may be available. */
   wait(): Promise<WakeReason> {
+    this.release()
     const isCaughtUp = this.#guard !== null && this.isCaughtUp
     const waking = this.#session.wait(Number.POSITIVE_INFINITY)
     return isCaughtUp ? waking.finally(() => this.#guard?.noteCaughtUp()) : waking
@@ -340,6 +379,7 @@ export class ChunkReader {
   close(): void {
     this.#isClosed = true
     this.#guard = null
+    this.release()
     this.#session.close()
   }
 
@@ -374,11 +414,12 @@ export class ChunkReader {
     const cached = this.#cacheKey === null ? undefined : this.#drafts.chunkCache.get(this.#cacheKey)
     if (cached === undefined || !cached.moves.every((move) => canApplyAdvance(move, this.positions[move.index])))
       return null
+    if (!this.memory.tryGrow(cached.chunk.memoryBytes)) return null
     for (const { index, to } of cached.moves) {
       this.#session.advance(this.positions[index], { nextOffset: to, corruptUntilOffset: -1 })
     }
     this.#cursor = cached.chunk.cursor
-    this.#large = null
+    this.#setLarge(null)
     return cached.chunk.asCaughtUp(this.#session.isAtEnd)
   }
 
@@ -393,12 +434,12 @@ export class ChunkReader {
         this.#appendBatches(draft, position, bytes),
       )
       if (taken instanceof Promise) return this.#gatherAfterRead(draft, taken)
-      if (taken !== 'batches') this.#large = null
+      if (taken !== 'batches') this.#setLarge(null)
       if (taken === 'nothing') break
     }
-    if (this.#isAtLargeBatch && draft.scannedBytes === 0) {
+    if (draft.lack !== null && draft.scannedBytes === 0) {
       this.#drafts.release(draft)
-      return this.#gatherInTurn()
+      return this.#isClosed ? null : this.#readAfterWait(draft.lack.position, draft.lack.bytes)
     }
     return draft.out.length > limits.SOCKET_FRAME_BYTES_MAX ? this.#finishLarge(draft) : this.#finish(draft)
   }
@@ -417,16 +458,12 @@ export class ChunkReader {
 
   async #gatherAfterRead(draft: ChunkDraft, late: Promise<FetchReadOutcome>): Promise<ChunkReadResult | null> {
     const taken = await late
-    if (taken !== 'batches') this.#large = null
+    if (taken !== 'batches') this.#setLarge(null)
     return taken === 'nothing' ? this.#finish(draft) : this.#gather(draft)
   }
 
   #appendBatches(draft: ChunkDraft, position: FetchPosition, bytes: Borrowed<Uint8Array>): undefined {
-    const admitsLarge = this.#large !== null || (draft.hasTurn && draft.scannedBytes === 0)
-    if (!admitsLarge && batchBytesOf(bytes, 0) > limits.BATCH_BYTES_MAX) {
-      this.#isAtLargeBatch = true
-      return this.#endBefore(draft, position)
-    }
+    if (this.#large === null && !this.#reserve(draft, position, recordMemoryBytes(bytes))) return
     const { topic } = position
     const { out } = draft
     if (draft.topicId === null) {
@@ -437,12 +474,18 @@ export class ChunkReader {
     }
     const copiesBatches = this.#sendsBatches && bytes.length >= STORED_READ_BYTES_MIN && this.#large === null
     const copiedBytes = copiesBatches ? this.#appendStored(draft, position, bytes) : 0
+    const offsetBefore = position.offset
     if (copiedBytes < bytes.length)
       this.#appendJson(draft, position, copiedBytes === 0 ? bytes : bytes.subarray(copiedBytes))
+    // The batch is read again once it has been prepared, or once there is memory for it.
+    if (
+      copiedBytes === 0 &&
+      position.offset === offsetBefore &&
+      (draft.lack !== null || this.#large?.inflated === null)
+    )
+      return
     draft.scannedBytes += readCostOf(bytes)
     draft.hasTtl ||= hasTtl(bytes)
-    // Ending the chunk here would leave the reader with a copy of the batch after its turn.
-    if (draft.hasTurn && this.#large?.inflated === null) return
     draft.isFull ||=
       payloadBytes(draft) + draft.storedRecordCount * RECORD_FIELDS_BYTES >= CHUNK_TARGET_BYTES ||
       draft.scannedBytes >= SCAN_BYTES_MAX ||
@@ -450,13 +493,30 @@ export class ChunkReader {
       ++draft.readCount * this.positions.length >= PARTITION_CHECKS_MAX
   }
 
+  /** Reserves `bytes` in addition to the memory of the chunk so far. If that fails, the chunk is full. */
+  #reserve(draft: ChunkDraft, position: FetchPosition, bytes: number): boolean {
+    const totalBytes = Math.ceil(CHUNK_COPIES * payloadBytes(draft) + bytes)
+    if (!this.#isClosed && this.memory.tryGrow(totalBytes)) return true
+    draft.lack = { position, bytes: totalBytes }
+    this.#setLarge(null)
+    this.#endBefore(draft, position)
+    return false
+  }
+
+  /** The size of the records that the chunk can still take. */
+  #roomIn(draft: ChunkDraft): number {
+    const memoryBytes = this.memory.roomBytes - preparedMemoryBytes(this.#large?.batch)
+    return Math.min(this.#drafts.chunkBytesMax, Math.floor(memoryBytes / CHUNK_COPIES)) - payloadBytes(draft)
+  }
+
   /** Copies the leading batches that can be sent as stored, and returns the number of bytes consumed. */
   #appendStored(draft: ChunkDraft, position: FetchPosition, bytes: Uint8Array): number {
     draft.sections ??= this.#drafts.acquireBuffer()
     const { consumedBytes, recordCount, nextOffset } = appendStoredBatches(draft.sections, bytes, position, {
       recordsBefore: draft.recordCount,
-      bytesMax: this.#drafts.chunkBytesMax - payloadBytes(draft),
+      bytesMax: this.#roomIn(draft),
     })
+    this.memory.tryGrow(Math.ceil(CHUNK_COPIES * payloadBytes(draft)))
     draft.storedRecordCount += recordCount
     this.#session.advance(position, { nextOffset, corruptUntilOffset: -1 })
     return consumedBytes
@@ -474,7 +534,7 @@ export class ChunkReader {
       fromOffset: position.offset,
       untilOffset: position.untilOffset,
       recordsMax: Number.POSITIVE_INFINITY,
-      bytesMax: chunkBytesMax - payloadBytes(draft),
+      bytesMax: this.#roomIn(draft),
       recordsBefore: recordCount,
       wantedTags: this.#tags,
       match: this.#match,
@@ -487,9 +547,12 @@ export class ChunkReader {
       out.length = lengthBefore
       return this.#endBefore(draft, position)
     }
+    // Escapes can make a record larger than any estimate. The write is then undone.
+    const kept = written.largeBatch ?? (written.isFull ? this.#large?.batch : null)
+    if (!this.#reserve(draft, position, preparedMemoryBytes(kept))) return void (out.length = lengthBefore)
     // If a frame ends in the middle of a large batch, the batch is retained for the next frame.
-    if (written.largeBatch !== null) this.#large = { position, batch: written.largeBatch, inflated: null }
-    else if (!written.isFull) this.#large = null
+    if (written.largeBatch !== null) this.#setLarge({ position, batch: written.largeBatch, inflated: null })
+    else if (!written.isFull) this.#setLarge(null)
     draft.inflatedBytes += written.inflatedBytes
     draft.recordCount += written.recordCount
     this.#session.advance(position, written)

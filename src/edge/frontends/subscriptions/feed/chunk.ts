@@ -5,6 +5,7 @@
 import { assert, writeU32, concatBytes } from '../../../../core/foundation/base/index.ts'
 import { FRAME_LENGTH_BYTES } from '../../../../core/storage/record/index.ts'
 import { freeUnsharedBytes } from '../../../host/index.ts'
+import { freeBuffer } from '../../../wire/index.ts'
 
 const encoder = new TextEncoder()
 const CACHED_FRAMES_MAX = 16
@@ -50,6 +51,7 @@ export class RecordChunk {
   #records: string | null = null
   #frames: Map<string, string> | null = null
   #event: Uint8Array | null = null
+  #isEventKept = false
   /** Cached copy of this chunk with the opposite value of `isCaughtUp`. */
   #toggledCopy: RecordChunk | null = null
 
@@ -76,6 +78,11 @@ export class RecordChunk {
     return this.#content.cursor
   }
 
+  /** The size of the records in a frame or an event. */
+  get payloadBytes(): number {
+    return this.#content.recordsBytes + (this.#content.sections?.length ?? 0)
+  }
+
   /** Estimated memory use of the chunk with one frame. */
   get memoryBytes(): number {
     const { recordsBytes, cursor } = this.#content
@@ -97,10 +104,12 @@ export class RecordChunk {
     return this.#toggledCopy
   }
 
-  /** Frees a large binary frame, unless the chunk is cached. Call this after the chunk's only recipient has sent it. */
+  /** Frees the large buffers, unless the chunk is cached. Call this after the chunk's only recipient has sent it. */
   free(): void {
     const frame = this.#binaryFrame
     if (frame !== null && !this.isCached && frame.length >= FREED_FRAME_BYTES_MIN) freeUnsharedBytes(frame)
+    if (!this.isCached && !this.#isEventKept) freeBuffer(this.#event)
+    freeBuffer(this.#content.largeRecord)
   }
 
   /** Returns the WebSocket frame for the subscription named `sub`. */
@@ -137,7 +146,14 @@ export class RecordChunk {
       largeRecord === null
         ? encoder.encode(head + this.#recordsText + tail)
         : concatBytes([encoder.encode(head), largeRecord, encoder.encode(tail)])
+    freeBuffer(largeRecord)
     return this.#event
+  }
+
+  /** Returns `event` for a stream that keeps it. */
+  keepEvent(): Uint8Array {
+    this.#isEventKept = true
+    return this.event
   }
 
   /** The partition and offset of the first record, parsed from the start of its JSON text. */

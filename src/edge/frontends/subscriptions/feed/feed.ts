@@ -3,6 +3,7 @@
 // leaves the feed and continues from that position with its own reader. It rejoins when it has caught up. The feed
 // yields to the event loop at intervals, so that ten thousand subscriptions do not block it.
 
+import type { MemoryReservation } from '../../../../core/foundation/base/index.ts'
 import type { ChunkReadResult, ChunkReader } from './chunk-reader.ts'
 
 export interface SharedFeedSubscriber {
@@ -10,9 +11,10 @@ export interface SharedFeedSubscriber {
   readonly hasReportedEnd: boolean
   /**
    * Delivers the next read result, such as a chunk of records, to the subscription. Returns false if the subscription
-   * cannot accept it now. The subscription then leaves the shared feed and reads independently.
+   * cannot accept it now. The subscription then leaves the shared feed and reads independently. `memory` covers one
+   * copy of the chunk, which a connection takes over if its client cannot read it at once.
    */
-  offer(step: ChunkReadResult): boolean
+  offer(step: ChunkReadResult, memory: MemoryReservation): boolean
   /** Called if the feed has reached the end of the log without a chunk that says so. */
   reportEnd(cursor: string): void
   continueWithOwnReader(reader: ChunkReader): void
@@ -44,10 +46,11 @@ export class SharedFeed {
   }
 
   /**
-   * The cursor that all members share. It is available only while the feed is waiting for records, and is null
-   * otherwise.
+   * The cursor that all members share. It is available only while the feed is waiting for records or for
+   * memory, and is null otherwise.
    */
   get cursor(): string | null {
+    if (this.#reader.isWaitingForMemory) return this.#reader.cursor
     if (!this.#isIdle) return null
     this.#reader.skipExcluded()
     return this.#reader.cursor
@@ -124,15 +127,18 @@ export class SharedFeed {
    * subscriptions.
    */
   async #offer(step: ChunkReadResult): Promise<void> {
+    const { memory } = this.#reader
     this.#isEndReported = step.kind === 'unit' && step.isCaughtUp
     let offers = 0
     for (const member of this.#members) {
-      if (!member.offer(step)) {
+      const hasMemory = step.kind !== 'unit' || memory.tryGrow(step.payloadBytes)
+      if (!hasMemory || !member.offer(step, memory)) {
         this.#members.delete(member)
         member.continueWithOwnReader(this.#reader.fork())
       }
       if (++offers % OFFERS_PER_TICK === 0) await this.#yieldToEventLoop()
     }
+    this.#reader.releaseChunk()
     if (this.#members.size === 0) this.#end()
     // Yield so that other connections are served. Records that arrive in the meantime are batched into the next chunk.
     // A private feed that has caught up is about to wait anyway.

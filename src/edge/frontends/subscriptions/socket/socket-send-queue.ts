@@ -17,6 +17,8 @@ export interface RawClientSocket {
   cork(send: () => void): unknown
   getBufferedAmount(): number
   close(code: number, reason: string): void
+  /** Closes the connection at once, and frees the buffered data. */
+  terminate(): void
   pause(): void
   resume(): void
 }

@@ -6,7 +6,7 @@
 // for `slowMs` is disconnected with code 1013 and can resume from its cursor. The broker stops reading from the socket
 // while too many bytes of operations are in flight or too many responses are unread.
 
-import { limits } from '../../../../core/foundation/base/index.ts'
+import { limits, type MemoryReader, type MemoryReservation } from '../../../../core/foundation/base/index.ts'
 import type { JoinCommand } from '../../../../core/services/groups/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
@@ -83,6 +83,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    */
   #stalledAtMs = 0
   #stalledBytes = 0
+  /** The reservations of the frames that Bun is buffering, or null if there are none. */
+  #buffered: MemoryReader[] | null = null
 
   constructor(
     context: PushContext,
@@ -160,6 +162,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   onDrained(): void {
     if (this.#isClosed || !this.#sendQueue.isStalled || this.#raw.getBufferedAmount() > SOCKET_DRAINED_BYTES_MAX) return
     this.#sendQueue.isStalled = false
+    this.#releaseBuffered()
     this.#context.slow.delete(this)
     this.#updateBackpressure()
     for (const subscription of this.#subscriptions.values()) subscription.resume()
@@ -176,6 +179,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#isClosed = true
     this.#auth.end()
     this.#sendQueue.clear()
+    this.#releaseBuffered()
     this.#context.slow.delete(this)
     for (const subscription of this.#subscriptions.values())
       void this.#closeSubscription(subscription, !this.#isStopping)
@@ -219,6 +223,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   checkTimeout(nowMs: number): void {
     const buffered = this.#raw.getBufferedAmount()
     if (buffered < this.#stalledBytes) {
+      for (const reader of this.#buffered ?? []) reader.noteProgress(this.#stalledBytes - buffered)
       this.#stalledAtMs = nowMs
       this.#stalledBytes = buffered
     } else if (nowMs - this.#stalledAtMs >= this.#context.slowMs) {
@@ -227,6 +232,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   }
 
   disconnect(): void {
+    // A closing handshake would keep the buffered frames, whose memory others are waiting for.
+    if (this.#buffered !== null && this.#context.drafts.pool.hasWaiters) return this.#raw.terminate()
     this.#close(PushCloseCode.slow, 'client too slow: reconnect and resume from the last cursor')
   }
 
@@ -240,14 +247,14 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    * Sends a chunk and returns its size in bytes. If it does not fit in a frame, sends an error instead and returns -1,
    * which pauses the subscription.
    */
-  sendChunk(subscription: ActiveSubscription, chunk: RecordChunk): number {
+  sendChunk(subscription: ActiveSubscription, chunk: RecordChunk, memory: MemoryReservation): number {
     const frame = chunk.frame(subscription.name)
     const bytes = chunk.bytesOf(frame)
     if (bytes > limits.SOCKET_FRAME_BYTES_MAX) {
       this.#sendError(subscription, recordTooLargeForFrameError(chunk, bytes))
       return -1
     }
-    this.#send(this.#auth.chargeQuota(frame))
+    this.#sendReserved(frame, bytes, memory)
     return bytes
   }
 
@@ -259,8 +266,13 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#send(encodeStateCompleteMessage(name, cursor))
   }
 
-  sendDelivery({ name }: ActiveSubscription, records: string, full: readonly number[]): void {
-    this.#send(this.#auth.chargeQuota(encodeDeliveryMessage(name, records, full)))
+  sendDelivery(
+    { name }: ActiveSubscription,
+    records: string,
+    full: readonly number[],
+    memory: MemoryReservation,
+  ): void {
+    this.#sendReserved(encodeDeliveryMessage(name, records, full), Buffer.byteLength(records), memory)
   }
 
   sendReset({ name }: ActiveSubscription, reset: SubscriptionOffsetReset): void {
@@ -561,6 +573,20 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#stalledAtMs = this.#context.monotonicMs()
     this.#stalledBytes = this.#raw.getBufferedAmount()
     this.#context.slow.add(this, this.#stalledBytes)
+  }
+
+  /** Sends records. If Bun has to buffer them, the socket keeps their part of `memory` until the buffer has drained. */
+  #sendReserved(frame: string | Uint8Array, bytes: number, memory: MemoryReservation): void {
+    this.#send(this.#auth.chargeQuota(frame))
+    if (this.#isClosed || !this.#sendQueue.isStalled || bytes <= memory.pool.allowanceBytes) return
+    this.#stalledBytes = this.#raw.getBufferedAmount()
+    this.#buffered ??= []
+    this.#buffered.push(memory.split(bytes).lend(() => this.disconnect()))
+  }
+
+  #releaseBuffered(): void {
+    for (const reader of this.#buffered ?? []) reader.end()
+    this.#buffered = null
   }
 
   #send(frame: string | Uint8Array): void {

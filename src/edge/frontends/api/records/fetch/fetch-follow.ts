@@ -19,6 +19,7 @@ import type { ParsedFetchRequest } from './fetch-call.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
 import { fetchPositionHeaders } from './fetch-position.ts'
 import { LineResponseStream } from './line-stream.ts'
+import { waitForStreamMemory } from './stream-memory.ts'
 
 const CHUNK_BYTES_MAX = 256 * 1024
 
@@ -33,12 +34,12 @@ export function streamFollowResponse(
     session.close()
     return problemResponse(denied)
   }
-  const refusal = session.problemOfAll
-  const share = path.responseMemory.reserve(call)
-  if (refusal !== null || share.isFull) {
+  const unreadable = session.problemOfAll
+  if (unreadable !== null) {
     session.close()
-    return problemResponse(refusal === null ? share.refusal() : refusalToProblem(refusal))
+    return problemResponse(refusalToProblem(unreadable))
   }
+  const share = path.responseMemory.reserve(call, session.positions[0]?.topic.name ?? '')
   disableIdleTimeout(call)
   const lines = new LineResponseStream(path.responseMemory, () => restoreIdleTimeout(call))
   lines.onDisconnect = () => session.cancelWait()
@@ -56,7 +57,7 @@ export function streamFollowResponse(
     })
     .finally(() => {
       release()
-      share.end()
+      share.release()
       session.close()
     })
   return response
@@ -79,10 +80,15 @@ async function runFollowLoop(
       lines.fail(new Error('a partition can no longer be read'))
       return
     }
+    if (gathered.lacksMemory) {
+      await waitForStreamMemory(path, gathered, lines)
+      continue
+    }
     const drained = lines.waitForCapacity()
-    share.set(lines.queuedBytes)
-    if (drained !== null) await drained
-    share.set(lines.queuedBytes)
+    if (drained !== null) {
+      session.dropBuffered()
+      await drained
+    }
     await allowance?.throttle('fetchBytes', lines.takeWrittenBytes(), () => lines.isClosed)
     if (session.isComplete) break
     // Skip the wait only if this read scanned data or more data is ready. If the loop never waited, it would block the
@@ -103,16 +109,12 @@ async function writeNextChunk(
   share: ResponseMemoryReservation,
   recordsMax: number,
 ): Promise<FetchResponseBuilder> {
-  const out = path.buffers.take()
-  try {
-    const deadlineMs = path.broker.monotonicMs() + path.heartbeatMs
-    const gathering = new FetchResponseBuilder(session, fetchCall, path.records, out, share, deadlineMs)
-    await gathering.fill({ recordsMax, bytesMax: CHUNK_BYTES_MAX })
-    gathering.recordMetrics(path.broker, 'follow')
-    if (out.length === 0 && gathering.isScanLimitReached) lines.writeHeartbeat()
-    lines.write(out.view().slice())
-    return gathering
-  } finally {
-    path.buffers.release(out)
-  }
+  const out = share.buffer()
+  const deadlineMs = path.broker.monotonicMs() + path.heartbeatMs
+  const gathering = new FetchResponseBuilder(session, fetchCall, path.records, out, share.memory, deadlineMs)
+  await gathering.fill({ recordsMax, bytesMax: CHUNK_BYTES_MAX })
+  gathering.recordMetrics(path.broker, 'follow')
+  if (out.length === 0 && gathering.isScanLimitReached) lines.writeHeartbeat()
+  share.writeTo(lines)
+  return gathering
 }

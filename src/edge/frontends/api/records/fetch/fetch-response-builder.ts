@@ -1,13 +1,24 @@
 // Fills a response from a fetch session, reading batches from its partitions in rotation. Stops when the response is
 // full, no data is left or the request has reached its scan limit. With `clamp`, unreadable ranges are skipped.
+//
+// The reservation covers the output and any batch that is being prepared. If it cannot grow, the response ends early. If
+// the response is then empty, its request can call `waitForMemory` and start another one.
 
-import { type Borrowed, limits } from '../../../../../core/foundation/base/index.ts'
+import { type Borrowed, limits, type MemoryReservation } from '../../../../../core/foundation/base/index.ts'
 import type { FetchPosition } from '../../../../../core/data/contracts/index.ts'
 import { type FetchSession, type FetchReadOutcome, readCostOf } from '../../../../../core/data/fetch/index.ts'
 import type { DeliveryMode } from '../../../../../core/data/replicas/index.ts'
 import { batchBytesOf, lastOffsetOf } from '../../../../../core/storage/record/index.ts'
-import type { ByteWriter, InflatedBatch, RecordsJsonWriter, RecordsWriteOptions } from '../../../../wire/index.ts'
-import type { ResponseMemoryReservation } from '../../../../http/index.ts'
+import {
+  type ByteWriter,
+  estimateRecordMemoryBytes,
+  freePrepared,
+  type InflatedBatch,
+  preparedMemoryBytes,
+  recordMemoryBytes,
+  type RecordsJsonWriter,
+  type RecordsWriteOptions,
+} from '../../../../wire/index.ts'
 import type { Broker } from '../../../../operations/index.ts'
 import type { ParsedFetchRequest } from './fetch-call.ts'
 
@@ -95,7 +106,9 @@ export class FetchResponseBuilder {
   readonly #fetchCall: ParsedFetchRequest
   readonly #writer: RecordsJsonWriter
   readonly #out: ByteWriter
-  readonly #share: ResponseMemoryReservation
+  readonly #memory: MemoryReservation
+  /** The read that could not continue, and the memory that it needs in an empty response. */
+  #lack: { readonly position: FetchPosition; readonly bytes: number } | null = null
 
   /** Reading stops at the monotonic time `deadlineMs`. */
   constructor(
@@ -103,7 +116,7 @@ export class FetchResponseBuilder {
     fetchCall: ParsedFetchRequest,
     writer: RecordsJsonWriter,
     out: ByteWriter,
-    share: ResponseMemoryReservation,
+    memory: MemoryReservation,
     deadlineMs: number,
   ) {
     this.#deadlineMs = Math.max(deadlineMs, session.host.monotonicMs() + READ_TIME_MS_MIN)
@@ -111,7 +124,7 @@ export class FetchResponseBuilder {
     this.#fetchCall = fetchCall
     this.#writer = writer
     this.#out = out
-    this.#share = share
+    this.#memory = memory
   }
 
   /**
@@ -120,6 +133,17 @@ export class FetchResponseBuilder {
    */
   recordMetrics({ throughput }: Broker, way: DeliveryMode): void {
     for (const { topic, records, bytes } of this.#topics) throughput.recordFetch(way, topic, records, bytes)
+  }
+
+  /** True if the response is empty because memory is short. */
+  get lacksMemory(): boolean {
+    return this.#lack !== null && this.recordCount === 0
+  }
+
+  /** Waits for the memory that the next response needs. Returns false if the wait was abandoned. */
+  waitForMemory(isAbandoned: () => boolean): Promise<boolean> {
+    const { position, bytes } = this.#lack!
+    return this.#session.waitForMemory(position, this.#memory, bytes, isAbandoned)
   }
 
   /** True if the request has reached its scan limit, in bytes or in time. */
@@ -149,21 +173,22 @@ export class FetchResponseBuilder {
         return
       }
       if (bounds.mayRead?.(position) === false) return
+      if (this.#largeBatch === null && !this.#reserve(position, estimateRecordMemoryBytes(position))) return
       this.#stepBytes = 0
       const readBytes = this.#estimateReadBytes(position, bounds)
       const reading = this.#session.read(position, readBytes, (bytes): undefined =>
         this.#writeBatches(position, bytes, bounds, this.#out.length - start),
       )
       const isAsync = reading instanceof Promise
-      const taken = isAsync ? await this.#awaitRead(reading, readBytes) : reading
+      const taken = isAsync ? await this.#awaitRead(reading) : reading
       // An asynchronous read has already yielded to the event loop.
       if (isAsync) tickBytes = 0
-      if (taken !== 'batches') this.#largeBatch = null
+      if (taken !== 'batches') this.#setLargeBatch(null)
       if (taken === 'problem') continue
-      if (taken === 'nothing' || this.#isFull) return
+      if (taken === 'nothing' || this.#isFull) return this.#setLargeBatch(null)
       if (this.#largeBatch !== null && this.#largeBatch.inflated === null) {
         tickBytes = 0
-        await this.#inflate(this.#largeBatch)
+        this.#largeBatch.inflated = await this.#writer.inflate(this.#largeBatch.batch, this.#fetchCall.match)
         continue
       }
       tickBytes += this.#stepBytes + this.#session.positions.length * PARTITION_CHECK_BYTES
@@ -171,29 +196,29 @@ export class FetchResponseBuilder {
       if (isPaused || tickBytes >= TICK_BYTES_MAX || this.#inflatedBytes >= TICK_INFLATED_BYTES_MAX) {
         tickBytes = 0
         this.#inflatedBytes = 0
-        this.#share.set(this.#out.bytes.length)
-        // If the response memory budget is exhausted, respond with the records collected so far.
-        if (this.recordCount > 0 && this.#share.isFull) return
         await this.#session.yieldToEventLoop()
       }
     }
   }
 
-  async #inflate(large: LargeBatch): Promise<void> {
-    this.#share.set(this.#out.bytes.length + limits.BATCH_INFLATED_BYTES_MAX)
-    large.inflated = await this.#writer.inflate(large.batch, this.#fetchCall.match)
-    this.#share.set(this.#out.bytes.length)
+  /** Reserves `bytes` in addition to the output so far. If that fails, the response is full. */
+  #reserve(position: FetchPosition, bytes: number): boolean {
+    if (this.#memory.tryGrow(this.#out.length + bytes)) return true
+    this.#lack = { position, bytes: this.#out.length + bytes }
+    this.#isFull = true
+    this.#setLargeBatch(null)
+    this.#session.returnTo(position)
+    return false
   }
 
-  /**
-   * Awaits an asynchronous read. The read uses a separate buffer, which counts against the memory budget until it
-   * completes.
-   */
-  async #awaitRead(reading: Promise<FetchReadOutcome>, readBytes: number): Promise<FetchReadOutcome> {
-    this.#share.set(this.#out.bytes.length + readBytes)
+  #setLargeBatch(large: LargeBatch | null): void {
+    freePrepared(this.#largeBatch?.inflated)
+    this.#largeBatch = large
+  }
+
+  async #awaitRead(reading: Promise<FetchReadOutcome>): Promise<FetchReadOutcome> {
     const taken = await reading
     this.#isOverdue = this.#session.host.monotonicMs() >= this.#deadlineMs
-    this.#share.set(this.#out.bytes.length)
     return taken
   }
 
@@ -213,7 +238,11 @@ export class FetchResponseBuilder {
   ): undefined {
     const { topic, reader } = position
     const inflated = this.#largeBatch?.position === position ? this.#largeBatch.inflated : null
-    const leftBytes = bytesMax - filledBytes
+    const preparedBytes = preparedMemoryBytes(inflated?.batch)
+    if (inflated === null && !this.#reserve(position, recordMemoryBytes(bytes))) return
+    // The buffer may double when it grows.
+    const roomBytes = Math.floor((this.#memory.roomBytes - preparedBytes) / 2) - this.#out.length
+    const leftBytes = Math.min(bytesMax - filledBytes, roomBytes)
     const options = {
       form: WRITER_FORMATS[this.#fetchCall.form],
       topic: this.#fetchCall.isMultiTopic || this.#fetchCall.form === 'cloudevents' ? topic.name : null,
@@ -237,8 +266,14 @@ export class FetchResponseBuilder {
       written = this.#writer.write(this.#out, bytes, { ...options, bytesMax: leftBytes })
       isStepFull = false
     }
-    if (written.largeBatch !== null) this.#largeBatch = { position, batch: written.largeBatch, inflated: null }
-    else if (!isStepFull) this.#largeBatch = null
+    const end = this.#out.length
+    // Escapes can make a record larger than any estimate. The step is then undone.
+    this.#out.length = lengthBefore
+    const keptBytes = preparedMemoryBytes(written.largeBatch ?? (isStepFull ? inflated?.batch : null))
+    if (!this.#reserve(position, end - lengthBefore + keptBytes)) return
+    this.#out.length = end
+    if (written.largeBatch !== null) this.#setLargeBatch({ position, batch: written.largeBatch, inflated: null })
+    else if (!isStepFull) this.#setLargeBatch(null)
     const isPaused =
       isStepFull ||
       written.largeBatch !== null ||

@@ -36,6 +36,7 @@ import {
 import { SEARCH_QUERY } from './fetch-parameters.ts'
 import { FetchResponseBuilder } from './fetch-response-builder.ts'
 import { LineResponseStream } from './line-stream.ts'
+import { waitForStreamMemory } from './stream-memory.ts'
 
 const SEARCH_PARAMETERS = Object.keys(SEARCH_QUERY)
 /** Maximum number of bytes that one search request scans. */
@@ -126,7 +127,7 @@ function startSearch(
   session: FetchSession,
   call: HttpRequestContext,
 ): Response {
-  const share = path.responseMemory.reserve(call)
+  const share = path.responseMemory.reserve(call, session.positions[0]?.topic.name ?? '')
   disableIdleTimeout(call)
   const lines = new LineResponseStream(path.responseMemory, () => restoreIdleTimeout(call))
   lines.onDisconnect = () => session.cancelWait()
@@ -142,7 +143,7 @@ function startSearch(
     })
     .finally(() => {
       release()
-      share.end()
+      share.release()
       session.close()
       path.searches.release(1)
     })
@@ -183,11 +184,15 @@ class RecordSearch {
     lines.writeHeartbeat()
     while (!lines.isClosed && !session.isComplete && !this.#isLimitReached) {
       const beganMs = broker.monotonicMs()
-      const scannedBytes = await this.#step()
+      const gathered = await this.#step()
+      const { scannedBytes } = gathered
       const workedMs = broker.monotonicMs() - beganMs
       const drained = lines.waitForCapacity()
-      this.#share.set(lines.queuedBytes)
-      if (drained !== null) await this.#waitForDrain(drained)
+      if (drained !== null) await this.#waitWithoutSlot(drained)
+      if (gathered.lacksMemory) {
+        await this.#waitWithoutSlot(waitForStreamMemory(this.#path, gathered, lines))
+        continue
+      }
       const refusal = session.problemOfAll
       if (refusal !== null) return this.#end({ problem: refusalToProblem(refusal).body() })
       if (scannedBytes === 0 && session.ready() === null && !session.isComplete) {
@@ -204,14 +209,11 @@ class RecordSearch {
     this.#end({ done: { ...this.#progress(), isComplete: session.isComplete } })
   }
 
-  /**
-   * Waits for the client to read the buffered output. Releases the search slot in the meantime, so that a slow client
-   * does not block other searches.
-   */
-  async #waitForDrain(drained: Promise<void>): Promise<void> {
+  /** Waits for the client or for memory. Releases the search slot meanwhile, so that other searches are not blocked. */
+  async #waitWithoutSlot(waiting: Promise<void>): Promise<void> {
     const { searches } = this.#path
     searches.release(1)
-    await drained
+    await waiting
     await searches.wait(1).taken
   }
 
@@ -219,26 +221,22 @@ class RecordSearch {
     return this.#matches >= this.#fetchCall.recordsMax || this.#scannedBytes >= SCAN_BYTES_MAX
   }
 
-  async #step(): Promise<number> {
-    const { buffers, records } = this.#path
-    const out = buffers.take()
-    try {
-      const gathering = new FetchResponseBuilder(
-        this.#session,
-        this.#fetchCall,
-        records,
-        out,
-        this.#share,
-        this.#lastProgressMs + PROGRESS_INTERVAL_MS,
-      )
-      await gathering.fill({ recordsMax: this.#fetchCall.recordsMax - this.#matches, bytesMax: CHUNK_BYTES_MAX })
-      this.#lines.write(out.view().slice())
-      this.#matches += gathering.recordCount
-      this.#scannedBytes += gathering.scannedBytes
-      return gathering.scannedBytes
-    } finally {
-      buffers.release(out)
-    }
+  async #step(): Promise<FetchResponseBuilder> {
+    const share = this.#share
+    const deadlineMs = this.#lastProgressMs + PROGRESS_INTERVAL_MS
+    const gathering = new FetchResponseBuilder(
+      this.#session,
+      this.#fetchCall,
+      this.#path.records,
+      share.buffer(),
+      share.memory,
+      deadlineMs,
+    )
+    await gathering.fill({ recordsMax: this.#fetchCall.recordsMax - this.#matches, bytesMax: CHUNK_BYTES_MAX })
+    share.writeTo(this.#lines)
+    this.#matches += gathering.recordCount
+    this.#scannedBytes += gathering.scannedBytes
+    return gathering
   }
 
   #progress(): object {

@@ -11,6 +11,7 @@ import {
   lastOffsetOf,
   RecordAttribute,
   RecordReader,
+  recordsBytesOf,
   type RecordFieldSpans,
 } from '../../../../../core/storage/record/index.ts'
 import {
@@ -18,6 +19,7 @@ import {
   CONTENT_TYPE_HEADER,
   decodeRecordHeaders,
   encodeKeyHeader,
+  freeBuffer,
   Problem,
   refusalToProblem,
 } from '../../../../wire/index.ts'
@@ -56,7 +58,7 @@ export async function fetchRecordValue(
   })
   if (!(session instanceof FetchSession)) return problemResponse(refusalToProblem(session))
   try {
-    return await readValueFromSession(path, address, call, session)
+    return await path.reads.respond(call, topic, (share) => readValueFromSession(path, address, share, session))
   } finally {
     session.close()
   }
@@ -65,12 +67,14 @@ export async function fetchRecordValue(
 async function readValueFromSession(
   path: DataPathDeps,
   { topic, partition, offset }: RouteParams,
-  call: HttpRequestContext,
+  share: ResponseMemoryReservation,
   session: FetchSession,
-): Promise<Response> {
+): Promise<Response | number> {
   const position = session.positions[0]
   const deadlineMs = path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS
   while (session.ready() === null && session.isPending && (await session.waitForInFlight(deadlineMs)));
+  const likelyBytes = position.reader.bytesBetween(offset, offset + 1)
+  if (!share.memory.tryGrow(likelyBytes)) return likelyBytes
   // A read returns at least the complete batch that contains the offset, even if only one byte is requested.
   const slice = await session.next(1)
   if (slice === null || slice.bytes.length === 0) {
@@ -81,15 +85,14 @@ async function readValueFromSession(
     const refusal = position.problem ?? { kind: 'beyond-end', topic, partition: partition!, offset, highWatermark }
     return problemResponse(refusalToProblem(refusal))
   }
-  const share = path.responseMemory.reserve(call)
-  if (share.isFull || !share.admits(slice.bytes.length)) return problemResponse(share.refusal())
   const response = await findValueResponse(slice.bytes, offset, path.broker.codec, share)
+  freeBuffer(slice.bytes)
   return response ?? problemResponse(recordNotFoundProblem(topic, partition!, offset))
 }
 
 /**
  * Builds the response for the record at `offset`, and adds its metadata to `headers`. Returns null if `batches` has no
- * readable record at that offset.
+ * readable record at that offset, and the required memory if the reservation cannot grow to it.
  */
 export async function findValueResponse(
   batches: Uint8Array,
@@ -97,18 +100,26 @@ export async function findValueResponse(
   codec: Codec,
   share: ResponseMemoryReservation,
   headers: Record<string, string> = {},
-): Promise<Response | null> {
+): Promise<Response | number | null> {
   let at = 0
   while (at < batches.length && lastOffsetOf(batches, at) < offset) at += batchBytesOf(batches, at)
   const reader = new RecordReader()
   if (at >= batches.length) return null
-  const records = needsAsyncInflate(batches, at) ? await inflateRecordsAsync(batches, at, codec) : null
+  const overLimit = share.refusalFor(batches.length)
+  if (overLimit !== null) return problemResponse(overLimit)
+  const isInflatedAsync = needsAsyncInflate(batches, at)
+  const heldBytes = isInflatedAsync ? batches.length + recordsBytesOf(batches, at) : 0
+  if (!share.memory.tryGrow(heldBytes)) return heldBytes
+  const records = isInflatedAsync ? await inflateRecordsAsync(batches, at, codec) : null
   const isReadable = records === null || records instanceof Uint8Array
   if (!isReadable || !reader.open(batches, at, codec, records)) return null
   reader.skipTo(offset)
   for (let record = reader.next(); record !== null; record = reader.next()) {
-    if (record.offset === offset) return recordValueResponse(record, appendedAtOf(batches, at), share, headers)
     if (record.offset > offset) return null
+    if (record.offset < offset) continue
+    const valueBytes = record.valueEnd - record.valueStart
+    if (!share.memory.tryGrow(valueBytes)) return Math.max(heldBytes, valueBytes)
+    return recordValueResponse(record, appendedAtOf(batches, at), share, headers)
   }
   return null
 }

@@ -1,41 +1,41 @@
 // A streaming response that is written line by line. Writes never block, so a fast writer must await `waitForCapacity`.
-// If the reader disconnects, `isClosed` becomes true and `onDisconnect` is called once. `onEnd` is called once,
-// whichever side ends the response.
+// If the reader disconnects or is too slow, `isClosed` becomes true and `onDisconnect` is called once. `onEnd` is called
+// once, whichever side ends the response.
 
+import type { MemoryReservation } from '../../../../../core/foundation/base/index.ts'
 import type { ResponseMemoryBudget } from '../../../../http/index.ts'
-
-const BUFFER_BYTES = 256 * 1024
+import type { OutputStream } from '../../../../operations/index.ts'
 
 export class LineResponseStream {
-  readonly readable: ReadableStream<Uint8Array>
   isClosed = false
   onDisconnect: (() => void) | null = null
-  #controller!: ReadableStreamDefaultController<Uint8Array>
+  readonly #output: OutputStream
   #resolveCapacity: (() => void) | null = null
   #writtenBytes = 0
-  readonly #responses: ResponseMemoryBudget
   readonly #onEnd: () => void
 
   constructor(responses: ResponseMemoryBudget, onEnd: () => void) {
-    this.#responses = responses
     this.#onEnd = onEnd
-    responses.streamOpened()
-    this.readable = new ReadableStream<Uint8Array>(
-      {
-        start: (controller) => {
-          this.#controller = controller
-        },
-        pull: () => this.#notifyCapacity(),
-        cancel: () => this.handleDisconnect(),
-      },
-      new ByteLengthQueuingStrategy({ highWaterMark: BUFFER_BYTES }),
-    )
+    this.#output = responses.openStream({
+      onDrained: () => this.#notifyCapacity(),
+      onEnd: () => this.handleDisconnect(),
+    })
   }
 
-  /** Enqueues `bytes`. The stream takes ownership of them. */
+  get readable(): ReadableStream<Uint8Array> {
+    return this.#output.readable
+  }
+
+  /** Writes a short line. The stream takes ownership of `bytes`. */
   write(bytes: Uint8Array): void {
     this.#writtenBytes += bytes.length
-    if (!this.isClosed && bytes.length > 0) this.#controller.enqueue(bytes)
+    if (!this.isClosed) this.#output.write(bytes)
+  }
+
+  /** See `OutputStream.writeReserved`. */
+  writeReserved(bytes: Uint8Array, keep: () => Uint8Array, memory: MemoryReservation): void {
+    this.#writtenBytes += bytes.length
+    if (!this.isClosed) this.#output.writeReserved(bytes, keep, memory)
   }
 
   /** Returns the number of bytes written since the previous call. */
@@ -53,13 +53,8 @@ export class LineResponseStream {
     this.write(Uint8Array.of(0x0a))
   }
 
-  /** The number of bytes that have been written to the stream but not yet consumed by the connection. */
-  get queuedBytes(): number {
-    return this.isClosed ? 0 : BUFFER_BYTES - (this.#controller.desiredSize ?? BUFFER_BYTES)
-  }
-
   waitForCapacity(): Promise<void> | null {
-    if (this.isClosed || (this.#controller.desiredSize ?? 0) > 0) return null
+    if (this.isClosed || !this.#output.isStalled) return null
     return new Promise((resolve) => {
       this.#resolveCapacity = resolve
     })
@@ -68,30 +63,27 @@ export class LineResponseStream {
   close(): void {
     if (this.isClosed) return
     this.#end()
-    this.#controller.close()
-    this.#notifyCapacity()
+    this.#output.close()
   }
 
   /** Aborts the stream, so that the reader can distinguish the failure from a normal end. */
   fail(error: unknown): void {
     if (this.isClosed) return
     this.#end()
-    this.#controller.error(error)
-    this.#notifyCapacity()
+    this.#output.fail(error)
   }
 
   /** Handles a disconnect by the reader. Later writes are discarded. */
   handleDisconnect(): void {
     if (this.isClosed) return
     this.#end()
-    this.#notifyCapacity()
     this.onDisconnect?.()
   }
 
   #end(): void {
     this.isClosed = true
-    this.#responses.streamClosed()
     this.#onEnd()
+    this.#notifyCapacity()
   }
 
   #notifyCapacity(): void {

@@ -13,10 +13,10 @@ import type { ParsedFetchRequest } from './fetch-call.ts'
 export class LongPoll {
   /** True once the wait has timed out, the client has disconnected or the broker is shutting down. */
   hasEnded: boolean
+  readonly deadlineMs: number
   readonly #path: Pick<DataPathDeps, 'broker'>
   readonly #session: FetchSession
   readonly #bytesMin: number
-  readonly #deadlineMs: number
   readonly #call: HttpRequestContext
   readonly #hasStatusChange: () => boolean
   #release: (() => void) | null = null
@@ -36,7 +36,7 @@ export class LongPoll {
     this.#session = session
     this.#bytesMin = fetchCall.bytesMin
     this.hasEnded = fetchCall.waitMs === 0
-    this.#deadlineMs = this.hasEnded ? 0 : path.broker.monotonicMs() + fetchCall.waitMs
+    this.deadlineMs = this.hasEnded ? 0 : path.broker.monotonicMs() + fetchCall.waitMs
     this.#call = call
     this.#hasStatusChange = hasStatusChange
   }
@@ -48,8 +48,8 @@ export class LongPoll {
       if (this.#hasStatusChange()) return
       this.#release ??= this.#hold()
       if (this.hasEnded) return
-      const wake = await session.wait(this.#deadlineMs)
-      this.hasEnded ||= wake !== 'advanced' || this.#path.broker.monotonicMs() >= this.#deadlineMs
+      const wake = await session.wait(this.deadlineMs)
+      this.hasEnded ||= wake !== 'advanced' || this.#path.broker.monotonicMs() >= this.deadlineMs
     }
   }
 

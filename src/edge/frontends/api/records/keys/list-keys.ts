@@ -9,6 +9,7 @@ import {
   type DataPathDeps,
   type HttpRequestContext,
   problemResponse,
+  type ResponseMemoryReservation,
   QueryParams,
   type RouteParams,
 } from '../../../../http/index.ts'
@@ -44,11 +45,20 @@ export const RecordKeyListSchema = z
   })
   .openapi('RecordKeyList')
 
-export async function listRecordKeys(
-  { broker, responseMemory }: DataPathDeps,
+export function listRecordKeys(
+  path: DataPathDeps,
   { topic }: RouteParams,
   call: HttpRequestContext,
 ): Promise<Response> {
+  return path.reads.respond(call, topic, (share) => readKeyPage(path, topic, call, share))
+}
+
+async function readKeyPage(
+  { broker }: DataPathDeps,
+  topic: string,
+  call: HttpRequestContext,
+  share: ResponseMemoryReservation,
+): Promise<Response | number> {
   const query = QueryParams.parse(call.queryText, PARAMETERS)
   if (query instanceof Problem) return problemResponse(query)
   const limit = KEY_LIST_QUERY.limit.parse(query, 'limit')
@@ -85,9 +95,9 @@ export async function listRecordKeys(
   }
   const next = partitions.length === 0 ? null : `${partitions[0]}.${from}.${id}`
   const body = encoder.encode(JSON.stringify({ keys, cursor: next, ...(misplacedRecords > 0 && { misplacedRecords }) }))
-  const share = responseMemory.reserve(call)
-  if (share.isFull || !share.admits(body.length)) return problemResponse(share.refusal())
-  return share.send(body, 'application/json', {})
+  const overLimit = share.refusalFor(body.length)
+  if (overLimit !== null) return problemResponse(overLimit)
+  return share.memory.tryGrow(body.length) ? share.send(body, 'application/json', {}) : body.length
 }
 
 function* listedKeys(batches: Uint8Array, partition: number, codec: Codec): Iterable<z.infer<typeof ListedKeySchema>> {

@@ -9,6 +9,7 @@ import {
   disableIdleTimeout,
   type HttpRequestContext,
   problemResponse,
+  type ResponseMemoryReservation,
   restoreIdleTimeout,
   type RouteParams,
 } from '../../../../http/index.ts'
@@ -28,7 +29,28 @@ export async function readRecordKey(
   const ms = KEY_READ_QUERY.wait.parse(parsed.query, 'wait') ?? 0
   if (ms instanceof Problem) return problemResponse(ms)
   const { topic } = address
-  const { key, condition } = parsed
+  let waitMs = ms
+  return path.reads.respond(
+    call,
+    topic,
+    (share) => {
+      const reading = readKeyValue(path, call, topic, parsed, waitMs, share)
+      // A repeated read holds memory, so it must not wait for another change.
+      waitMs = 0
+      return reading
+    },
+    ms > 0,
+  )
+}
+
+async function readKeyValue(
+  path: DataPathDeps,
+  call: HttpRequestContext,
+  topic: string,
+  { key, condition }: Exclude<ReturnType<typeof parseKeyRequest>, Problem>,
+  ms: number,
+  share: ResponseMemoryReservation,
+): Promise<Response | number> {
   const { ifMatch, ifNoneMatch } = condition
   const result = await (ms === 0
     ? path.broker.keys.read({ topic, key })
@@ -44,8 +66,6 @@ export async function readRecordKey(
   const headers = { etag: `"${etag}"`, 'naru-partition': String(partition), 'naru-offset': String(offset) }
   if (!isConditionMet(condition, etag))
     return new Response(null, { status: 304, headers: { ...headers, ...COMMON_RESPONSE_HEADERS } })
-  const share = path.responseMemory.reserve(call)
-  if (share.isFull || !share.admits(batch.length)) return problemResponse(share.refusal())
   const response = await findValueResponse(batch, offset, path.broker.codec, share, headers)
   return response ?? problemResponse(refusalToProblem({ kind: 'loading' }))
 }

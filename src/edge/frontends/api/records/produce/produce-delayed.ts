@@ -8,7 +8,7 @@ import { formatReportFields, IDEMPOTENCY_REPLAYED_HEADERS, type ProduceBodyForma
 import type { ParsedProduceRequest } from './produce-call.ts'
 
 export async function produceDelayed(
-  { broker, buffers }: DataPathDeps,
+  { broker, responseMemory: { buffers } }: DataPathDeps,
   { request, delay, report }: ParsedProduceRequest,
   intake: Intake,
   body: Uint8Array,
