@@ -4,6 +4,9 @@
 // - Bun treats a process that allocates little as idle, and may then not collect for up to 30 seconds.
 // - The runtime lets the heap triple before it collects. A burst of work, such as loading coordinators after a
 //   failover, can use all of that room within a second.
+//
+// A requested collection also leaves the large buffers that have survived an earlier one. If resident memory nears the
+// limit, a full collection therefore runs at once, although it stops the event loop.
 
 /** The longest time without a collection. */
 const INTERVAL_MS = 2_000
@@ -13,14 +16,30 @@ const BUSY_CPU_SHARE = 0.5
 const BURST_COLLECTIONS_MAX = 20
 const SUSTAINED_COLLECTIONS_PER_MS = 1 / 1_000
 
+const MIB = 1024 * 1024
+/** A broker with more memory should still fit in this much, unless its state needs more. */
+const USUAL_MEMORY_BYTES = 1024 * MIB
+/** A full collection runs above this share of the usual memory while the heap is small, so that its pause is short. */
+const SMALL_HEAP_SHARE = 0.5
+const SMALL_HEAP_BYTES = 192 * MIB
+/** It runs above this share of the memory limit however long it takes. */
+const ANY_HEAP_SHARE = 0.75
+/** Resident memory must have grown by this share of the usual memory since its lowest value after the last one. */
+const GROWTH_SHARE = 0.1
+
 export interface CollectedRuntime {
   collect(): void
+  collectFully(): void
+  /** The resident memory, and the size of the heap without its buffers. */
+  memory(): { readonly rss: number; readonly heapTotal: number }
   /** The CPU time that the process has used so far. */
   cpuMs(): number
 }
 
 const BUN_RUNTIME: CollectedRuntime = {
   collect: () => Bun.gc(false),
+  collectFully: () => Bun.gc(true),
+  memory: () => process.memoryUsage(),
   cpuMs() {
     const { user, system } = process.cpuUsage()
     return (user + system) / 1_000
@@ -28,13 +47,22 @@ const BUN_RUNTIME: CollectedRuntime = {
 }
 
 /** Returns a function that requests a collection if one is due. Call it about ten times per second. */
-export function createCollectionCheck(runtime = BUN_RUNTIME): (nowMs: number) => void {
+export function createCollectionCheck(memoryBytes: number, runtime = BUN_RUNTIME): (nowMs: number) => void {
   /** Any collection clears this reference. */
   let witness = new WeakRef({})
   let previous = { atMs: 0, cpuMs: 0 }
   let collectedAtMs = 0
   let allowance = 0
+  const usualBytes = Math.min(memoryBytes, USUAL_MEMORY_BYTES)
+  let lowestRss = 0
   return (nowMs) => {
+    const { rss, heapTotal } = runtime.memory()
+    const rssMax = heapTotal <= SMALL_HEAP_BYTES ? SMALL_HEAP_SHARE * usualBytes : ANY_HEAP_SHARE * memoryBytes
+    lowestRss = Math.min(lowestRss, rss)
+    if (rss > Math.max(rssMax, lowestRss + GROWTH_SHARE * usualBytes)) {
+      runtime.collectFully()
+      lowestRss = rss
+    }
     const cpuMs = runtime.cpuMs()
     const elapsedMs = nowMs - previous.atMs
     const isBusy = cpuMs - previous.cpuMs > BUSY_CPU_SHARE * elapsedMs

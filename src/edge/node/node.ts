@@ -303,7 +303,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     () => audit?.reopen(),
   )
   if (certificates !== null) metrics.gauge('naru_tls_not_after_seconds', () => certificates.notAfterMs / 1_000)
-  const unwatch = loop.start(createCollectionCheck())
+  const unwatch = loop.start(createCollectionCheck(availableMemoryBytes()))
   const signal = signals.next()
   warnIfProtectionIsUnavailable(config, broker.image.featureLevel, events)
   const failure =

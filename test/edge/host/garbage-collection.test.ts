@@ -7,7 +7,11 @@ const TICK_MS = 100
 
 function createRig() {
   let [nowMs, cpuMs, requests] = [0, 0, 0]
-  const check = createCollectionCheck({ collect: () => requests++, cpuMs: () => cpuMs })
+  const check = createCollectionCheck(Infinity, {
+    collect: () => requests++,
+    cpuMs: () => cpuMs,
+    memory: () => ({ rss: 0, heapTotal: 0 }),
+  })
   /**
    * Runs the checks of a period, and returns the number of requested collections. A weak reference holds its target
    * until the current task ends, so the checks see no collection by the runtime.
@@ -47,4 +51,22 @@ test('no collection is requested while the runtime collects by itself', async ()
     requests += run(TICK_MS, 1)
   }
   expect(requests).toBeLessThan(5)
+})
+
+test.each([
+  ['a small heap in 1 GiB', 1024, 100, [520, 630]],
+  ['a small heap without a limit', Infinity, 100, [520, 630]],
+  ['a large heap in 1 GiB', 1024, 400, []],
+  ['a large heap in 800 MiB', 800, 400, [630]],
+])('growing resident memory causes full collections for %s', (_, limitMib, heapMib, expected) => {
+  const collectedAt = []
+  let rssMib = 0
+  const check = createCollectionCheck(limitMib * 2 ** 20, {
+    collect() {},
+    collectFully: () => collectedAt.push(rssMib),
+    cpuMs: () => 0,
+    memory: () => ({ rss: rssMib * 2 ** 20, heapTotal: heapMib * 2 ** 20 }),
+  })
+  for (rssMib of [300, 500, 520, 560, 630, 630]) check(0)
+  expect(collectedAt).toEqual(expected)
 })
