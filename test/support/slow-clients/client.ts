@@ -1,0 +1,73 @@
+// A client that moves the bytes of one row at a limited rate, or stops in the middle of them.
+
+import { connect, type Socket } from 'node:net'
+import type { Row, Seat } from './rows.ts'
+
+/** A stalled writer keeps back this much of its request. */
+const WITHHELD_BYTES = 100
+
+export class SlowClient {
+  receivedBytes = 0
+  /** The HTTP status of the response, or 0. */
+  status = 0
+  isClosed = false
+  readonly #socket: Socket
+  readonly #row: Row
+  readonly #seat: Seat
+  readonly #bytesPerS: number
+  #unsent: Buffer[] = []
+  /** The bytes that the client may move now. */
+  #allowedBytes = 0
+
+  /** With a rate of 0, a reader reads nothing but a handshake, and a writer sends all but the end of its request. */
+  constructor(port: number, row: Row, seat: Seat, bytesPerS: number) {
+    this.#row = row
+    this.#seat = seat
+    this.#bytesPerS = bytesPerS
+    this.#socket = connect(port, '127.0.0.1')
+    this.#socket.on('error', () => {}).on('close', () => (this.isClosed = true))
+    this.#socket.on('data', (bytes: Buffer) => this.#onData(bytes))
+    if (row.afterHandshake !== undefined) this.#socket.write(Buffer.concat(row.request(seat)))
+    else this.#begin(row.request(seat))
+  }
+
+  #begin(request: Buffer[]): void {
+    if (this.#row.direction === 'out') {
+      this.#socket.write(Buffer.concat(request))
+      this.#socket.pause()
+    } else if (this.#bytesPerS > 0) this.#unsent = request
+    else {
+      const largest = request.reduce((a, b) => (b.length > a.length ? b : a))
+      for (const part of request.slice(0, request.indexOf(largest))) this.#socket.write(part)
+      this.#socket.write(largest.subarray(0, -WITHHELD_BYTES))
+    }
+  }
+
+  #onData(bytes: Buffer): void {
+    const isFirst = this.receivedBytes === 0
+    this.receivedBytes += bytes.length
+    if (isFirst && this.#row.port === 'http') this.status = Number(bytes.toString('latin1', 9, 12))
+    if (isFirst && this.#row.afterHandshake !== undefined) return this.#begin(this.#row.afterHandshake(this.#seat))
+    if (this.#row.direction === 'in') return
+    this.#allowedBytes -= bytes.length
+    if (this.#allowedBytes <= 0) this.#socket.pause()
+  }
+
+  /** Moves the bytes that the rate allows for the elapsed time. Unused time is saved for one second at most. */
+  advance(elapsedMs: number): void {
+    this.#allowedBytes = Math.min(this.#bytesPerS, this.#allowedBytes + (this.#bytesPerS * elapsedMs) / 1_000)
+    if (this.#allowedBytes <= 0) return
+    this.#socket.resume()
+    while (this.#unsent.length > 0 && this.#allowedBytes >= 1) {
+      const piece = this.#unsent[0].subarray(0, Math.floor(this.#allowedBytes))
+      this.#socket.write(piece)
+      this.#allowedBytes -= piece.length
+      this.#unsent[0] = this.#unsent[0].subarray(piece.length)
+      if (this.#unsent[0].length === 0) this.#unsent.shift()
+    }
+  }
+
+  close(): void {
+    this.#socket.destroy()
+  }
+}
