@@ -94,7 +94,8 @@ export class PeerReachability implements PeerListener {
     const state = this.#stateOf(nodeId)
     state.isUp = true
     if (isFirst || !this.#deps.mayProbe()) state.unreachableSinceMs = null
-    else this.#probe(nodeId)
+    // A starting broker drops probes until it listens. Its own probe shows that it now does.
+    if (this.#deps.mayProbe()) this.#probe(nodeId)
   }
 
   onDown({ nodeId }: Peer): void {
@@ -107,9 +108,12 @@ export class PeerReachability implements PeerListener {
   }
 
   onMessage({ nodeId }: Peer, bytes: Uint8Array): void {
-    if (bytes[0] === PROBE) this.#send(nodeId, ECHO)
-    if (bytes[0] !== ECHO) return
     const state = this.#stateOf(nodeId)
+    if (bytes[0] === PROBE) {
+      this.#send(nodeId, ECHO)
+      if (state.unreachableSinceMs !== null) this.#send(nodeId, PROBE)
+    }
+    if (bytes[0] !== ECHO) return
     state.probeAtMs = 0
     state.unreachableSinceMs = null
     state.breaks = 0
