@@ -280,7 +280,8 @@ export class ScheduleService implements CoordinatorServiceLifecycle {
     const hasReplaced = replies.some((reply) => reply.kind === 'scheduled' && reply.hasReplaced)
     const areWaiting = !hasReplaced && positions.every((position) => coordinator.machine.isWaiting(position))
     const isUndone =
-      areWaiting && (await coordinator.submit({ kind: 'drop', topicId, places: positions })).kind === 'done'
+      replies.every(({ kind }) => kind !== 'scheduled') ||
+      (areWaiting && (await coordinator.submit({ kind: 'drop', topicId, places: positions })).kind === 'done')
     return isOpen || !isUndone ? { kind: 'unknown-outcome' } : (refused as ScheduleServiceRefusal)
   }
 
