@@ -64,6 +64,7 @@ export interface CommandForwarderDeps {
 const CONTROLLER_WAIT_MS = 5_000
 const RESPONSE_TIMEOUT_MS = 10_000
 const RETRY_INTERVAL_MS = 50
+const OLD_CONTROLLER_TIMEOUT_MS = 250
 /** Maximum time to wait for the local image to include a decided command. */
 const LOCAL_APPLY_TIMEOUT_MS = 2_000
 
@@ -140,6 +141,7 @@ const AWAITED_CHANGES: Partial<Record<ControllerCommand['kind'], FollowedChanges
 
 interface PendingRequest {
   readonly to: number
+  readonly kind: ControllerCommand['kind']
   settle(response: ControllerResponse): void
 }
 
@@ -155,7 +157,7 @@ export class CommandForwarder implements PeerListener {
     this.#deps = deps
     this.#pending = new PendingRequests(deps.random.u32())
     deps.peers.listen('forward', this)
-    deps.metadata.onController((nodeId) => this.#abandonRequests((to) => to !== nodeId))
+    deps.metadata.onController((nodeId) => this.#onControllerChanged(nodeId))
   }
 
   submit(command: TopicCommand): Promise<TopicReply | MetadataRefusal>
@@ -213,11 +215,20 @@ export class CommandForwarder implements PeerListener {
     this.#deps.failures.checkBroker(nodeId)
   }
 
+  /** A controller that has resigned still responds. Only heartbeats do not wait for that, because a lease depends on them. */
+  #onControllerChanged(nodeId: number): void {
+    const { timers, metadata } = this.#deps
+    this.#abandonRequests((to, { kind }) => to !== nodeId && kind === 'broker-heartbeat')
+    if (this.#pending.size === 0) return
+    const expire = (): void => this.#abandonRequests((to) => to !== metadata.controller)
+    timers.at(timers.nowMs() + OLD_CONTROLLER_TIMEOUT_MS, { expire })
+  }
+
   /**
    * Fails pending requests with `unknown-outcome` if `isLost` is true for their target broker. The controller may have
    * executed them, but its response can no longer arrive.
    */
-  #abandonRequests(isLost: (nodeId: number) => boolean): void {
+  #abandonRequests(isLost: (nodeId: number, request: PendingRequest) => boolean): void {
     for (const request of this.#pending.removeLost(isLost)) request.settle({ kind: 'unknown-outcome' })
   }
 
@@ -260,7 +271,9 @@ export class CommandForwarder implements PeerListener {
 
   async #sendToController(to: number, command: ControllerCommand): Promise<ControllerResponse> {
     const id = this.#pending.allocateId()
-    const responded = new Promise<ControllerResponse>((resolve) => this.#pending.add(id, { to, settle: resolve }))
+    const responded = new Promise<ControllerResponse>((resolve) =>
+      this.#pending.add(id, { to, kind: command.kind, settle: resolve }),
+    )
     const isSent = this.#deps.peers.send(to, 'control', 'forward', [forwardMessageCodec.encode({ id, command })])
     const response = isSent ? await this.#withTimeout(RESPONSE_TIMEOUT_MS, responded) : NOT_CONTROLLER
     this.#pending.remove(id)

@@ -39,10 +39,10 @@ export class PendingRequests<Request extends { readonly to: number }> {
   }
 
   /** Removes the requests to every broker for which `isLost` returns true, and returns them, oldest first. */
-  removeLost(isLost: (nodeId: number) => boolean): Request[] {
+  removeLost(isLost: (nodeId: number, request: Request) => boolean): Request[] {
     const lost: Request[] = []
     for (const [id, request] of this.#requests) {
-      if (!isLost(request.to)) continue
+      if (!isLost(request.to, request)) continue
       this.#requests.delete(id)
       lost.push(request)
     }
