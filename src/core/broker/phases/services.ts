@@ -373,7 +373,9 @@ function createQueueServices(
     transactions,
     groups,
     callRemoteCoordinator: commands.register(QUEUE_PROTOCOL, (command) =>
-      (command.by === 'groups' ? groups : queues).localMinRequiredOffsets(command),
+      command.kind === 'settle-jobs'
+        ? queues.settleForwarded(command)
+        : (command.by === 'groups' ? groups : queues).localMinRequiredOffsets(command),
     ),
     clock,
     codec,

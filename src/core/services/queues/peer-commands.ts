@@ -1,4 +1,4 @@
-// Defines the command that `AcknowledgedRecordTrimmer` sends to query a group or queue coordinator on another broker.
+// Defines the commands that `AcknowledgedRecordTrimmer` and `SettlementForwarder` send to a coordinator on another broker.
 
 import { schema } from '../../foundation/base/index.ts'
 import type {
@@ -8,20 +8,44 @@ import type {
   MinRequiredOffsetsRequest,
 } from '../coordinator/index.ts'
 import type { CoordinatorRefusal } from '../../data/contracts/index.ts'
+import type { DeliveryReceipt, QueueId, QueueSettlement } from './machine/commands.ts'
 import { QUEUE_REPLY_SCHEMAS } from './peer-replies.ts'
 
-const { isCount, isTopicIdField, oneOf } = schema
+const { isBoolean, isCount, isPartitionNumber, isString, isTopicIdField } = schema
+const { listOf, nullable, oneOf, strictObject, unionByKind } = schema
 
-type QueuePeerCommand = { readonly kind: 'needed-offsets' } & MinRequiredOffsetsRequest
+export type ForwardedSettlement = Extract<QueueSettlement, { readonly kind: 'ack' | 'nack' | 'release' }>
+
+/** It is not sent below feature level 12. */
+export interface SettleJobsCommand extends QueueId {
+  readonly kind: 'settle-jobs'
+  readonly receipts: readonly DeliveryReceipt[]
+  readonly settlement: ForwardedSettlement
+}
+
+type QueuePeerCommand = ({ readonly kind: 'needed-offsets' } & MinRequiredOffsetsRequest) | SettleJobsCommand
 
 export type QueueCommandSender = RemoteCoordinatorCall<
   QueuePeerCommand,
-  { 'needed-offsets': MinRequiredOffsets | CoordinatorRefusal }
+  {
+    'needed-offsets': MinRequiredOffsets | CoordinatorRefusal
+    'settle-jobs': { readonly kind: 'jobs-settled' } | CoordinatorRefusal
+  }
 >
 
 export const QUEUE_PROTOCOL: PeerProtocol<QueuePeerCommand> = {
   commands: {
     'needed-offsets': { by: oneOf('groups', 'queues'), coordinator: isCount, topicId: isTopicIdField },
+    'settle-jobs': {
+      topicId: isTopicIdField,
+      queue: isString,
+      receipts: listOf(strictObject({ partition: isPartitionNumber, offset: isCount, lease: isString })),
+      settlement: unionByKind({
+        ack: {},
+        release: {},
+        nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString) },
+      }),
+    },
   },
   replies: QUEUE_REPLY_SCHEMAS,
 }

@@ -6,7 +6,8 @@ import { isBoundedPeerString } from '../../data/forwarding/index.ts'
 
 const { isBoolean, isCount, isPartitionNumber, listOf, objectWith } = schema
 
-export const QUEUE_REPLY_SCHEMAS: ReplySchemasByKind<MinRequiredOffsets> = {
+export const QUEUE_REPLY_SCHEMAS: ReplySchemasByKind<MinRequiredOffsets | { readonly kind: 'jobs-settled' }> = {
+  'jobs-settled': {},
   needed: {
     offsets: listOf(objectWith({ partition: isPartitionNumber, offset: isCount }), limits.PARTITIONS_PER_TOPIC_MAX),
     queues: listOf(objectWith({ queue: isBoundedPeerString, deletesDone: isBoolean }), limits.QUEUES_MAX),

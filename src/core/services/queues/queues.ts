@@ -88,11 +88,12 @@ import type { ReceiverTracker } from './receiver-tracker.ts'
 import { ResultsMonitor } from './results/results-monitor.ts'
 import { QueuePushService, type QueuePushServiceOptions } from './push/push-service.ts'
 import { createQueueTopicLookup } from './queue-topics.ts'
-import type { QueueCommandSender } from './peer-commands.ts'
+import type { QueueCommandSender, SettleJobsCommand } from './peer-commands.ts'
 import type { FinishedRecordDeleter } from './cleanup/finished-record-deleter.ts'
 import { LateRetryDetector } from './cleanup/late-retry-detector.ts'
 import { type ExposedJob, ExposedJobFinder } from './inspection/exposed-job-finder.ts'
 import { decidePutQueue } from './machine/lifecycle.ts'
+import { SettlementForwarder } from './settlement-forwarder.ts'
 import { decideSetOrder } from './machine/reordering.ts'
 
 /** The broker services that the queue service depends on. */
@@ -138,6 +139,7 @@ type ReplyTo<Kind extends QueueCommandKind> = QueueCoordinatorReply<Kind> | Queu
 
 export class QueueService implements CoordinatorServiceLifecycle {
   readonly push: QueuePushService
+  readonly forwarder: SettlementForwarder
   readonly attempts: QueueAttemptService
   readonly results: ResultsMonitor
   readonly #routes: TopicRouter
@@ -190,7 +192,12 @@ export class QueueService implements CoordinatorServiceLifecycle {
         return (await options.finishedRecords.delete(topicId, partition, offset)) && offset === beforeOffset
       },
     })
-    this.push = new QueuePushService(options, options.pushBytesMax)
+    this.forwarder = new SettlementForwarder({
+      ...options,
+      remoteCoordinator: (name) => this.coordinators.remoteCoordinator(queueKey(name)),
+      settleLocally: (command) => this.settleForwarded(command),
+    })
+    this.push = new QueuePushService({ ...options, forwarder: this.forwarder }, options.pushBytesMax)
     this.attempts = new QueueAttemptService({
       ...options,
       manualPush: this.push.manual,
@@ -202,6 +209,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       ...options,
       results: this.results,
       push: this.push,
+      forwarder: this.forwarder,
       trimmer: this.#trimmer,
       pen: new StateBatchEncoder(codec, clock),
       readAhead: new WeightedSemaphore('records read ahead by queues', options.aheadBytesMax),
@@ -739,6 +747,24 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const cancelled = lost.filter((i) => skipReasonOf(queue, receipts[i]) === 'cancelled')
     const isLate = mayWait && (await this.#lateRetries.hasAny(queue, receipts))
     return { lost, ...(cancelled.length > 0 && { cancelled }), ...(isLate && { isLate }) }
+  }
+
+  /** Applies a settlement of `SettlementForwarder`. It counts as done if its queue no longer exists. */
+  async settleForwarded({
+    topicId,
+    queue,
+    receipts,
+    settlement,
+  }: SettleJobsCommand): Promise<{ readonly kind: 'jobs-settled' } | CoordinatorRefusal> {
+    const name = { topicId, queue }
+    for (let left = receipts; left.length > 0;) {
+      const settling = { timer: generateLeaseId(this.#random), receipts: left, settlement, isInHistory: true } as const
+      const reply = await this.#submit(name, { kind: 'settle', ...name, ...settling })
+      if (reply.kind === 'unknown-queue') break
+      if (reply.kind !== 'settled') return { kind: reply.kind === 'closing' ? 'closing' : 'coordinator-loading' }
+      left = left.slice(reply.count)
+    }
+    return { kind: 'jobs-settled' }
   }
 
   /**

@@ -32,6 +32,7 @@ import { decideAdmission, type KeyProgress, READ_RETRY_INTERVAL_MS } from './adm
 import { lacksKeys, readLackingKeys } from './key-reading.ts'
 import type { SelectionOptions } from '../scheduling/scheduler.ts'
 import { deliveryMemoryBytes, JOB_COPIES } from './delivery-memory.ts'
+import type { SettlementForwarder } from '../settlement-forwarder.ts'
 import { isTopicCompacted } from './absence.ts'
 import { findAtMostOnceConflict } from '../machine/leasing.ts'
 
@@ -41,6 +42,7 @@ export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly events: EventLogger
   readonly random: Random
   readonly results: ResultsMonitor
+  readonly forwarder: SettlementForwarder
 }
 
 export interface QueueOperationsForDispatcher extends RewindingQueueOperations {
@@ -454,7 +456,8 @@ export class QueueDispatcher {
     for (const { partition, lease, attempts } of parts) {
       const receipts = [...attempts.keys()].map((offset) => ({ partition, offset, lease }))
       const settling = { timer: lease, receipts, settlement: { kind: 'release' } } as const
-      await this.#coordinator.submit({ kind: 'settle', ...this.#name, ...settling })
+      const { kind } = await this.#coordinator.submit({ kind: 'settle', ...this.#name, ...settling })
+      if (kind === 'not-coordinator') void this.#context.forwarder.forward(this.#name, receipts, settling.settlement)
     }
   }
 

@@ -16,7 +16,7 @@ import {
 
 export interface QueuePushServiceOptions extends Pick<
   QueuePusherContext,
-  'attempts' | 'clock' | 'codec' | 'events' | 'random' | 'timers'
+  'attempts' | 'clock' | 'codec' | 'events' | 'forwarder' | 'random' | 'timers'
 > {
   readonly pushSender: PushSender
   readonly meter: Meter
@@ -46,10 +46,24 @@ export class QueuePushService {
     string,
     { readonly pusher: QueuePusher; readonly coordinator: QueueOperationsForPusher }
   >()
+  /** Stopped pushers that still have requests or settlements in flight. */
+  readonly #finishing = new Set<QueuePusher>()
   #isDraining = false
 
   constructor(
-    { attempts, pushSender, meter, traffic, routes, clock, codec, events, random, timers }: QueuePushServiceOptions,
+    {
+      attempts,
+      pushSender,
+      meter,
+      traffic,
+      routes,
+      clock,
+      codec,
+      events,
+      forwarder,
+      random,
+      timers,
+    }: QueuePushServiceOptions,
     bytesMax: number,
   ) {
     const counter = (outcome: PushOutcome): Counter => meter.counter('naru_queue_push_requests_total', { outcome })
@@ -61,6 +75,7 @@ export class QueuePushService {
       clock,
       codec,
       events,
+      forwarder,
       random,
       timers,
       brokerUsage,
@@ -136,7 +151,11 @@ export class QueuePushService {
   }
 
   #stop(key: string): void {
-    this.#running.get(key)?.pusher.stop()
+    const pusher = this.#running.get(key)?.pusher
+    if (pusher === undefined) return
+    pusher.stop()
+    this.#finishing.add(pusher)
+    void pusher.finished.then(() => this.#finishing.delete(pusher))
     this.#running.delete(key)
   }
 
@@ -146,7 +165,7 @@ export class QueuePushService {
    */
   async drain(waitMs: number): Promise<void> {
     this.#isDraining = true
-    const pushers = Array.from(this.#running.values(), ({ pusher }) => pusher)
+    const pushers = [...this.#finishing, ...Array.from(this.#running.values(), ({ pusher }) => pusher)]
     for (const pusher of pushers) pusher.stop()
     await this.#context.timers.within(waitMs, Promise.all(pushers.map(({ finished }) => finished)))
   }

@@ -4,7 +4,9 @@
 import type { Random } from '../../../foundation/ports/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
 import { generateLeaseId } from '../lease-name.ts'
-import type { DeliveryReceipt, QueueId, QueueSettlement } from '../machine/commands.ts'
+import type { DeliveryReceipt, QueueId } from '../machine/commands.ts'
+import type { ForwardedSettlement } from '../peer-commands.ts'
+import type { SettlementForwarder } from '../settlement-forwarder.ts'
 import type { QueueOperations } from '../queue-operations.ts'
 
 /**
@@ -22,6 +24,7 @@ const SUBMIT_ATTEMPTS_MAX = 20
 export interface PushSettlerContext {
   readonly timers: Timers
   readonly random: Random
+  readonly forwarder: SettlementForwarder
 }
 
 export class PushSettler {
@@ -63,10 +66,10 @@ export class PushSettler {
 
   /**
    * Acknowledges, fails or releases the records. Retries if the coordinator rejects the command temporarily, for
-   * example because its disk is full.
+   * example because its disk is full. If the coordinator has moved, the settlement follows it.
    */
-  async settle(receipts: readonly DeliveryReceipt[], settlement: QueueSettlement): Promise<void> {
-    const { random, timers } = this.#context
+  async settle(receipts: readonly DeliveryReceipt[], settlement: ForwardedSettlement): Promise<void> {
+    const { random, timers, forwarder } = this.#context
     this.#runningCount++
     for (let left = receipts, failures = 0; left.length > 0;) {
       const timer = generateLeaseId(random)
@@ -78,6 +81,10 @@ export class PushSettler {
         settlement,
         isInHistory: true,
       })
+      if (reply.kind === 'not-coordinator') {
+        await forwarder.forward(this.#name, left, settlement)
+        break
+      }
       if (reply.kind === 'settled') left = left.slice(reply.count)
       else if (++failures === SUBMIT_ATTEMPTS_MAX || this.#coordinator.queue(this.#name) === null) break
       else await timers.sleep(RETRY_INTERVAL_MS)

@@ -1,0 +1,54 @@
+// Carries the broker's own settlements, such as the result of a push, to the current coordinator of their queue, if the
+// coordinator that leased the jobs has ended.
+
+import { type ClusterImage, hasFeature } from '../../cluster/metadata/index.ts'
+import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../data/contracts/index.ts'
+import type { Timers } from '../../foundation/timers/index.ts'
+import type { DeliveryReceipt, QueueId } from './machine/commands.ts'
+import type { ForwardedSettlement, QueueCommandSender, SettleJobsCommand } from './peer-commands.ts'
+
+/** After this time, the leases are left to expire. */
+const FORWARDING_TIMEOUT_MS = 15_000
+const RETRY_INTERVAL_MS = 50
+
+export interface SettlementForwarderContext {
+  readonly timers: Timers
+  readonly routes: { readonly image: ClusterImage }
+  readonly callRemoteCoordinator: QueueCommandSender
+  remoteCoordinator(name: QueueId): NotCoordinatorRefusal | null
+  settleLocally(command: SettleJobsCommand): Promise<{ readonly kind: 'jobs-settled' } | CoordinatorRefusal>
+}
+
+export class SettlementForwarder {
+  readonly #context: SettlementForwarderContext
+  #pendingCount = 0
+
+  constructor(context: SettlementForwarderContext) {
+    this.#context = context
+  }
+
+  get isIdle(): boolean {
+    return this.#pendingCount === 0
+  }
+
+  /** A settlement is safe to repeat, because it has no effect on a job that its receipt's lease no longer holds. */
+  async forward(
+    { topicId, queue }: QueueId,
+    receipts: readonly DeliveryReceipt[],
+    settlement: ForwardedSettlement,
+  ): Promise<void> {
+    const context = this.#context
+    if (!hasFeature(context.routes.image, 'handover')) return
+    const command = { kind: 'settle-jobs', topicId, queue, receipts, settlement } as const
+    const deadlineMs = context.timers.nowMs() + FORWARDING_TIMEOUT_MS
+    this.#pendingCount++
+    for (;;) {
+      const remote = context.remoteCoordinator(command)
+      const { kind } = await (remote ? context.callRemoteCoordinator(remote, command) : context.settleLocally(command))
+      const isOver = kind === 'jobs-settled' || (kind === 'closing' && remote === null)
+      if (isOver || context.timers.nowMs() >= deadlineMs) break
+      await context.timers.sleep(RETRY_INTERVAL_MS)
+    }
+    this.#pendingCount--
+  }
+}
