@@ -8,10 +8,13 @@ import type { ReplicaManager } from '../data/replicas/index.ts'
 /** The broker's lifecycle phase. All components share one instance. */
 export class BrokerLifecycle {
   phase: 'starting' | 'ready' | 'closing' = 'starting'
+  /** True from the start of a shutdown, while the broker may still be serving. */
+  isStopping = false
 }
 
 export interface BrokerStatus {
   phase: BrokerLifecycle['phase']
+  isStopping: boolean
   leaderEpoch: number
   topics: number
   readonly partitions: number
@@ -37,6 +40,7 @@ interface StatusSources {
 export function collectBrokerStatus({ lifecycle, metadata, replicas, waiting, space }: StatusSources): BrokerStatus {
   return {
     phase: lifecycle.phase,
+    isStopping: lifecycle.isStopping,
     leaderEpoch: metadata.leaderEpoch,
     topics: metadata.image.topicCount,
     // Computed lazily, because there can be very many partitions.

@@ -274,6 +274,11 @@ export class Broker {
     return this.#parts.timers.nowMs()
   }
 
+  /** Makes readiness checks fail, so that load balancers stop sending requests. Requests are still served. */
+  failReadiness(): void {
+    this.#parts.lifecycle.isStopping = true
+  }
+
   /** Transfers leadership to other brokers, if possible, before shutdown. Requests are still served meanwhile. */
   async transferLeaderships(): Promise<void> {
     await this.attempts.flush()

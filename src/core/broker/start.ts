@@ -4,7 +4,7 @@
 // leader epoch of this run. The broker then registers, so that the controller knows about the restart, and only then
 // opens the replicas listed in the metadata. `Broker.start` is the only caller.
 
-import { limits } from '../foundation/base/index.ts'
+import { forEachTimeSliced, limits } from '../foundation/base/index.ts'
 import { ClusterTimeline } from '../cluster/membership/index.ts'
 import type { Meter } from '../foundation/ports/index.ts'
 import type { PeerDataTransport, RemoteFetchManager } from '../data/forwarding/index.ts'
@@ -49,6 +49,7 @@ function servePeers(options: BrokerOptions, parts: ServiceComponents): PeerReque
     waiting,
     fetchPath,
     isReady,
+    isUpToDate: async () => (await parts.member.catchUp()) === null,
     keysUnderWay: producePath.keyLocks,
     keyLeader: keys.leader,
     appendBytesMax: parts.budgets.placeServedBytesMax,
@@ -63,11 +64,19 @@ function servePeers(options: BrokerOptions, parts: ServiceComponents): PeerReque
 
 function followMetadata(options: BrokerOptions, parts: ServiceComponents): void {
   const { events, halt } = options
-  const { metadata, member, waiting, locator, replicas, transactions } = parts
+  const { metadata, member, timers, waiting, locator, replicas, transactions } = parts
   if (options.cluster !== undefined) {
     const timeline = new ClusterTimeline(options.clock, events, metadata.controller)
     metadata.onImage = (before, after) => timeline.record(before, after)
     metadata.onController((controller) => timeline.recordController(controller))
+  }
+  metadata.onHandover = async (partitions) => {
+    const finishing: Promise<void>[] = []
+    await forEachTimeSliced(options.clock, partitions, ({ topicId, partition, leaderEpoch }) => {
+      const replica = replicas.localPartition(topicId, partition)?.replica
+      if (replica?.leaderEpoch === leaderEpoch) finishing.push(replica.holdWrites(timers))
+    })
+    await Promise.all(finishing)
   }
   metadata.onBrokers = () => transactions.brokersChanged()
   metadata.startFollowing(

@@ -5,6 +5,7 @@ import {
   type AccessCommand,
   type AccessReply,
   BROKER_SESSION_TIMEOUT_MS,
+  type ClusterImage,
   featureLevelOfGrants,
   hasFeature,
   type ImpairmentCause,
@@ -79,6 +80,12 @@ export interface ClusterMemberDeps {
 const REGISTER_RETRY_INTERVAL_MS = 200
 /** Maximum time that a shutdown waits for leadership transfers. */
 const RESIGN_TIMEOUT_MS = 3_000
+const RESIGN_CHECK_INTERVAL_MS = 250
+/** For this long after a planned move, a broker may not have applied it, or may still be opening its coordinators. */
+const MOVE_SETTLING_MS = 3_000
+const MOVE_RETRY_INTERVAL_MS = 20
+/** Maximum time that a refused request waits to learn whether a leader has moved. */
+const MOVE_CHECK_TIMEOUT_MS = 1_000
 
 export class ClusterMember {
   readonly forwarding: CommandForwarder
@@ -185,6 +192,25 @@ export class ClusterMember {
     return this.#deps.cluster === null ? Promise.resolve(null) : this.barrier.pass()
   }
 
+  /** Whether a healthy leader has just been replaced. It still answers the requests that it has received. */
+  get hasLeaderJustMoved(): boolean {
+    const { metadata, timers } = this.#deps
+    return timers.nowMs() < metadata.movedAtMs + MOVE_SETTLING_MS
+  }
+
+  /**
+   * Call it after a leader or coordinator has refused a request without effect. If a planned move explains that, resolves
+   * to true when the request should be repeated. After a failure, the client gets the error instead.
+   */
+  async awaitLeaderMove(): Promise<boolean> {
+    const { timers } = this.#deps
+    // The old leader can learn of the move before this broker does.
+    if (!this.hasLeaderJustMoved) await timers.within(MOVE_CHECK_TIMEOUT_MS, this.catchUp())
+    if (!this.hasLeaderJustMoved) return false
+    await timers.sleep(MOVE_RETRY_INTERVAL_MS)
+    return true
+  }
+
   async #readMetadata(): Promise<MetadataRefusal | null> {
     const { image, quorum } = this.#deps.metadata
     const term = !hasFeature(image, 'readTerms') ? undefined : termForRead(quorum.raft)
@@ -286,6 +312,22 @@ export class ClusterMember {
     let isLate = false
     const late = timers.sleep(RESIGN_TIMEOUT_MS).then(() => void (isLate = true))
     await Promise.race([late, this.#resignLeaderships(() => isLate)])
+    void this.#keepResigning()
+  }
+
+  /** The controller does not know that this broker is stopping, and may give it leaderships until it has closed. */
+  async #keepResigning(): Promise<void> {
+    const { metadata, identity, timers } = this.#deps
+    const { nodeId } = identity
+    for (let checked: ClusterImage | null = null; ;) {
+      await timers.sleep(RESIGN_CHECK_INTERVAL_MS)
+      if (checked === metadata.image) continue
+      checked = metadata.image
+      const mayMove = [...checked.partitionsOn(nodeId)].some(
+        ([, { leader, isr }]) => leader === nodeId && isr.length > 1,
+      )
+      if (mayMove) await this.operate({ kind: 'leave-leads', nodeId })
+    }
   }
 
   async #resignLeaderships(isLate: () => boolean): Promise<void> {
@@ -293,6 +335,8 @@ export class ClusterMember {
     await metadata.transferLeadership()
     while (!isLate()) {
       const reply = await this.operate({ kind: 'leave-leads', nodeId: identity.nodeId })
+      // The command is safe to repeat, and its response can be lost while the controller changes.
+      if (reply.kind === 'unknown-outcome') continue
       if (reply.kind !== 'leaders-balanced' || reply.left === 0) return
     }
   }

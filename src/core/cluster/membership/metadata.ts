@@ -12,6 +12,8 @@ import {
   type ClusterReply,
   EMPTY_CLUSTER_IMAGE,
   hasFeature,
+  hasPlannedMove,
+  type PlannedMove,
   planReplicaBalance,
   ProducerIdPrefixAllocator,
   type TopicDefaults,
@@ -28,6 +30,7 @@ import type { Clock, PeerNetwork, Random } from '../../foundation/ports/index.ts
 import { RaftStateLog, StartupRefusedError } from '../raft-store/index.ts'
 import { nodeIdOf, type RaftDriver, type RaftOptions, type ReplicaId } from '../raft/index.ts'
 import { UNUSABLE_FOLDER_ADVICE } from '../../storage/volume/index.ts'
+import { type HeldPartition, LeaderHandover } from './handover.ts'
 import { type FollowedChanges, ImageFollower, type ImageFollowerDeps } from './image-follower.ts'
 
 export const METADATA_FOLDER = 'metadata'
@@ -93,6 +96,13 @@ export class MetadataService {
   #unreadable: StartupRefusedError | null = null
   #wasController = false
   readonly #balances = new SerialExecutor()
+  readonly #handover: LeaderHandover
+  /** The most recently loaded state machine. */
+  #machine: ClusterMachine | null = null
+  /** The monotonic time at which the image last showed a planned move of a leader. */
+  movedAtMs = -Infinity
+  /** Holds the writes of local leaders before a planned move. See `LeaderHandover`. */
+  onHandover: ((partitions: readonly HeldPartition[]) => Promise<void>) | null = null
   /** Called with the previous and the new image after each change. */
   onImage: ((before: ClusterImage, after: ClusterImage) => void) | null = null
   /** Called when the access control state changes. */
@@ -105,6 +115,7 @@ export class MetadataService {
   private constructor(
     nodeId: number,
     journal: RaftStateLog,
+    peers: PeerNetwork,
     clock: Clock,
     halt: (why: string, error: unknown) => void,
   ) {
@@ -112,6 +123,13 @@ export class MetadataService {
     this.#journal = journal
     this.#clock = clock
     this.#halt = halt
+    this.#handover = new LeaderHandover({
+      nodeId,
+      peers,
+      clock,
+      endOffset: () => journal.endOffset,
+      hold: (partitions, end) => this.reached(end, 'routine').then(() => this.onHandover?.(partitions)),
+    })
   }
 
   /**
@@ -121,12 +139,12 @@ export class MetadataService {
   static async open(setup: MetadataServiceOptions): Promise<MetadataService> {
     const { world, random, nodeId, defaults, rebuildAfterMs, isTimeKnown, snapshotBytes, halt, ...quorum } = setup
     const journal = await RaftStateLog.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
-    const metadata = new MetadataService(nodeId, journal, world.clock, halt)
+    const metadata = new MetadataService(nodeId, journal, setup.peers, world.clock, halt)
     const idBytes = new Uint8Array(20)
     const producerIdPrefix = new ProducerIdPrefixAllocator(() => random.u32())
     const opening = StateMachineRuntime.open<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>({
       create: () =>
-        new ClusterMachine({
+        (metadata.#machine = new ClusterMachine({
           nodeId,
           defaults,
           rebuildAfterMs,
@@ -137,12 +155,13 @@ export class MetadataService {
             random.fill(idBytes)
             return topicIdFromRandomBytes(idBytes)
           },
-        }),
+        })),
       records: createUnkeyedCodec(clusterRecordCodec),
       journal,
       clock: world.clock,
       snapshotBytes,
       onCommitted: (image, end) => metadata.#onCommitted(image, end),
+      runTimer: (command, submit) => metadata.#afterHandover(command, submit),
       onFailed: (error) => metadata.#onFailed(error),
       onUndecided: (error) =>
         world.events.error('command-failed', { topic: METADATA_FOLDER, partition: 0, why: String(error) }),
@@ -256,6 +275,24 @@ export class MetadataService {
   /** Decides a command locally. Returns a refusal if this broker is not the controller. */
   async decide(command: ClusterCommand): Promise<ControllerCommandResult> {
     if (command.kind === 'balance-replicas') return this.#balances.run(() => this.#balanceReplicas(command))
+    return this.#afterHandover(command, () => this.#submit(command))
+  }
+
+  #afterHandover<Result>(command: ClusterCommand, submit: () => Promise<Result>): Promise<Result> {
+    return this.#handover.run(() => this.#plannedMoves(command), submit)
+  }
+
+  #plannedMoves(command: ClusterCommand): readonly PlannedMove[] {
+    if (!this.isController || this.#journal.isDiskFull) return []
+    try {
+      return this.#machine!.plannedMoves(command, this.#clock.now())
+    } catch {
+      // The decision itself fails in the same way, and the runtime reports that.
+      return []
+    }
+  }
+
+  async #submit(command: ClusterCommand): Promise<ControllerCommandResult> {
     const deciding = this.#runtime.submit(command)
     const end = this.#journal.endOffset
     const submitted = await deciding
@@ -364,6 +401,7 @@ export class MetadataService {
     if (hasFeature(image, 'sharedVoters')) this.quorum.shareVoters()
     if (image.access !== before.access) this.onAccess?.()
     if (image.haveBrokersChangedSince(before)) this.onBrokers?.()
+    if (this.#follower !== null && hasPlannedMove(before, image)) this.movedAtMs = this.#clock.monotonic()
     this.onImage?.(before, image)
     this.#follower?.advance(image)
   }

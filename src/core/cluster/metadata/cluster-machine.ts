@@ -45,6 +45,7 @@ import {
   decideReassign,
   decideRecoverPartition,
 } from './placement/reassignment.ts'
+import { findPlannedMoves, isPlannedCommand, type PlannedMove } from './placement/planned-moves.ts'
 import { runAllSteps } from './placement/placement.ts'
 import { decideMoveReplicas, planReplicaBalance } from './placement/replica-balance.ts'
 import { clearReplicaCountOverride } from './placement/replication-factor.ts'
@@ -123,6 +124,12 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       'no record is of a level above that in force',
     )
     return decision
+  }
+
+  /** Lists the healthy leaders that `command` would replace if it were decided now. */
+  plannedMoves(command: ClusterCommand, now: number): readonly PlannedMove[] {
+    const image = this.view()
+    return isPlannedCommand(image, command) ? findPlannedMoves(image, this.#decide(command, now).records) : []
   }
 
   #decide(command: ClusterCommand, now: number): StateMachineDecision<ClusterRecord, ClusterReply, ClusterCommand> {

@@ -68,6 +68,7 @@ export {
   minInSyncReplicas,
   type PartitionHealth,
 } from './placement/in-sync.ts'
+export { hasPlannedMove, type PlannedMove } from './placement/planned-moves.ts'
 export { planReplicaBalance } from './placement/replica-balance.ts'
 export { REPLICATION_UPGRADE_REQUIRED_MESSAGE } from './placement/replication-factor.ts'
 export { brokersNotSupportingFeatureLevel } from './feature-level.ts'

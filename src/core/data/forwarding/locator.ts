@@ -22,6 +22,7 @@ export class LeaderLocator {
   readonly #nodeId: number
   readonly #image: () => ClusterImage
   readonly #listeners = new Map<TopicId, Set<TopicChangeListener>>()
+  readonly #due = new Set<TopicId>()
 
   constructor(nodeId: number, image: () => ClusterImage) {
     this.#nodeId = nodeId
@@ -80,10 +81,22 @@ export class LeaderLocator {
     if (listeners?.delete(listener) === true && listeners.size === 0) this.#listeners.delete(listener.topicId)
   }
 
+  /** Lets the listeners of a topic look for its leaders again, oldest first, so that their batches stay in order. */
+  notifySoon(topicId: TopicId): void {
+    if (this.#due.has(topicId)) return
+    this.#due.add(topicId)
+    void Promise.resolve().then(() => {
+      this.#due.delete(topicId)
+      this.#notify(topicId)
+    })
+  }
+
   /** Notifies the listeners of a metadata change. Called after the change is applied to the local replicas. */
   follow({ changed, removed }: ClusterDelta): void {
-    for (const topicId of [...changed.map(({ id }) => id), ...removed]) {
-      for (const listener of [...(this.#listeners.get(topicId) ?? [])]) listener.topicChanged()
-    }
+    for (const topicId of [...changed.map(({ id }) => id), ...removed]) this.#notify(topicId)
+  }
+
+  #notify(topicId: TopicId): void {
+    for (const listener of [...(this.#listeners.get(topicId) ?? [])]) listener.topicChanged()
   }
 }

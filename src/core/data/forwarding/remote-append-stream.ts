@@ -51,6 +51,8 @@ export interface RemoteAppendStreamOptions {
   readonly acks: 'all' | '1' | '0'
   readonly timeoutMs: number | null
   readonly ifKeyUnused?: UnusedKeyCondition
+  /** Set if the caller may free a batch when its request ends. The batch can stay in a send queue beyond that. */
+  readonly copies?: boolean
 }
 
 /** Makes the leader reject the request's only batch with `key-conflict` if the Idempotency-Key may be in use. */
@@ -137,8 +139,9 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
   }
 
   append(batch: Uint8Array, expectOffset: number | null): Promise<PartitionAppendResult> {
+    const bytes = this.#options.copies === true ? new Uint8Array(batch) : batch
     return new Promise((resolve) => {
-      const forwarded = new ForwardedBatch(batch, expectOffset, this.#context.timers.nowMs(), resolve)
+      const forwarded = new ForwardedBatch(bytes, expectOffset, this.#context.timers.nowMs(), resolve)
       if (this.#isBroken) return resolve(this.#notAppended())
       this.#batches.push(forwarded)
       // A request can have thousands of batches, so avoid a pass over those that were sent.
@@ -313,6 +316,8 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
       this.#unsend(batch)
       if (!batch.mayBeAppended) this.#awaitLeader(batch)
       this.#endPipe()
+      const location = this.#locate()
+      if (location.kind === 'led' && location.nodeId !== batch.to) this.#context.locator.notifySoon(this.topicId)
       return this.#scheduleRetry()
     }
     if (refusal.kind === 'commit-unknown' && refusal.reason === 'lead-ended' && this.#canResend && !this.#isBroken) {

@@ -52,7 +52,7 @@ export class AppendQueue {
   deduplicator: RecordDeduplicator | null = null
   /** The acknowledged records, with one entry for each partition. */
   readonly results: PartitionProduceResult[] = []
-  /** Set if a key index or a lookup has postponed some batches. Resolves when they are appended. */
+  /** Set if a key index, a lookup or a leader's move has postponed some batches. Resolves when they are appended. */
   postponed: Promise<void> | null = null
   readonly #host: ProduceSessionDependencies
   readonly #request: ProduceRequest
@@ -149,6 +149,7 @@ export class AppendQueue {
     const buffer = this.#buffers[0]
     const { writer, builder } = buffer
     if (buffer.batches !== null || !(writer instanceof Replica) || !isJoinable(this.#request, builder)) return false
+    if (writer.handover !== null) return false
     // One record that the key index rejects would fail all requests of the shared batch.
     if (
       writer.keyIndex !== null &&
@@ -184,6 +185,10 @@ export class AppendQueue {
           buffer.firstRecords!.length = 0
           break
         }
+        if (buffer.writer.handover) {
+          this.postponed = this.#continueAfter(this.#followLeader(buffer))
+          return
+        }
         if (this.deduplicator !== null) {
           const record = buffer.firstRecords![0]
           if (this.deduplicator.needsLookup(record)) firstUnchecked = Math.min(firstUnchecked, record)
@@ -209,6 +214,13 @@ export class AppendQueue {
       }
     }
     if (firstUnchecked !== Infinity) this.postponed = this.#continueAfter(this.#lookUpKeys(firstUnchecked))
+  }
+
+  /** An earlier batch that the old leader did not commit has failed the request by then, so no gap can arise. */
+  async #followLeader(buffer: PartitionBuffer): Promise<void> {
+    const writer = await this.#host.followLeader(buffer.writer, this.#topic, this.#request)
+    if (this.refusal === null) buffer.writer = writer
+    else writer.end()
   }
 
   async #lookUpKeys(firstRecord: number): Promise<void> {

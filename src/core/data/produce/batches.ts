@@ -128,6 +128,12 @@ export async function appendBatches(
     const batch = bytes.subarray(at, at + batchBytesOf(bytes, at))
     at += batch.length
     if (index !== null && needsAsyncInflate(batch, 0)) await index.inflate(batch)
+    if (writer.handover && !request.converted) {
+      const next = await host.followLeader(writer, route.topic, request)
+      // A batch must not follow one that the old leader may have lost.
+      if (appends.every(({ outcome }) => outcome === 'committed')) writer = next
+      else next.end()
+    }
     // Without an await, no other request can append between the parts of a Kafka batch.
     const offered =
       request.converted && writer instanceof Replica

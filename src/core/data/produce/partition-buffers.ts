@@ -27,7 +27,8 @@ export class PartitionBuffer {
   digest = 0n
 
   constructor(
-    readonly writer: PartitionWriter,
+    /** It is replaced if the local leader moves. */
+    public writer: PartitionWriter,
     readonly builder: BatchBuilder,
     /** Set if the request has an Idempotency-Key. */
     readonly attempt: PreviousProduceAttempt | null,
@@ -170,7 +171,7 @@ export class PartitionBuffers {
     const writer =
       transaction === null
         ? found
-        : new TransactionalPartitionWriter(this.#host, this.#route.topic.id, found, transaction)
+        : new TransactionalPartitionWriter(this.#host, this.#route.topic, found, this.#request, transaction)
     const { headers = null } = !hasFeature(this.#host, 'sharedHeaders') ? {} : this.#request
     const buffer = new PartitionBuffer(
       writer,

@@ -44,7 +44,7 @@ import {
   type IdempotencyKeyRequest,
   type RemoteIdempotencyKeys,
 } from '../forwarding/index.ts'
-import { TopicRoutingTable, type TopicRouter, type BrokerThroughputMetrics } from '../replicas/index.ts'
+import { Replica, TopicRoutingTable, type TopicRouter, type BrokerThroughputMetrics } from '../replicas/index.ts'
 import { validateBatches, appendBatches } from './batches.ts'
 import { BatchJoiner } from './batch-joiner.ts'
 import { BatchBuilderPool } from './builder-pool.ts'
@@ -240,7 +240,7 @@ export class ProduceService implements ProduceSessionDependencies {
     if (!found.isLocal) this.#context.commits.buffers.disown(bytes)
     const { transaction = null } = request
     const writer =
-      transaction === null ? found : new TransactionalPartitionWriter(this, route.topic.id, found, transaction)
+      transaction === null ? found : new TransactionalPartitionWriter(this, route.topic, found, request, transaction)
     const refusal =
       route.acksRefusal(request.acks, request.partition) ??
       validateTransactionSupport(route, request) ??
@@ -506,6 +506,13 @@ export class ProduceService implements ProduceSessionDependencies {
     const { routes, pipes } = this.#context
     const isRemote = routes.forwardsPerPartition && topic.partitions.some((one) => one.partition === partition)
     return isRemote ? new RemoteAppendStream(pipes, topic, partition, request) : null
+  }
+
+  async followLeader(writer: PartitionWriter, topic: TopicImage, request: ProduceRequest): Promise<PartitionWriter> {
+    await writer.handover
+    if (!(writer instanceof Replica && writer.hasEnded)) return writer
+    const { acks, timeoutMs } = request
+    return new RemoteAppendStream(this.#context.pipes, topic, writer.partition, { acks, timeoutMs, copies: true })
   }
 
   joinTransaction(

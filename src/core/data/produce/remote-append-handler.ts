@@ -30,6 +30,8 @@ export interface RemoteAppendHandlerContext {
   readonly timers: Timers
   /** Returns true between the end of startup and the start of shutdown. */
   isReady(): boolean
+  /** Brings the local metadata and roles up to date. Resolves to false if that fails. */
+  isUpToDate(): Promise<boolean>
   readonly onFailure: (error: unknown) => void
 }
 
@@ -43,12 +45,16 @@ interface Pipe {
 }
 
 const NOT_LEADER: ProduceRefusal = { kind: 'not-leader', topic: '', leader: null }
+/** Maximum time that a batch waits for this broker to learn whether it has become the leader. */
+const ROLE_WAIT_MS = 250
 
 export class RemoteAppendHandler {
   readonly #context: RemoteAppendHandlerContext
   readonly #budget: WeightedSemaphore
   /** The open pipes, keyed by broker id and then by pipe id. */
   readonly #pipes = new Map<number, Map<number, Pipe>>()
+  /** The partitions whose batches wait, in order, for this broker to learn its role. */
+  readonly #roleWaits = new Map<string, Promise<unknown>>()
 
   constructor(context: RemoteAppendHandlerContext, bytesMax: number) {
     this.#context = context
@@ -64,9 +70,38 @@ export class RemoteAppendHandler {
   }
 
   handleAppend(from: number, item: PeerAppendRequest, bytes: Uint8Array): void {
-    const { routes, host } = this.#context
-    if (!isForwardableBatch(bytes, host))
+    if (!isForwardableBatch(bytes, this.#context.host))
       throw new InvalidPeerMessageError('a forwarded batch is incomplete or corrupt')
+    const waiting = this.#awaitRole(item)
+    if (waiting === null) this.#accept(from, item, bytes)
+    else waiting.then(() => this.#accept(from, item, bytes)).catch(this.#context.onFailure)
+  }
+
+  /**
+   * The sender can learn of a move before the new leader does. If that leader refused one batch and accepted the next, the
+   * pipelined requests of a WebSocket would be stored out of order.
+   */
+  #awaitRole({ topicId, partition }: PeerAppendRequest): Promise<unknown> | null {
+    const { routes, timers, host } = this.#context
+    const isLeader = (routes.route(topicId)?.replica(partition) ?? null) !== null
+    if (isLeader && this.#roleWaits.size === 0) return null
+    const key = `${topicId} ${partition}`
+    const waiting = this.#roleWaits.get(key) ?? null
+    if (waiting !== null || isLeader || !hasFeature(host, 'handover') || !this.#context.isReady()) return waiting
+    const known = timers.within(ROLE_WAIT_MS, this.#context.isUpToDate())
+    void known.then(() => this.#roleWaits.delete(key))
+    this.#roleWaits.set(key, known)
+    return known
+  }
+
+  /** Runs `action` after the batches that have arrived so far have been assigned to their pipes. */
+  #afterWaitingBatches(action: () => void): void {
+    if (this.#roleWaits.size === 0) action()
+    else void Promise.all(this.#roleWaits.values()).then(action)
+  }
+
+  #accept(from: number, item: PeerAppendRequest, bytes: Uint8Array): void {
+    const { routes } = this.#context
     const route = this.#context.isReady() ? routes.route(item.topicId) : null
     const replica = route?.replica(item.partition) ?? null
     if (route === null || replica === null) return this.#refuse(from, item, NOT_LEADER)
@@ -86,11 +121,11 @@ export class RemoteAppendHandler {
   }
 
   endPipe(from: number, id: number): void {
-    this.#pipes.get(from)?.delete(id)
+    this.#afterWaitingBatches(() => this.#pipes.get(from)?.delete(id))
   }
 
   onPeerLost(from: number): void {
-    this.#pipes.delete(from)
+    this.#afterWaitingBatches(() => this.#pipes.delete(from))
   }
 
   #tailOf(pipe: Pipe, running: Promise<void | null>): Promise<void> {
@@ -155,8 +190,8 @@ class ForwardedAppend implements CommitWaiter {
   }
 
   /**
-   * Appends the batch. Returns a promise if it must first wait for its predecessor in the producer's sequence, or be
-   * decompressed for the key index. Later batches of the pipe wait for that promise.
+   * Appends the batch. Returns a promise if it must first wait for a move of the leader or for its predecessor in the
+   * producer's sequence, or be decompressed for the key index. Later batches of the pipe wait for that promise.
    */
   start(): Promise<void> | null {
     try {
@@ -178,6 +213,8 @@ class ForwardedAppend implements CommitWaiter {
   #start(isInflated = false): Promise<void> | null {
     const { host, routes } = this.#context
     const { item, bytes, route, replica, pipe } = this.#request
+    if (replica.handover !== null && !replica.hasEnded)
+      return replica.handover.then(() => this.#start(isInflated) ?? undefined)
     const refusal = pipe.isBroken
       ? NOT_LEADER
       : (this.#claimUnusedKey() ??

@@ -169,6 +169,8 @@ export interface ProduceSessionDependencies {
     keys: readonly RoutedRecordKey[],
     timeoutMs: number | null,
   ): Promise<FoundRecordKey[] | ProduceRefusal>
+  /** Waits for the `handover` of a writer, and returns the writer with which the request continues. */
+  followLeader(writer: PartitionWriter, topic: TopicImage, request: ProduceRequest): Promise<PartitionWriter>
   /** Opens a writer to a remote partition for one request. Returns null if the topic has no such partition. */
   openRemoteWriter(route: TopicRoutingTable, partition: number, request: ProduceRequest): PartitionWriter | null
   /**

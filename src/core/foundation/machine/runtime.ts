@@ -53,6 +53,8 @@ export interface StateMachineRuntimeOptions<Command, Rec, Reply, View> {
   onFailed?: (error: unknown) => void
   /** Called if deciding a command throws. The command is rejected, and the state machine continues unchanged. */
   onUndecided?: (error: unknown) => void
+  /** Lets the owner delay the command of a timer. It must call `submit` once. */
+  runTimer?: (command: Command, submit: () => Promise<SubmitResult<Reply>>) => Promise<SubmitResult<Reply>>
   /** Receives the reply to each command that a timer has submitted, once it is committed. */
   onTimerReply?: ((command: Command, reply: Reply) => void) | undefined
 }
@@ -352,7 +354,8 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
 
   #onTimer(timer: string, command: Command): void {
     const timers = this.#timers
-    void this.submit(command).then((submitted) => {
+    const submit = (): Promise<SubmitResult<Reply>> => this.submit(command)
+    void (this.#options.runTimer?.(command, submit) ?? submit()).then((submitted) => {
       if (submitted.kind === 'committed') return this.#options.onTimerReply?.(command, submitted.reply)
       // Do not retry if the state was reloaded in the meantime. A reload restarts the timers with their full duration.
       const isRefused = submitted.kind === 'refused' && submitted.reason !== 'undecided'

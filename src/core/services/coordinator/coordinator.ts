@@ -131,9 +131,14 @@ export class Coordinator<Command, Rec, Reply, View> {
     return this.#isLoaded ? this.#opened : this.#options.timers.within(COMMIT_TIMEOUT_MS, this.#opened)
   }
 
-  /** Submits a command. Resolves to the reply once it is committed, or to `unknown-outcome` after a timeout. */
+  /**
+   * Submits a command. Resolves to the reply once it is committed, or to `unknown-outcome` after a timeout. During a
+   * planned move, the command is held and then refused, so that the caller can repeat it at the next coordinator.
+   */
   async submit(command: Command, onApplied?: (reply: Reply) => void): Promise<Reply | CoordinatorRefusal> {
     const runtime = await this.#waitUntilLoaded()
+    const { handover } = this.#options.replica
+    if (handover !== null) await handover
     const refusal = this.#refusal
     if (refusal !== null || runtime === null) return refusal ?? { kind: 'coordinator-loading' }
     const submitted = await this.#options.timers.within(COMMIT_TIMEOUT_MS, runtime.submit(command, onApplied))
@@ -207,7 +212,8 @@ export class Coordinator<Command, Rec, Reply, View> {
   /** The error with which calls are currently rejected, or null if they are accepted. */
   get #refusal(): CoordinatorRefusal | null {
     const { topic, replica, notCoordinator } = this.#options
-    if (this.#stopReason === 'closing') return { kind: 'closing' }
+    // A coordinator is also closed when its replica moves to another broker.
+    if (this.#stopReason === 'closing') return notCoordinator().leader === null ? { kind: 'closing' } : notCoordinator()
     if (this.#stopReason === 'lead-ended') return notCoordinator()
     if (this.#failure === null) return null
     return { kind: 'coordinator-offline', topic, partition: replica.partition, why: this.#failure }

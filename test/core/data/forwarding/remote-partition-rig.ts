@@ -179,6 +179,7 @@ export class RemotePartitionRig {
     const commands = new PeerCommandRegistry(served)
     commands.register(GROUP_PROTOCOL, (command) => this.leader.groups.handlePeerCommand(command))
     this.served = new PeerRequestHandler({
+      isUpToDate: () => Promise.resolve(true),
       peers: served,
       appendBytesMax: limits.PLACE_SERVED_BYTES_MAX,
       routes,

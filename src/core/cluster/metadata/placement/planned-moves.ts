@@ -1,0 +1,82 @@
+// Finds the leaders that a planned command would replace, so that they can finish their commits first.
+
+import type { TopicId } from '../../../foundation/base/index.ts'
+import { isImpaired } from '../broker-condition.ts'
+import type { ClusterCommand } from '../command-schemas.ts'
+import { hasFeature } from '../features.ts'
+import { type ClusterImage, findPartition, type PartitionImage } from '../image.ts'
+import type { ClusterRecord } from '../records.ts'
+import { transferLeadershipFrom } from './in-sync.ts'
+import { buildElectionContext } from './reassignment.ts'
+
+/** A leadership that is about to end. */
+export interface PlannedMove {
+  readonly nodeId: number
+  readonly topicId: TopicId
+  readonly partition: number
+  readonly leaderEpoch: number
+}
+
+/** Whether a command may move healthy leaders. A failover is never planned, so it waits for no leader. */
+export function isPlannedCommand(image: ClusterImage, command: ClusterCommand): boolean {
+  if (!hasFeature(image, 'handover')) return false
+  switch (command.kind) {
+    case 'leave-leads':
+    case 'drain-broker':
+    case 'restore-leaders':
+    case 'balance-leaders':
+    case 'balance-by-itself':
+    case 'reassign-partition':
+    case 'move-replicas':
+      return true
+    case 'move-leader':
+      // A follower names the epoch when it claims the partition of a leader that it cannot reach.
+      return command.leaderEpoch === undefined
+    case 'alter-partition':
+      return (
+        findPartition(image.topicById(command.topicId), command.partition)?.removing.includes(command.nodeId) === true
+      )
+    default:
+      return false
+  }
+}
+
+/** Lists the leaderships of healthy brokers that `records` would end. */
+export function findPlannedMoves(image: ClusterImage, records: readonly ClusterRecord[]): PlannedMove[] {
+  const moves: PlannedMove[] = []
+  const add = (topicId: TopicId, known: PartitionImage | undefined, next: number | null): void => {
+    if (known === undefined || known.leader === null || known.leader === next || !isHealthy(image, known.leader)) return
+    moves.push({ nodeId: known.leader, topicId, partition: known.partition, leaderEpoch: known.leaderEpoch })
+  }
+  for (const record of records) {
+    if (record.kind === 'replicas-changed')
+      add(record.id, findPartition(image.topicById(record.id), record.partition), record.leader)
+    if (record.kind !== 'broker-draining' || record.drains === 'none') continue
+    for (const [topic, known] of image.partitionsOn(record.nodeId)) {
+      if (known.leader !== record.nodeId) continue
+      add(
+        topic.id,
+        known,
+        transferLeadershipFrom(known, record.nodeId, buildElectionContext(image, topic, known)).leader,
+      )
+    }
+  }
+  return moves
+}
+
+/** Whether a leader epoch has ended between two images although its leader is still healthy. */
+export function hasPlannedMove(before: ClusterImage, after: ClusterImage): boolean {
+  return after.deltaSince(before).changed.some(({ id, partitions }) => {
+    const topic = before.topicById(id)
+    return partitions.some(({ partition, leader, leaderEpoch }) => {
+      const was = partition < (topic?.nextPartition ?? 0) ? findPartition(topic, partition) : undefined
+      if (was === undefined || was.leaderEpoch === leaderEpoch || was.leader === null || leader === null) return false
+      return isHealthy(after, was.leader) && after.broker(was.leader)!.brokerEpoch <= was.leaderEpoch
+    })
+  })
+}
+
+function isHealthy(image: ClusterImage, nodeId: number): boolean {
+  const broker = image.broker(nodeId)
+  return broker?.isFenced === false && !isImpaired(broker)
+}
