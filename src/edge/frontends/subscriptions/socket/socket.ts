@@ -53,6 +53,7 @@ import {
   validateNewSubscription,
   recordTooLargeForFrameError,
 } from './socket-ops.ts'
+import { ProduceOrder } from './produce-order.ts'
 import { handleSocketProduce, type ProduceResponder } from './socket-produce.ts'
 import { Permit } from '../../../operations/index.ts'
 
@@ -64,6 +65,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   readonly #raw: RawClientSocket
   readonly #sendQueue: SocketSendQueue
   readonly #subscriptions = new Map<string, ActiveSubscription>()
+  readonly #produceOrder = new ProduceOrder()
   /** The operation that opened each subscription, and its permit. */
   readonly #openings = new WeakMap<ActiveSubscription, { op: SubscribeOp | ReceiveOp; permit: Permit }>()
   /** Resolves when the latest asynchronous operation finishes. Null if none is in progress. */
@@ -345,7 +347,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
         return this.#receive(op, permit)
       case 'produce':
         this.#beginOperation(bytes)
-        return handleSocketProduce(this.#context, this.#auth.caller, op, bytes, this)
+        return this.#produce(op, bytes)
       default:
         return this.#settle(op, bytes)
     }
@@ -363,7 +365,14 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#send(encodeErrorMessage({ id: op.id ?? null }, problem))
   }
 
+  #produce(op: ProduceOp, bytes: number): void | Promise<void> {
+    const earlier = this.#produceOrder.begin(this.#context.broker.image, op.topic)
+    if (earlier !== null) return earlier.then(() => this.#produce(op, bytes))
+    return handleSocketProduce(this.#context, this.#auth.caller, op, bytes, this)
+  }
+
   respondToProduce(op: ProduceOp, result: string | Problem, frameBytes: number, startedMs?: number): void {
+    this.#produceOrder.end(op.topic)
     this.#respond(op, result, startedMs)
     this.#endOperation(frameBytes)
   }
