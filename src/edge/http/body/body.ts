@@ -57,6 +57,10 @@ interface OpenUploads {
   isStopping: boolean
 }
 
+/** A property costs each request less than an entry in a `WeakMap`. */
+const KEPT_BODY = Symbol('kept body')
+type ReadRequest = Request & { [KEPT_BODY]?: Uint8Array }
+
 export class RequestBodyReader {
   readonly #deadlines: DeadlineList
   readonly #limits: UploadLimits
@@ -107,13 +111,23 @@ export class RequestBodyReader {
     share: BodyMemoryReservation | null = null,
   ): Promise<Uint8Array | Problem> | Uint8Array | Problem {
     if (declared > bytesMax) return tooLarge(declared, bytesMax)
+    const kept = (request as ReadRequest)[KEPT_BODY]
+    if (kept !== undefined) return share === null ? kept : reserveKept(kept, share)
     if (declared >= 0 && (share === null || declared <= UPFRONT_RESERVATION_BYTES_MAX)) {
       const entered = share?.acquire(declared) ?? true
       return entered === true
         ? this.#buffered(request, declared)
         : this.#readAfterWait(request, declared, share!, entered)
     }
-    return request.body === null ? NO_BYTES : this.#readChunked(this.openStream(request.body), bytesMax, share)
+    if (request.body === null) return NO_BYTES
+    return this.#readChunked(this.openStream(request.body), bytesMax, share).then((body) =>
+      body instanceof Problem ? body : keep(request, body),
+    )
+  }
+
+  /** Whether `readAll` has read the body, and would return it again for another attempt of the request. */
+  hasKept(request: Request): boolean {
+    return KEPT_BODY in request
   }
 
   /**
@@ -165,7 +179,7 @@ export class RequestBodyReader {
     const { bodyMs, bodyBytesPerS } = this.#limits
     const wait = new BodyWait(this.#deadlines, performance.now() + bodyMs + (declared / bodyBytesPerS) * 1_000)
     request.arrayBuffer().then(
-      (buffer) => wait.end(new Uint8Array(buffer)),
+      (buffer) => wait.end(keep(request, new Uint8Array(buffer))),
       () => wait.end(disconnectedProblem),
     )
     return wait.promise
@@ -204,6 +218,14 @@ export class RequestBodyReader {
   openStream(body: ReadableStream<Uint8Array>): StreamedUpload {
     return new StreamedUpload(body.getReader(), this.#deadlines, this.#open)
   }
+}
+
+function keep(request: ReadRequest, body: Uint8Array): Uint8Array {
+  return (request[KEPT_BODY] = body)
+}
+
+async function reserveKept(body: Uint8Array, share: BodyMemoryReservation): Promise<Uint8Array | Problem> {
+  return (await share.acquire(body.length)) ? body : share.memory.refusal()
 }
 
 /**

@@ -6,7 +6,7 @@ import type { PeerTransport } from '../peer-transport.ts'
 import { isTlsOrLoopback } from '../trust/hello.ts'
 import { PeerHttpClient } from './http-client.ts'
 import { type ForwardedRequestHandler, ForwardedRequestServer } from './request-server.ts'
-import { ForwardedRequestClient } from './request-client.ts'
+import { ForwardedRequestClient, type PeerRequestInit } from './request-client.ts'
 import {
   type ForwardingHeader,
   encodeForwardingHeader,
@@ -43,7 +43,7 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
    * Forwards a request to the broker at the origin of `url`. If that broker may be older than 0.4.0, TLS and loopback
    * addresses use HTTP, because its link can send a reused response buffer and does not drain at shutdown.
    */
-  fetch(url: URL, init: RequestInit, mayBeOlder: boolean): Promise<Response> {
+  fetch(url: URL, init: PeerRequestInit, mayBeOlder: boolean): Promise<Response> {
     const link = this.#transport.linkAt(url.origin)
     // Only the first release sends no process id. It closes a link that carries a request.
     if (link !== null && (link.processId === null || (mayBeOlder && isTlsOrLoopback(url.href)))) {

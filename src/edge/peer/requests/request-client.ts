@@ -18,6 +18,8 @@ class PeerUnreachableError extends Error {
 
 const EMPTY_BODY = new Uint8Array(0)
 
+export type PeerRequestInit = RequestInit & { readonly endWait?: AbortSignal | undefined }
+
 interface PendingRequest {
   readonly to: number
   readonly pieces: IncomingBodyChunks
@@ -36,7 +38,11 @@ export class ForwardedRequestClient {
   }
 
   /** Sends a request to broker `to`, like `fetch`. Rejects if the connection is lost before the response arrives. */
-  fetch(to: number, target: string, { method = 'GET', headers, body, signal }: RequestInit): Promise<Response> {
+  fetch(
+    to: number,
+    target: string,
+    { method = 'GET', headers, body, signal, endWait }: PeerRequestInit,
+  ): Promise<Response> {
     if (!this.#channel.isUp(to)) return Promise.reject(new PeerUnreachableError(`there is no connection to node ${to}`))
     const sentHeaders = new Headers(headers)
     if (body instanceof Uint8Array) sentHeaders.set('content-length', String(body.length))
@@ -65,6 +71,7 @@ export class ForwardedRequestClient {
         onChunkConsumed: () => {},
       })
       signal?.addEventListener('abort', () => this.#cancel(id))
+      endWait?.addEventListener('abort', () => this.#channel.sendHeader(to, { kind: 'end-wait', id }))
       const requestHeader = { kind: 'ask', id, method: method as ForwardedMethod, target } as const
       const given = [...sentHeaders] as [string, string][]
       this.#send(to, { ...requestHeader, headers: given, more: false }, (body ?? null) as ForwardedBody | null).catch(

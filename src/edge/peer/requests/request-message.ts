@@ -16,7 +16,7 @@ const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
  */
 const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
   // Sent by the forwarding broker: `ask` starts a request, `body` carries a request chunk, `next` requests the next
-  // response chunk, and `gone` cancels the request.
+  // response chunk, and `gone` cancels the request. From feature level 12, `end-wait` makes a long poll respond at once.
   z.strictObject({
     kind: z.literal('ask'),
     id: Id,
@@ -28,6 +28,7 @@ const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('body'), id: Id, more: z.boolean() }),
   z.strictObject({ kind: z.literal('next'), id: Id }),
   z.strictObject({ kind: z.literal('gone'), id: Id }),
+  z.strictObject({ kind: z.literal('end-wait'), id: Id }),
   // Sent by the serving broker: `took` requests the next request chunk, `answer` starts the response, `piece` carries a
   // response chunk, and `broke` aborts the response.
   z.strictObject({ kind: z.literal('took'), id: Id }),

@@ -18,6 +18,8 @@ interface InFlightRequest {
   readonly from: number
   /** The request body, which arrives in chunks. */
   readonly pieces: IncomingBodyChunks
+  /** Aborts the signal of the request, which ends a long poll. The response is still sent. */
+  readonly endWait: AbortController
   readonly abort: AbortController
   /** The time since which the response has waited for its reader, or infinity if it is not waiting. */
   unreadSinceMs: number
@@ -55,6 +57,8 @@ export class ForwardedRequestServer {
         return this.#inFlight.get(key)?.pieces.put(bytes, head.more)
       case 'next':
         return this.#inFlight.get(key)?.next()
+      case 'end-wait':
+        return this.#inFlight.get(key)?.endWait.abort()
       case 'gone':
         return this.#abortRequest(key)
       default:
@@ -83,13 +87,14 @@ export class ForwardedRequestServer {
     const inFlight: InFlightRequest = {
       from,
       pieces,
+      endWait: new AbortController(),
       abort: new AbortController(),
       unreadSinceMs: Infinity,
       next: () => {},
     }
     this.#inFlight.set(key, inFlight)
     const body = more ? pieces.readable : first.length === 0 ? null : (first as Uint8Array<ArrayBuffer>)
-    const { signal } = inFlight.abort
+    const { signal } = inFlight.endWait
     try {
       const init = { method, headers, signal, ...(body !== null && { body, duplex: 'half' }) }
       await this.#sendResponse(
@@ -156,6 +161,7 @@ export class ForwardedRequestServer {
     const inFlight = this.#inFlight.get(key)
     this.#inFlight.delete(key)
     inFlight?.abort.abort()
+    inFlight?.endWait.abort()
     inFlight?.pieces.fail(new Error('the forwarding broker disconnected'))
   }
 }

@@ -24,8 +24,11 @@ import {
 import { type BodyMemoryBudget, Deadline, type DeadlineList } from '../../operations/index.ts'
 import { ResponseRelay } from './relay.ts'
 
-/** Sends a request to another broker. */
-export type PeerRequestSender = (url: URL, init: RequestInit) => Promise<Response>
+/** Sends a request to another broker. If `endWait` aborts, a long poll responds at once. */
+export type PeerRequestSender = (
+  url: URL,
+  init: RequestInit & { endWait?: AbortSignal | undefined },
+) => Promise<Response>
 
 export interface ForwardedRequestDeps {
   readonly bodies: RequestBodyReader
@@ -79,7 +82,7 @@ const READ_TIMEOUT_MS = 5_000
 const WRITE_TIMEOUT_MS = 15_000
 /** Interval between checks that the target broker is still the leader. */
 const LEADER_CHECK_INTERVAL_MS = 500
-/** How long an in-flight write may continue during shutdown before its outcome is reported as unknown. */
+/** How long a request in flight may continue during shutdown. The outcome of a write is then unknown. */
 const SHUTDOWN_GRACE_MS = 1_000
 /** Idle timeout of a streaming response. A healthy stream sends a heartbeat at least every 15 s. */
 const STREAM_IDLE_TIMEOUT_MS = 40_000
@@ -93,6 +96,9 @@ export class ForwardedRequest extends Deadline {
   readonly #call: HttpRequestContext
   readonly #address: string
   readonly #abort = new AbortController()
+  /** Set for a long poll, if the other broker can be asked to end it. */
+  readonly #endWait: AbortController | undefined
+  readonly #isLongPoll: boolean
   readonly #isWrite: boolean
   #relay: ResponseRelay | null = null
   /** The reason why the request was abandoned. Null if nothing more specific than a broken connection is known. */
@@ -103,23 +109,30 @@ export class ForwardedRequest extends Deadline {
   #untilMs = Number.POSITIVE_INFINITY
 
   /**
-   * `isStillLeader` returns true if the local metadata still lists the broker at `address` as the responsible leader.
+   * `isStillLeader` returns true while the broker at `address` can be expected to respond as the responsible leader.
    */
-  constructor(context: ForwardedRequestDeps, call: HttpRequestContext, address: string, isStillLeader: () => boolean) {
+  constructor(
+    context: ForwardedRequestDeps,
+    call: HttpRequestContext,
+    address: string,
+    isStillLeader: () => boolean,
+    canEndWait: boolean,
+  ) {
     super(Number.POSITIVE_INFINITY)
     this.#isStillLeader = isStillLeader
     this.#context = context
     this.#call = call
     this.#address = address
+    this.#isLongPoll = QueryParams.valueIn(call.queryText, 'wait') !== null
+    this.#endWait = this.#isLongPoll && canEndWait ? new AbortController() : undefined
     this.#isWrite = call.request.method !== 'GET' && call.request.method !== 'HEAD'
   }
 
   /** Forwards the request. `onEnd` is called once, after the response has been sent completely or has failed. */
   async run(onEnd: () => void): Promise<Response> {
-    const { request, headers, permit, queryText } = this.#call
+    const { request, headers, permit } = this.#call
     const share = this.#context.bodyMemory.reserve()
-    const isLongPoll = QueryParams.valueIn(queryText, 'wait') !== null
-    const release = isLongPoll ? permit.hold(() => this.#onDenied(permit.denial), { isCounted: false }) : null
+    const release = this.#isLongPoll ? permit.hold(() => this.#onDenied(permit.denial), { isCounted: false }) : null
     let hasResponse = false
     try {
       const body = await this.#readBody(share)
@@ -147,8 +160,9 @@ export class ForwardedRequest extends Deadline {
 
   /** Prepares the request for a broker shutdown, which will happen within `drainMs`. */
   stop(drainMs: number): void {
+    this.#endWait?.abort()
     if (this.#relay !== null) this.#relay.stop(drainMs)
-    else if (this.#isWrite) this.#arm(SHUTDOWN_GRACE_MS)
+    else if (this.#isWrite || !this.#isLongPoll || this.#endWait !== undefined) this.#arm(SHUTDOWN_GRACE_MS)
     else
       this.#abandon(
         new Problem(
@@ -225,7 +239,8 @@ export class ForwardedRequest extends Deadline {
     this.#isSent = true
     const { sendPeerRequest } = this.#context
     assert(sendPeerRequest !== undefined, 'a broker that forwards requests has peer links')
-    return sendPeerRequest(url, { method: request.method, headers, body, signal: this.#abort.signal } as RequestInit)
+    const init = { method: request.method, headers, body, signal: this.#abort.signal } as RequestInit
+    return sendPeerRequest(url, { ...init, endWait: this.#endWait?.signal })
   }
 
   #relayResponse(response: Response, onEnd: () => void): Response {

@@ -233,7 +233,7 @@ export class RequestForwarder {
   }
 
   /**
-   * Prepares for shutdown. Forwarded reads that are in flight are rejected, and writes get a short grace period.
+   * Prepares for shutdown. Forwarded requests get a short grace period, and long polls are asked to respond at once.
    * Forwarded streams end in the same way as local streams.
    */
   stop(drainMs: number): void {
@@ -241,7 +241,10 @@ export class RequestForwarder {
   }
 
   #send(call: HttpRequestContext, address: string, isStillLeader: () => boolean): Promise<Response> {
-    const forwarded = new ForwardedRequest(this.#context, call, address, isStillLeader)
+    const { member, image } = this.#broker
+    // A leader that has just handed over still responds.
+    const mayRespond = (): boolean => isStillLeader() || member.hasLeaderJustMoved
+    const forwarded = new ForwardedRequest(this.#context, call, address, mayRespond, hasFeature(image, 'handover'))
     this.#inFlight.add(forwarded)
     return forwarded.run(() => this.#inFlight.delete(forwarded))
   }

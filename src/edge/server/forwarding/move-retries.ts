@@ -1,0 +1,74 @@
+// Repeats a request that a leader or coordinator has refused without effect because of a planned move. The client then
+// gets its result a little later, instead of an error.
+
+import type { Broker } from '../../../core/broker/index.ts'
+import {
+  FORWARDED_HEADER,
+  type HttpRequestContext,
+  problemOfResponse,
+  QueryParams,
+  type RequestBodyReader,
+} from '../../http/index.ts'
+import { parseDurationMs } from '../../wire/index.ts'
+import type { Route } from '../route.ts'
+
+/** Ends the retries if leaders keep moving while the request fails for another reason. */
+const RETRY_TIMEOUT_MS = 5_000
+const MOVE_CODES: ReadonlySet<unknown> = new Set(['not-leader', 'not-coordinator', 'no-leader', 'loading'])
+
+export class MoveRetrier {
+  readonly #broker: Broker
+  readonly #bodies: RequestBodyReader
+
+  constructor(broker: Broker, bodies: RequestBodyReader) {
+    this.#broker = broker
+    this.#bodies = bodies
+  }
+
+  /** `response` is the result of the first attempt, which began at the monotonic time `startedMs`. */
+  async retry(
+    route: Route,
+    call: HttpRequestContext,
+    startedMs: number,
+    response: Response,
+    attempt: (call: HttpRequestContext) => Promise<Response>,
+  ): Promise<Response> {
+    const broker = this.#broker
+    const deadlineMs = broker.monotonicMs() + RETRY_TIMEOUT_MS
+    while (broker.monotonicMs() < deadlineMs && this.#mayRepeat(route, call)) {
+      if (!(await mayBeCausedByMove(response)) || !(await broker.member.awaitLeaderMove())) break
+      if (call.request.signal.aborted || call.permit.denial !== null) break
+      // A stopping broker ends its long polls, so this one must not begin to wait again.
+      const waitedMs = broker.status.phase === 'closing' ? Infinity : broker.monotonicMs() - startedMs
+      void response.body?.cancel()
+      response = await attempt(withRemainingWait(call, waitedMs))
+    }
+    return response
+  }
+
+  #mayRepeat({ operation }: Route, { request, headers }: HttpRequestContext): boolean {
+    // The forwarding broker repeats a forwarded request. Stored batches belong to the log once they are read.
+    if (headers[FORWARDED_HEADER] !== undefined || operation?.id === 'produceBatches') return false
+    return !request.bodyUsed || (headers['content-encoding'] === undefined && this.#bodies.hasKept(request))
+  }
+}
+
+async function mayBeCausedByMove(response: Response): Promise<boolean> {
+  if (response.status !== 503) return false
+  const local = problemOfResponse(response)
+  if (local !== null) return local.outcome === 'none' && MOVE_CODES.has(local.code)
+  if (response.headers.get('content-type')?.includes('problem+json') !== true) return false
+  const { code, outcome } = (await response
+    .clone()
+    .json()
+    .catch(() => ({}))) as { code?: unknown; outcome?: unknown }
+  // Only the other broker is shutting down.
+  return outcome === 'none' && (MOVE_CODES.has(code) || code === 'shutting-down')
+}
+
+function withRemainingWait(call: HttpRequestContext, waitedMs: number): HttpRequestContext {
+  const waitMs = parseDurationMs(QueryParams.valueIn(call.queryText, 'wait') ?? '')
+  if (waitMs === null) return call
+  const wait = `wait=${Math.max(0, Math.ceil(waitMs - waitedMs))}ms`
+  return { ...call, queryText: call.queryText.replace(/(?<=^|&)wait=[^&]*/, wait) }
+}
