@@ -1,8 +1,7 @@
 // The composition root. Starts a broker from its settings and shuts it down gracefully.
 //
 // Startup locks the data directory, opens the port, recovers the broker and then accepts requests. On SIGTERM or
-// SIGINT, the broker transfers leadership where possible, stops accepting requests, responds to waiting requests and
-// lets running ones finish. It then syncs and closes all files, closes the peer connections and releases the lock.
+// SIGINT, the broker stops in the order that `shutdown.ts` states, and then releases the lock.
 
 import { Broker } from '../../core/broker/index.ts'
 import { hasFeature, isBrokerAwaitingReplacement, NEWEST_FEATURE_LEVEL } from '../../core/cluster/metadata/index.ts'
@@ -49,7 +48,6 @@ import {
   registerProcessMetrics,
 } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
-import type { KafkaListener } from '../frontends/kafka/index.ts'
 import { createNetworkPushSender } from '../outbound/index.ts'
 import { PushServer, type PushServerOptions, reportPushFailure } from '../frontends/subscriptions/index.ts'
 import { createCoordinatorClients } from '../operations/index.ts'
@@ -85,6 +83,7 @@ import {
   TOPIC_DEFAULTS_FILE,
   warnIfProtectionIsUnavailable,
 } from './topic-defaults.ts'
+import { shutDown } from './shutdown.ts'
 import { watchShutdown } from './shutdown-watchdog.ts'
 import { limits, WeightedSemaphore } from '../../core/foundation/base/index.ts'
 
@@ -92,11 +91,6 @@ import { limits, WeightedSemaphore } from '../../core/foundation/base/index.ts'
 const PUSH_HEARTBEAT_INTERVAL_MS = 15_000
 /** A socket is closed if it receives nothing, not even a pong, for this many seconds. */
 const SOCKET_IDLE_TIMEOUT_S = 60
-/**
- * Maximum time that a shutdown waits for outgoing push requests. The next coordinator sends the unfinished requests
- * again.
- */
-const PUSH_REQUEST_DRAIN_MS_MAX = 2_000
 /** The errors of `listen` while the host does not have the address yet, or cannot resolve its name yet. */
 const NETWORK_NOT_UP_CODES: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'EAGAIN', 'ENOTFOUND'])
 const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, TOPIC_DEFAULTS_FILE, ...ADDRESS_BOOK_FILES]
@@ -338,7 +332,19 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   using _ = watchShutdown(files, config.drainMs, (stalledMs) =>
     halt('the disk hangs during shutdown', `no sync has completed for ${stalledMs} ms`),
   )
-  await shutDown(server, kafka, connections, push, broker, link, config)
+  const { drainMs } = config
+  const drainClients = (close: () => Promise<void>): Promise<void> => {
+    const deadlineMs = performance.now() + drainMs
+    connections.drain()
+    const disconnected = Promise.all([kafka?.stop(drainMs), push.drain(drainMs)])
+    return server.stop(drainMs, async () => {
+      await disconnected
+      await link?.requests.drain(deadlineMs)
+      await close()
+      link?.transport.close()
+    })
+  }
+  await shutDown({ broker, router: coordinators.router, clock, drainMs, hasProxies: proxies !== null, drainClients })
   monitor.end()
   await spans?.close()
   unwatch()
@@ -514,31 +520,4 @@ function startPush(
     heartbeatMs: PUSH_HEARTBEAT_INTERVAL_MS,
     idleS: SOCKET_IDLE_TIMEOUT_S,
   })
-}
-
-/** Shuts the broker down gracefully. */
-async function shutDown(
-  server: HttpServer,
-  kafka: KafkaListener | null,
-  connections: ConnectionLimiter,
-  push: PushServer,
-  broker: Broker,
-  link: ClusterConnection | null,
-  config: Config,
-): Promise<void> {
-  await broker.queues.push.drain(Math.min(config.drainMs, PUSH_REQUEST_DRAIN_MS_MAX))
-  // Transfer leadership before the port closes, so that rejected clients can find a leader on another broker.
-  await broker.transferLeaderships()
-  broker.stopTakingWork()
-  connections.drain()
-  const deadlineMs = performance.now() + config.drainMs
-  const kafkaStopped = kafka?.stop(config.drainMs)
-  const socketsClosed = push.drain(config.drainMs)
-  const close = async (): Promise<void> => {
-    await Promise.all([kafkaStopped, socketsClosed])
-    await link?.requests.drain(deadlineMs)
-    await broker.close()
-    link?.transport.close()
-  }
-  await server.stop(config.drainMs, close)
 }

@@ -73,12 +73,11 @@ export class PortListeners {
   }
 
   /**
-   * Stops accepting connections, waits for in-flight requests and then calls `afterDrain`. Closes any remaining
-   * connections after `drainMs`.
+   * Stops accepting connections, waits up to `drainMs` for in-flight requests and then calls `afterDrain`. Only then
+   * does it close connections that outlast `drainMs`, because those of other brokers are among them.
    */
   async stop(drainMs: number, afterDrain: () => Promise<void>): Promise<void> {
     const all = [this.#newest, ...this.#draining]
-    const forceCloseTimer = setTimeout(() => all.forEach((one) => void one.stop(true)), drainMs)
     const stopped = Promise.all(all.map((one) => one.stop(false)))
     // Keep the peer connections open until all in-flight requests have completed, because those requests may still need
     // them.
@@ -87,6 +86,8 @@ export class PortListeners {
       await Bun.sleep(DRAIN_POLL_INTERVAL_MS)
     }
     await afterDrain()
+    const leftMs = Math.max(0, deadlineMs - performance.now())
+    const forceCloseTimer = setTimeout(() => all.forEach((one) => void one.stop(true)), leftMs)
     await stopped
     clearTimeout(forceCloseTimer)
   }
