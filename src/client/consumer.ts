@@ -15,7 +15,13 @@ import { limits } from '../core/foundation/base/index.ts'
 import { Backoff, sleep } from './backoff.ts'
 import { BrokerSelector } from './brokers.ts'
 import { runEventStreamTransport } from './feeds/feed-events.ts'
-import { runHttpGroupTransport, isMemberRemoved, leaveGroup, shortenSession } from './feeds/feed-member.ts'
+import {
+  runHttpGroupTransport,
+  isMemberRemoved,
+  leaveGroup,
+  resumeMembership,
+  shortenSession,
+} from './feeds/feed-member.ts'
 import { runLongPollTransport, pollOnce } from './feeds/feed-poll.ts'
 import { runWebSocketTransport, hasWebSocket } from './feeds/feed-websocket.ts'
 import { type ConsumerTransportLoop, type ConsumerTransportContext, RecordExceedsFrameSizeError } from './feeds/feed.ts'
@@ -91,6 +97,8 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   readonly #member: GroupMember | null
   #transportIndex = 0
   #isOpen = false
+  /** The error that ended the latest connection. */
+  #connectionError: unknown = null
   /** Whether a connection has opened since a credential was last rejected. */
   #hasConnectedWithCredential = false
   #cursor: string | null
@@ -470,6 +478,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   async #run(): Promise<void> {
     prepareCallerCheck()
     await this.#maintainConnection()
+    this.#member?.detach(this.#connectionError)
     // If the consumer is still a group member after losing its connection, leave the group explicitly. Otherwise the
     // other members would have to wait for `sessionMs`.
     if (this.#membership?.isJoined === true) await leaveGroup(this.#context, this.#membership)
@@ -493,8 +502,10 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       this.#connection = new AbortController()
       const { url, usesLeaderHint } = brokers
       const error = await this.#connect(this.#connection.signal)
-      this.#member?.detach(error)
       if (this.#membership !== null && isMemberRemoved(error)) this.#membership.isJoined = false
+      if (isMemberRemoved(error)) this.#member?.detach(error)
+      else this.#member?.suspend(error)
+      this.#connectionError = error
       if (signal.aborted) return
       // The connection was ended to replace its ticket.
       if (this.#connection.signal.aborted) continue
@@ -575,8 +586,11 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
 
   /** Runs one connection and returns the error that ended it. */
   async #connect(signal: AbortSignal): Promise<unknown> {
+    const transport = this.#transports[this.#transportIndex]
     try {
-      await FEEDS[this.#transports[this.#transportIndex]](this.#context, signal)
+      // A member that has been polling resumes with its next heartbeat.
+      if (transport !== 'poll' || this.#membership?.generation === null) await resumeMembership(this.#context, signal)
+      if (!signal.aborted) await FEEDS[transport](this.#context, signal)
       return new Error('the connection was closed')
     } catch (error) {
       if (!(error instanceof RecordExceedsFrameSizeError)) return error

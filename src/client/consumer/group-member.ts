@@ -2,7 +2,11 @@
 // progress and how to leave. A transport provides a `MemberChannel`, which only sends the messages.
 //
 // One commit is in flight at a time, and each covers all records processed since the previous one.
+//
+// A membership outlasts its connection. Without one, the member is suspended: it keeps its partitions and its progress,
+// but processes no further record until a broker has confirmed that it is still in the group.
 
+import { limits } from '../../core/foundation/base/index.ts'
 import { sleep } from '../backoff.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
@@ -39,6 +43,8 @@ export class GroupMember {
   readonly #inbox: PrefetchBuffer
   readonly #warnings: ClientWarnings
   #channel: MemberChannel | null = null
+  /** Set while the member is suspended. Calling it lets the consumer loop continue. */
+  #endSuspension: (() => void) | null = null
   /** The positions of a failed commit. They are sent with the next one. */
   #unsent: PendingCommit | null = null
   /** Whether `#unsent` was carried by a request that the broker has probably executed. */
@@ -66,6 +72,10 @@ export class GroupMember {
     return this.#channel !== null
   }
 
+  get isSuspended(): boolean {
+    return this.#endSuspension !== null
+  }
+
   // --- called by the transport ---
 
   /** Called when the member has joined the group over a connection. */
@@ -75,6 +85,9 @@ export class GroupMember {
     this.#isRejectionReported = this.#isLossReported = false
     this.#tickedAtMs = Date.now()
     this.#ticker = setInterval(() => this.#tick(), TICK_MS)
+    if (this.#endSuspension === null) return
+    this.#endSuspension()
+    this.#scheduleCommit()
   }
 
   /** Releases revoked partitions, after the current record is processed and all processed records are committed. */
@@ -82,7 +95,7 @@ export class GroupMember {
     const channel = this.#channel
     await this.membership.revoked(partitions)
     if (channel !== this.#channel) return
-    await this.#commitOrDiscard()
+    await this.commitOrDiscard()
     channel?.release()
   }
 
@@ -92,15 +105,35 @@ export class GroupMember {
     const commit = this.#takeCommit()
     if (commit === null || commit.offsets.length === 0) return this.#track(commit, true, send(commit?.cursor ?? null))
     this.#unsent = commit
-    await this.#commitOrDiscard()
+    await this.commitOrDiscard()
     return send(null)
   }
 
   // --- called by the consumer ---
 
-  /** Called when the connection has ended with `error`. The member loses its partitions and uncommitted progress. */
-  detach(error: unknown): void {
+  /** Called when the connection has ended with `error`. The member is detached if it has no other within its session. */
+  suspend(error: unknown): void {
     if (this.#channel === null) return
+    this.#channel = null
+    this.#cancelCommitTimer()
+    clearInterval(this.#ticker)
+    const { sessionMs = limits.GROUP_SESSION_MS_DEFAULT } = this.membership.settings
+    const timer = setTimeout(() => this.detach(error), sessionMs)
+    const ended = new Promise<void>((resolve) => {
+      this.#endSuspension = (): void => {
+        this.#endSuspension = null
+        clearTimeout(timer)
+        resolve()
+      }
+    })
+    // At-most-once records are already committed, so no other member can get them.
+    if (!this.membership.isAtMostOnce) this.#inbox.interrupt(() => ended)
+  }
+
+  /** Called when the membership has ended with `error`. The member loses its partitions and uncommitted progress. */
+  detach(error: unknown): void {
+    if (this.#channel === null && this.#endSuspension === null) return
+    this.#endSuspension?.()
     if (this.#isUnsentInDoubt) this.#unsent = null
     if (this.#takeCommit() !== null) this.#reportLoss(error)
     this.#channel = this.#inFlight = null
@@ -212,8 +245,8 @@ export class GroupMember {
     }
   }
 
-  /** Like `#commit`, but continues without the commit if the broker will never accept it. */
-  async #commitOrDiscard(): Promise<void> {
+  /** Commits all processed records, but continues without the commit if the broker will never accept it. */
+  async commitOrDiscard(): Promise<void> {
     try {
       await this.#commit()
     } catch (error) {

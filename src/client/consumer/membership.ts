@@ -69,8 +69,8 @@ export interface GroupOptions {
    */
   onRevoked?: ((partitions: readonly GroupPartition[]) => void | Promise<void>) | undefined
   /**
-   * Called when partitions are lost without an orderly revocation, for example after a session timeout. Another member
-   * may already own them and will receive the uncommitted records again.
+   * Called when the group has removed this member, or no broker has responded for `sessionMs`. Another member may
+   * already own the partitions and will receive the uncommitted records again. A broker's restart does not cause it.
    */
   onLost?: ((partitions: readonly GroupPartition[]) => void | Promise<void>) | undefined
 }
@@ -188,13 +188,15 @@ export class Membership {
   revoked(partitions: readonly GroupPartition[]): Promise<void> {
     if (partitions.length === 0) return Promise.resolve()
     this.#stamp++
+    // A new connection repeats a revocation that the previous one has not completed.
+    const unreported = partitions.filter(({ topic, partition }) => !this.#findAssignment(topic, partition)?.isRevoked)
     for (const { topic, partition } of partitions) {
       const assignment = this.#findAssignment(topic, partition)
       if (assignment !== null) assignment.isRevoked = true
     }
     return new Promise((resolve) => {
       const release = async (): Promise<void> => {
-        await this.#options.onRevoked?.(partitions)
+        if (unreported.length > 0) await this.#options.onRevoked?.(unreported)
         for (const { topic, partition } of partitions) {
           if (this.#findAssignment(topic, partition)?.isRevoked === true)
             this.#assignments.delete(keyOf(topic, partition))

@@ -55,6 +55,26 @@ export async function runHttpGroupTransport(context: ConsumerTransportContext, s
 }
 
 /**
+ * Prepares a suspended member for a WebSocket, which reads from the committed offsets. If the member is still in the
+ * group, it processes and commits its buffered records over HTTP. Otherwise it is detached, and joins as a new member.
+ */
+export async function resumeMembership(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
+  const { member } = context
+  if (member?.isSuspended !== true) return
+  await throwIfMemberReplaced(context, signal)
+  try {
+    await new HttpMemberSession(context, member).resume(signal)
+    // A closing consumer commits and leaves through this session.
+    if (!signal.aborted) member.suspend(new Error('the consumer could not reconnect'))
+  } catch (error) {
+    const isRefused = error instanceof NaruError && !error.retryable && error.problem?.status !== 401
+    if (!isRefused || error.problem?.['replaced'] === true) throw error
+    member.detach(error)
+    member.membership.generation = null
+  }
+}
+
+/**
  * Returns whether the error means that the member was removed from the group. A removed member must not send a leave
  * request, because that could remove another consumer that now uses the same member name.
  */
@@ -155,7 +175,29 @@ class HttpMemberSession implements MemberChannel {
     this.#path = `/members/${encodeURIComponent(member.membership.member)}`
   }
 
-  async run(signal: AbortSignal): Promise<void> {
+  run(signal: AbortSignal): Promise<void> {
+    return this.#runUntil(signal, () => this.#participate())
+  }
+
+  /** Confirms the membership, and resolves when all buffered records are processed and committed. */
+  resume(signal: AbortSignal): Promise<void> {
+    return this.#runUntil(signal, async () => {
+      // The generation may have changed on the WebSocket.
+      let status: MemberStatus | null = await this.#request({
+        method: 'post',
+        path: `${this.#path}/heartbeat`,
+        body: {},
+      })
+      this.#generation = status!.generation
+      this.#member.attach(this)
+      while (status !== null && !this.#ended.aborted) {
+        await this.#applyStatus(status)
+        status = await this.#step(() => this.#member.commitOrDiscard().then(() => null))
+      }
+    })
+  }
+
+  async #runUntil(signal: AbortSignal, work: () => Promise<void>): Promise<void> {
     const { closing } = this.#context
     const stopPolling = (): void => this.#stopPolling.abort(closing.reason)
     const end = (): void => {
@@ -165,7 +207,7 @@ class HttpMemberSession implements MemberChannel {
     closing.addEventListener('abort', stopPolling)
     signal.addEventListener('abort', end)
     try {
-      await this.#participate()
+      await work()
     } finally {
       closing.removeEventListener('abort', stopPolling)
       signal.removeEventListener('abort', end)
@@ -207,12 +249,12 @@ class HttpMemberSession implements MemberChannel {
     for (;;) {
       if (status !== null) await this.#applyStatus(status)
       if (this.#ended.aborted) return
-      status = await this.#step()
+      status = await this.#step(() => this.#poll())
     }
   }
 
-  /** Sends the next poll or heartbeat. Returns the member's status, or null if it is unchanged. */
-  async #step(): Promise<MemberStatus | null> {
+  /** Sends a heartbeat, or calls `onIdle` if all records are processed. Returns the member's status if it may be new. */
+  async #step(onIdle: () => Promise<MemberStatus | null>): Promise<MemberStatus | null> {
     if (this.#owesRelease) {
       this.#owesRelease = false
       const owned = this.#membership.assignedPartitions
@@ -221,7 +263,7 @@ class HttpMemberSession implements MemberChannel {
       return this.#heartbeat({ owned: topics.map((topic) => ({ topic, partitions: partitionsOf(topic) })) })
     }
     const isIdle = await this.#context.inbox.whenIdle(this.#heartbeatMs, this.#stopPolling)
-    if (!this.#stopPolling.aborted) return isIdle ? this.#poll() : this.#heartbeat()
+    if (!this.#stopPolling.aborted) return isIdle ? onIdle() : this.#heartbeat()
     // The consumer is closing, and stays in the group while the application finishes its current record.
     await sleep(this.#heartbeatMs / 2, this.#ended)
     return this.#ended.aborted ? null : this.#heartbeat()
@@ -348,6 +390,6 @@ function flattenPartitions(topics: readonly TopicPartitions[]): GroupPartition[]
   return topics.flatMap(({ topic, partitions }) => partitions.map((partition) => ({ topic, partition })))
 }
 
-function keyOf({ topic, partition }: GroupPartition): string {
+export function keyOf({ topic, partition }: GroupPartition): string {
   return `${topic}/${partition}`
 }

@@ -18,7 +18,7 @@ import {
   resumePosition,
   type ReceivedRecords,
 } from './feed.ts'
-import { throwIfMemberReplaced } from './feed-member.ts'
+import { keyOf, throwIfMemberReplaced } from './feed-member.ts'
 import { WebSocketMemberChannel } from './socket-member.ts'
 
 const SUBSCRIPTION_ID = 'records'
@@ -102,6 +102,8 @@ class WebSocketSession {
   #owedRecords = 0
   #owedBytes = 0
   #hasEnded = false
+  /** The partitions that the member owned before it connected, until the broker has listed those that it still has. */
+  #carried: readonly GroupPartition[] = []
 
   constructor(
     context: ConsumerTransportContext,
@@ -188,17 +190,20 @@ class WebSocketSession {
         if (member !== null) {
           member.membership.generation = null
           member.membership.latestGeneration = message.generation!
+          this.#carried = member.membership.assignedPartitions
           member.attach(this.#channel)
         }
         return this.#context.onConnected(message.cursor ?? null)
       case 'assigned':
-        return member?.membership.assigned(message.partitions)
+        return this.#onAssigned(message.partitions)
       case 'revoked':
         // A failed commit ends the connection, which reports the error.
         return void member?.revoke(message.partitions).catch(() => {})
       case 'records':
         return bufferBatch(this.#context, message, utf8Bytes(text))
       case 'position':
+        // A member without partitions gets no `assigned` message.
+        this.#onAssigned([])
         // The position can be past the last processed record if the broker's filter skipped later records.
         if (inbox.isIdle && !inbox.isPaused) member?.membership.advanceCursor(message.cursor)
         return this.#context.onCursorAdvanced(message.cursor)
@@ -214,6 +219,20 @@ class WebSocketSession {
         return this.#channel.onAcknowledged(message.id)
       case 'pong':
     }
+  }
+
+  /** The first assignment of a connection also lists the partitions that the member has kept. */
+  #onAssigned(partitions: readonly GroupPartition[]): void {
+    const { member } = this.#context
+    const carried = this.#carried
+    this.#carried = []
+    const without = (all: readonly GroupPartition[], others: readonly GroupPartition[]): GroupPartition[] => {
+      const keys = new Set(others.map(keyOf))
+      return all.filter((one) => !keys.has(keyOf(one)))
+    }
+    const gone = without(carried, partitions)
+    if (gone.length > 0) member?.revoke(gone).catch(() => {})
+    member?.membership.assigned(without(partitions, carried))
   }
 
   /**
