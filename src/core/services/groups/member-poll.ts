@@ -106,8 +106,14 @@ export class MemberPoll {
       await this.end()
       return { kind: 'unreadable', refusal: { kind: 'loading' } }
     }
-    const refusal = this.membership.settings.delivery === 'at-most-once' ? await this.#claimSent() : null
-    return refusal ?? this.end()
+    if (this.membership.settings.delivery !== 'at-most-once') return this.end()
+    const refusal = await this.#claimSent()
+    if (refusal !== null) return refusal
+    // The records are committed, so they must be sent even if the coordinator has moved or is stopping.
+    const status = await this.end()
+    return 'kind' in status && (status.kind === 'not-coordinator' || status.kind === 'closing')
+      ? this.membership
+      : status
   }
 
   /** Ends the poll and resolves to the current membership. */

@@ -46,6 +46,8 @@ export class PushGroupMember implements ActiveSubscription {
   readonly name: string
   readonly group: string
   readonly member: string
+  /** True while the offsets of an at-most-once chunk are being committed. The chunk is lost unless it is sent. */
+  isClaiming = false
   readonly #join: Omit<JoinCommand, 'kind'>
   readonly #credit: SubscriptionCredit | null
   readonly #isUncommitted: boolean
@@ -300,8 +302,10 @@ export class PushGroupMember implements ActiveSubscription {
   /** Sends a chunk with at-most-once delivery, by committing its end offsets first. */
   async #sendAtMostOnce(poll: MemberPoll, chunk: RecordChunk): Promise<MembershipResult> {
     this.#poll = null
-    const status = await poll.prepareToSend()
-    if (!('settings' in status) || this.#isClosed) return status
+    this.isClaiming = true
+    const status = await poll.prepareToSend().finally(() => (this.isClaiming = false))
+    // A stopping broker closes the member, but keeps its socket open for this chunk.
+    if (!('settings' in status) || (this.#isClosed && !this.#context.broker.waiting.isClosing)) return status
     this.#assigned.markSentAndCommitted()
     this.#send(chunk)
     return status

@@ -197,7 +197,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
 
   /** Takes the next step of a drain if it is due. Call it regularly, because a lease can expire without an event. */
   continueDrain(leftMs?: number): void {
-    if (this.#closesAtMs === null || (!this.#isDraining && this.#receivers.some(({ hasJobs }) => hasJobs))) return
+    if (this.#closesAtMs === null || (!this.#isDraining && this.#hasUnfinishedWork)) return
     this.#announceDrain(leftMs ?? Math.max(0, Math.round(this.#closesAtMs - this.#context.monotonicMs())))
     if (this.#inFlightCount === 0) this.closeForRestart()
   }
@@ -209,6 +209,15 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
 
   get #isStopping(): boolean {
     return this.#closesAtMs !== null
+  }
+
+  get #hasUnfinishedWork(): boolean {
+    return this.#subscriptions
+      .values()
+      .some(
+        (one) =>
+          (one instanceof PushQueueReceiver && one.hasJobs) || (one instanceof PushGroupMember && one.isClaiming),
+      )
   }
 
   get #receivers(): PushQueueReceiver[] {
