@@ -15,7 +15,6 @@ import type {
   HeartbeatCommand,
   JoinCommand,
   Membership,
-  PendingOffset,
   PollCommand,
   SubmitAssignmentPlanCommand,
 } from './machine/commands.ts'
@@ -60,6 +59,7 @@ import { GroupMetrics } from './group-metrics.ts'
 import { MemberPoll, type MemberPollDependencies, type PollWatcher } from './member-poll.ts'
 import { fetchOffsetBounds, fetchRemoteEndOffsets } from './end-offsets.ts'
 import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets, countLagRecords } from './group-positions.ts'
+import { fitsInReply, type ReadOffsetsRequest, type StoredOffsets } from './stored-offsets.ts'
 import { RemoteEndCache } from './remote-end-cache.ts'
 import { PollLossCheck } from './poll-loss-check.ts'
 import {
@@ -505,8 +505,40 @@ export class GroupService implements CoordinatorServiceLifecycle {
   }
 
   /** Handles a command from another broker. */
-  handlePeerCommand(command: GroupPeerCommand): Promise<GroupPeerReplies[GroupPeerCommand['kind']]> {
-    return command.kind === 'hold' ? this.commitPendingOffsetsLocally(command) : this.settleLocally(command)
+  async handlePeerCommand(command: GroupPeerCommand): Promise<GroupPeerReplies[GroupPeerCommand['kind']]> {
+    if (command.kind === 'hold') return this.commitPendingOffsetsLocally(command)
+    if (command.kind === 'settle') return this.settleLocally(command)
+    const read = await this.#readOffsetsLocally(command)
+    return read.kind !== 'stored-offsets' || fitsInReply(read) ? read : { kind: 'not-coordinator', leader: null }
+  }
+
+  /** Reads the committed and pending offsets of a group. From feature level 12, it asks a remote coordinator. */
+  async readOffsets(request: ReadOffsetsRequest): Promise<StoredOffsets | GroupServiceRefusal> {
+    const remote = hasFeature(this.#routes.image, 'handover') ? this.remoteCoordinator(request.group) : null
+    if (remote === null) return this.#readOffsetsLocally(request)
+    const reply = await this.#callRemoteCoordinator(remote, { ...request, kind: 'read-offsets' })
+    return reply.kind === 'stored-offsets' ? reply : remote
+  }
+
+  async #readOffsetsLocally({
+    group,
+    member,
+    dropsOrphans,
+  }: ReadOffsetsRequest): Promise<StoredOffsets | GroupServiceRefusal> {
+    const reply = await this.read(group)
+    if (reply.kind === 'unknown-group') return { kind: 'stored-offsets', offsets: [], pending: [] }
+    if (reply.kind !== 'described') return reply
+    // Pending offsets can arrive after their transaction has ended.
+    for (const { transaction } of dropsOrphans ? reply.pending : [])
+      void this.#undecided.forceResolution(group, transaction, true)
+    const moved = await this.unreadLosses.skipDeletedBlanks(group, reply.offsets)
+    const { classic, members } = reply.group
+    return {
+      kind: 'stored-offsets',
+      generation: classic === undefined ? (members.get(member ?? '')?.generation ?? null) : undefined,
+      offsets: reply.offsets.map((offset) => (moved.has(offset) ? { ...offset, movedTo: moved.get(offset) } : offset)),
+      pending: reply.pending.map(({ topicId, partition }) => ({ topicId, partition })),
+    }
   }
 
   /**
@@ -524,11 +556,6 @@ export class GroupService implements CoordinatorServiceLifecycle {
     )
     if (!isKnown && !(await this.#isUpToDate())) return { kind: 'coordinator-loading' }
     return this.#request({ ...request, kind: 'commit' }, 'held', request.member === null)
-  }
-
-  /** Starts to discard the pending offsets that arrived after their transaction had ended. */
-  dropOrphanedOffsets(group: string, pending: readonly PendingOffset[]): void {
-    for (const { transaction } of pending) void this.#undecided.forceResolution(group, transaction, true)
   }
 
   settleLocally(request: ResolvePendingOffsetsRequest): Promise<{ kind: 'settled' } | GroupServiceRefusal> {

@@ -4,16 +4,19 @@ import { schema } from '../../foundation/base/index.ts'
 import type { RemoteCoordinatorCall, PeerProtocol } from '../coordinator/index.ts'
 import type { GroupServiceRefusal, TransactionalOffsetCommitRequest, ResolvePendingOffsetsRequest } from './requests.ts'
 import { GROUP_REPLY_SCHEMAS } from './peer-replies.ts'
+import type { ReadOffsetsRequest, StoredOffsets } from './stored-offsets.ts'
 
 const { isBoolean, isCount, isNumber, isString, isTopicIdField, listOf, nullable, optional, strictObject } = schema
 
 export type GroupPeerCommand =
   | ({ readonly kind: 'hold' } & TransactionalOffsetCommitRequest)
   | ({ readonly kind: 'settle' } & ResolvePendingOffsetsRequest)
+  | ({ readonly kind: 'read-offsets' } & ReadOffsetsRequest)
 
 export interface GroupPeerReplies {
   hold: { kind: 'held' } | GroupServiceRefusal
   settle: { kind: 'settled' } | GroupServiceRefusal
+  'read-offsets': StoredOffsets | GroupServiceRefusal
 }
 
 export type GroupCommandSender = RemoteCoordinatorCall<GroupPeerCommand, GroupPeerReplies>
@@ -39,6 +42,8 @@ export const GROUP_PROTOCOL: PeerProtocol<GroupPeerCommand> = {
       transaction: strictObject({ producerId: isCount, producerEpoch: isCount, coordinator: isCount }),
     },
     settle: { group: isString, producerId: isCount, producerEpoch: isCount, isCommitted: isBoolean },
+    // It is not sent below feature level 12.
+    'read-offsets': { group: isString, member: nullable(isString), dropsOrphans: isBoolean },
   },
   replies: GROUP_REPLY_SCHEMAS,
   normalize(command) {

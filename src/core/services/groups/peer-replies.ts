@@ -5,15 +5,19 @@ import { schema } from '../../foundation/base/index.ts'
 import type { ReplySchemasByKind } from '../coordinator/index.ts'
 import { isBoundedPeerString } from '../../data/forwarding/index.ts'
 import type { GroupServiceRefusal } from './requests.ts'
+import { STORED_OFFSETS_SCHEMA } from './stored-offsets.ts'
 
 const { isCount, isNumber, isPartitionNumber, isTopicIdField, nullable, objectWith } = schema
 
 const isTransaction = objectWith({ producerId: isCount, producerEpoch: isCount, coordinator: isPartitionNumber })
 const inGroup = { group: isBoundedPeerString, topicId: isTopicIdField, partition: isNumber }
 
-export const GROUP_REPLY_SCHEMAS: ReplySchemasByKind<{ kind: 'held' | 'settled' } | GroupServiceRefusal> = {
+export const GROUP_REPLY_SCHEMAS: ReplySchemasByKind<
+  { kind: 'held' | 'settled' | 'stored-offsets' } | GroupServiceRefusal
+> = {
   held: {},
   settled: {},
+  'stored-offsets': STORED_OFFSETS_SCHEMA,
   'unknown-group': { group: isBoundedPeerString },
   'unknown-member': { group: isBoundedPeerString, member: isBoundedPeerString },
   fenced: { group: isBoundedPeerString, member: isBoundedPeerString, generation: isNumber, currentGeneration: isCount },

@@ -2,8 +2,8 @@
 // same offsets.
 
 import { limits, setStartOf, type TopicId } from '../../../../core/foundation/base/index.ts'
-import type { TopicImage } from '../../../../core/cluster/metadata/index.ts'
-import type { ClassicOffset } from '../../../../core/services/groups/index.ts'
+import { hasFeature, type TopicImage } from '../../../../core/cluster/metadata/index.ts'
+import type { ClassicOffset, GroupService } from '../../../../core/services/groups/index.ts'
 import { CONSUMER_PROTOCOL_TYPE } from '../protocol/consumer-protocol.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
@@ -23,6 +23,7 @@ type GroupQuery = Pick<KafkaRequest<'OffsetFetch'>, 'groupId' | 'topics'> & {
 type GroupOffsets = NonNullable<KafkaResponse<'OffsetFetch'>['groups']>[number]
 
 const DENIAL_LOG_INTERVAL_MS = 1_000
+const MOVE_RETRY_TIMEOUT_MS = 2_000
 
 /** A valid offset, and its entry in the response. */
 interface PendingCommit {
@@ -181,8 +182,9 @@ async function fetchGroupOffsets(
 ): Promise<GroupOffsets> {
   const { broker } = call
   const group = escapeName(groupId)
-  const reply = call.groupDenial('getGroup', group) ?? (await call.permitted.groups.read(group))
-  if (reply instanceof Failure || (reply.kind !== 'described' && reply.kind !== 'unknown-group')) {
+  const request = { group, member: memberId ? escapeName(memberId) : null, dropsOrphans: requireStable }
+  const reply = call.groupDenial('getGroup', group) ?? (await readAcrossMoves(request, call))
+  if (reply instanceof Failure || reply.kind !== 'stored-offsets') {
     const { errorCode } = reply instanceof Failure ? reply : groupFailure(reply)
     // Version 1 has no error field for the group.
     const failed = (call.header.version < 2 ? topics : null)?.map(({ name, partitionIndexes }) => ({
@@ -191,13 +193,9 @@ async function fetchGroupOffsets(
     }))
     return { groupId, errorCode, topics: failed }
   }
-  if (memberId && memberEpoch >= 0 && reply.kind === 'described' && reply.group.classic === undefined) {
-    const generation = reply.group.members.get(escapeName(memberId))?.generation
-    if (generation !== memberEpoch)
-      return { groupId, ...new Failure(generation === undefined ? 'UNKNOWN_MEMBER_ID' : 'STALE_MEMBER_EPOCH') }
-  }
-  const { offsets = [], pending = [] } = reply.kind === 'described' ? reply : {}
-  if (requireStable) call.permitted.groups.dropOrphanedOffsets(group, pending)
+  const { generation, offsets, pending } = reply
+  if (memberId && memberEpoch >= 0 && generation !== undefined && generation !== memberEpoch)
+    return { groupId, ...new Failure(generation === null ? 'UNKNOWN_MEMBER_ID' : 'STALE_MEMBER_EPOCH') }
   await call.catchUpIfUnknown(topics?.map(({ name }) => name) ?? [])
   const keyOf = (one: { topicId: TopicId | undefined; partition: number }): string => `${one.topicId}/${one.partition}`
   const committed = new Map(await call.map(offsets, (offset) => [keyOf(offset), offset] as const))
@@ -218,15 +216,11 @@ async function fetchGroupOffsets(
       const topicId = topic?.id
       const lowestRead = topic?.resizes === undefined ? Infinity : lowestPartitionOf(topic.id)
       const indexes = new Set(entries.flatMap((one) => one.partitionIndexes))
-      const moved = await call.permitted.groups.unreadLosses.skipDeletedBlanks(
-        group,
-        [...indexes].flatMap((partition) => committed.get(keyOf({ topicId, partition })) ?? []),
-      )
       const partitions = await call.map(indexes, (partition) => {
         const key = keyOf({ topicId, partition })
         const errorCode = denial?.errorCode ?? (unstable.has(key) ? ErrorCode.UNSTABLE_OFFSET_COMMIT : 0)
         const offset = errorCode === 0 ? committed.get(key) : undefined
-        const movedTo = offset && (moved.get(offset) ?? skipKnownGap(offset, call))
+        const movedTo = offset && (offset.movedTo ?? skipKnownGap(offset, call))
         const epoch = movedTo === undefined ? (offset?.kafkaEpoch ?? offset?.leaderEpoch) : null
         // After a resize, a client that defaults to the latest offset would skip the first records of the new partitions.
         const isContinued = errorCode === 0 && lowestRead < setStartOf(topic, partition)
@@ -245,12 +239,23 @@ async function fetchGroupOffsets(
   return { groupId, topics: described }
 }
 
+async function readAcrossMoves(
+  request: Parameters<GroupService['readOffsets']>[0],
+  { broker, permitted }: Call,
+): ReturnType<GroupService['readOffsets']> {
+  for (const deadlineMs = broker.monotonicMs() + MOVE_RETRY_TIMEOUT_MS; ;) {
+    const reply = await permitted.groups.readOffsets(request)
+    const mayRetry = reply.kind === 'not-coordinator' && broker.monotonicMs() < deadlineMs
+    if (!mayRetry || !hasFeature(broker.image, 'handover') || !(await broker.member.awaitLeaderMove())) return reply
+  }
+}
+
 /**
  * Returns the start of the log if this broker leads the partition, and only a deleted gap separates the offset from it.
  * Sarama resets such an offset without trying to fetch it.
  */
 function skipKnownGap(
-  { topicId, partition, nextOffset }: ClassicOffset,
+  { topicId, partition, nextOffset }: Pick<ClassicOffset, 'topicId' | 'partition' | 'nextOffset'>,
   { permitted, context }: Call,
 ): number | undefined {
   const replica = permitted.route(topicId)?.replica(partition)
