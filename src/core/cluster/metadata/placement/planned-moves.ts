@@ -64,14 +64,18 @@ export function findPlannedMoves(image: ClusterImage, records: readonly ClusterR
   return moves
 }
 
-/** Whether a leader epoch has ended between two images although its leader is still healthy. */
+/** Whether a leader epoch has ended between two images although its leader has not failed. */
 export function hasPlannedMove(before: ClusterImage, after: ClusterImage): boolean {
   return after.deltaSince(before).changed.some(({ id, partitions }) => {
     const topic = before.topicById(id)
     return partitions.some(({ partition, leader, leaderEpoch }) => {
       const was = partition < (topic?.nextPartition ?? 0) ? findPartition(topic, partition) : undefined
       if (was === undefined || was.leaderEpoch === leaderEpoch || was.leader === null || leader === null) return false
-      return isHealthy(after, was.leader) && after.broker(was.leader)!.brokerEpoch <= was.leaderEpoch
+      // One image can contain both the move and the stop that has followed it.
+      const old = after.broker(was.leader)
+      return old?.isFenced === true
+        ? old.fenceReason === 'stopped'
+        : isHealthy(after, was.leader) && old!.brokerEpoch <= was.leaderEpoch
     })
   })
 }
