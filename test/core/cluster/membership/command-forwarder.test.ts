@@ -178,13 +178,27 @@ describe('command forwarding', () => {
     expect(brokers.node(2).decided).toHaveLength(3)
   })
 
+  test('returns the response of a controller that resigns while the command is in flight', () => {
+    const brokers = new StubCluster(2)
+    brokers.elect(2)
+    brokers.clock.after(1.5, () => brokers.elect(1))
+    expect(brokers.clock.run(brokers.node(1).forwarding.submit(CREATE_TOPIC_COMMAND)).kind).toBe('unknown-topic')
+  })
+
   test.each([
     [
       'the controller reports an unknown outcome',
       (brokers: StubCluster) => void (brokers.node(2).script = [{ kind: 'unknown-outcome' }]),
     ],
     ['the response is lost', (brokers: StubCluster) => brokers.clock.after(1.5, () => (brokers.isCut = true))],
-    ['the controller changes', (brokers: StubCluster) => brokers.clock.after(1.5, () => brokers.elect(1))],
+    [
+      'the controller changes and does not respond',
+      (brokers: StubCluster) =>
+        brokers.clock.after(1.5, () => {
+          brokers.isCut = true
+          brokers.elect(1)
+        }),
+    ],
     [
       'the channel to the controller breaks',
       (brokers: StubCluster) =>
