@@ -46,9 +46,10 @@ export class KeyLeader {
     key: Uint8Array,
     batch: Uint8Array,
     cancellation: Cancellation,
+    isServedWhileClosing = false,
   ): ProduceRefusal | Promise<KeyOperationResult | ProduceRefusal> {
     const { routes, timers, host } = this.#context
-    const route = this.#context.isReady() ? routes.route(topicId) : null
+    const route = this.#context.isReady() || isServedWhileClosing ? routes.route(topicId) : null
     const replica = route?.replica(partition) ?? null
     if (route === null || replica === null) return { kind: 'not-leader', topic: '', leader: null }
     const nowMs = timers.nowMs()

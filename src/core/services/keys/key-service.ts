@@ -46,6 +46,12 @@ export interface KeyReadRequest {
   readonly wait?: KeyWaitCondition & { readonly ms: number }
   /** Ends the long poll early. */
   readonly cancellation?: Cancellation
+  /** Set for the results of the jobs that finish while the broker stops. */
+  readonly isServedWhileClosing?: true
+}
+
+interface SendOptions extends Pick<KeyReadRequest, 'cancellation'> {
+  readonly isServedWhileClosing?: boolean
 }
 
 export class KeyService {
@@ -63,12 +69,12 @@ export class KeyService {
   }
 
   /** Returns the newest committed record of a key. The read is linearizable. */
-  async read({ topic, key, wait, cancellation }: KeyReadRequest): Promise<KeyReadResult | ProduceRefusal> {
+  async read({ topic, key, wait, ...options }: KeyReadRequest): Promise<KeyReadResult | ProduceRefusal> {
     const route = this.#routeOf(topic) ?? (await this.routeOf(topic))
     if (!(route instanceof TopicRoutingTable)) return route
     const partition = route.slots.partitionOfKey(key, 0, key.length)
     const operation = { kind: 'read', wait: wait ?? null } as const
-    const result = await this.#send(route, partition, operation, READ_TIMEOUT_MS, key, NO_BYTES, cancellation)
+    const result = await this.#send(route, partition, operation, READ_TIMEOUT_MS, key, NO_BYTES, options)
     return result as KeyReadResult | ProduceRefusal
   }
 
@@ -108,7 +114,9 @@ export class KeyService {
   #openWrite(key: Uint8Array, operation: KeyRequest['operation'], timeoutMs: number, isJobResult: boolean): KeyWrite {
     return new KeyWrite(key, async (route, partition, built) => {
       const batch = isJobResult ? markAsJobResults(built, this.#context.codec) : built
-      return (await this.#send(route, partition, operation, timeoutMs, key, batch)) as KeyWriteResult | ProduceRefusal
+      const options = { isServedWhileClosing: isJobResult }
+      const result = await this.#send(route, partition, operation, timeoutMs, key, batch, options)
+      return result as KeyWriteResult | ProduceRefusal
     })
   }
 
@@ -137,6 +145,7 @@ export class KeyService {
       producer: null,
       idempotency,
       keyTarget,
+      ...(isJobResult && { isServedWhileClosing: true }),
       mayCreate: () => false,
     })
     if (!(session instanceof ProduceSession)) return session
@@ -181,7 +190,7 @@ export class KeyService {
     timeoutMs: number,
     key: Uint8Array,
     batch: Uint8Array = NO_BYTES,
-    cancellation = new Cancellation(),
+    { cancellation = new Cancellation(), isServedWhileClosing = false }: SendOptions = {},
   ): Promise<KeyOperationResult | ProduceRefusal> {
     const context = this.#context
     const { timers, locator, peers, waiting } = context
@@ -190,7 +199,7 @@ export class KeyService {
     const waitEndMs = startMs + (wait?.ms ?? 0)
     const retryEndMs = waitEndMs + Math.min(timeoutMs, READ_TIMEOUT_MS)
     for (let nowMs = startMs; ; nowMs = timers.nowMs()) {
-      if (!context.isReady()) return { kind: 'closing' }
+      if (!context.isReady() && !isServedWhileClosing) return { kind: 'closing' }
       const location = locator.locate(topicId, name, partition)
       if (location.kind === 'gone') return location.refusal
       if (context.routes.image.topicById(topicId)?.config.keyIndex !== 'on')
@@ -205,7 +214,7 @@ export class KeyService {
       }
       let result: KeyOperationResult | ProduceRefusal | null = null
       if (location.kind === 'led' && location.nodeId === context.nodeId) {
-        result = await this.leader.run(request, key, batch, cancellation)
+        result = await this.leader.run(request, key, batch, cancellation, isServedWhileClosing)
       } else if (location.kind === 'led' && peers.isUp(location.nodeId)) {
         result = await forwardKeyRequest(context, location.nodeId, request, [key, batch], cancellation)
         if (result === null && isKeyWrite(first)) return { kind: 'leader-lost', topic: name, partition }

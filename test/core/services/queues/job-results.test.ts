@@ -314,3 +314,13 @@ test('a pushed job stores a result without a value', () => {
   pushing.rig.pass(1_000)
   expect(resultsOf(pushing.rig)).toEqual([completed('a', null)])
 })
+
+test('a job that finishes while the broker stops has its result stored, also if it is acknowledged twice', () => {
+  const rig = start()
+  add(rig, jobOf('a'))
+  const jobs = rig.receive()
+  rig.broker.stopTakingWork()
+  for (let n = 0; n < 2; n++) expect(rig.settle(jobs)).toEqual([])
+  rig.restart()
+  expect(resultsOf(rig)).toEqual([completed('a', null)])
+})
