@@ -34,7 +34,8 @@ export class MoveRetrier {
     attempt: (call: HttpRequestContext) => Promise<Response>,
   ): Promise<Response> {
     const broker = this.#broker
-    const deadlineMs = broker.monotonicMs() + RETRY_TIMEOUT_MS
+    // A long poll can meet several moves.
+    const deadlineMs = Math.max(broker.monotonicMs(), startedMs + (waitMsOf(call) ?? 0)) + RETRY_TIMEOUT_MS
     while (broker.monotonicMs() < deadlineMs && this.#mayRepeat(route, call)) {
       if (!(await mayBeCausedByMove(response)) || !(await broker.member.awaitLeaderMove())) break
       if (call.request.signal.aborted || call.permit.denial !== null) break
@@ -66,8 +67,12 @@ async function mayBeCausedByMove(response: Response): Promise<boolean> {
   return outcome === 'none' && (MOVE_CODES.has(code) || code === 'shutting-down')
 }
 
+function waitMsOf({ queryText }: HttpRequestContext): number | null {
+  return parseDurationMs(QueryParams.valueIn(queryText, 'wait') ?? '')
+}
+
 function withRemainingWait(call: HttpRequestContext, waitedMs: number): HttpRequestContext {
-  const waitMs = parseDurationMs(QueryParams.valueIn(call.queryText, 'wait') ?? '')
+  const waitMs = waitMsOf(call)
   if (waitMs === null) return call
   const wait = `wait=${Math.max(0, Math.ceil(waitMs - waitedMs))}ms`
   return { ...call, queryText: call.queryText.replace(/(?<=^|&)wait=[^&]*/, wait) }
