@@ -1,4 +1,5 @@
-// Crosses every request that waits or streams with every way to lose a credential or one of its permissions.
+// Crosses every request that waits or streams with every way to lose a credential or one of its permissions, and
+// with a shutdown.
 
 import { expect, test } from 'bun:test'
 import { createHmac, hash, randomFillSync } from 'node:crypto'
@@ -125,6 +126,13 @@ class World {
     void this.push.websocket.open!(socket.raw)
     for (const op of ops) socket.say({ id: 's', ...op })
     return socket
+  }
+
+  /** Runs the steps of a shutdown that end the requests and connections of clients. */
+  stop(): void {
+    this.rig.broker.stopTakingWork()
+    void this.push.drain(10_000)
+    this.#served.app.stop(10_000)
   }
 
   settle(): void {
@@ -317,6 +325,19 @@ for (const [name, wait] of Object.entries(WAITS)) {
       expect(hasEnded() && world.seen).not.toContain(LATE)
     })
   }
+
+  // A search and an upload have `--drain-ms` to finish, Kafka has its own listener, and SQS pauses on the real clock.
+  // test/sim/maintenance covers the brokers of a cluster, which must not report an error either.
+  if (!/^(search|produce|Kafka|SQS)/.test(name))
+    test(`${name} ends without effect when the broker stops`, () => {
+      const world = new World()
+      const hasEnded = wait.open(world)
+      world.rig.pass(500)
+      world.stop()
+      world.rig.pass(1_500)
+      expect(hasEnded()).toBe(true)
+      expect(world.seen).not.toMatch(/"outcome":"(?!none)/)
+    })
 
   test(`${name} continues when its key loses only other permissions`, () => {
     const world = new World()
