@@ -1,8 +1,8 @@
 // Runs deterministic simulations. The same seed always produces the same history, byte for byte. `--world` selects the
 // system: `raft` (the default) for Raft alone, `quorum` for the brokers' metadata quorum, `cluster` for complete
 // brokers, `backup` for such clusters with backups and restores, `disaster` for clusters that lose data and are
-// recovered, `group` for consumer groups, `queue` for one queue that is compared with a model, or `ledger` for the
-// outcomes of its jobs over months.
+// recovered, `group` for consumer groups, `queue` for one queue that is compared with a model, `ledger` for the
+// outcomes of its jobs over months, or `maintenance` for planned events that no application may notice.
 //
 //   scripts/sim --seed 17          prints the trace of one seed, then its result
 //   scripts/sim --seeds 1..2000    prints each failing seed, then totals, injected faults and events per second
@@ -45,6 +45,7 @@ import { findExcessiveCounts } from '../../test/sim/scale/growth-rules.ts'
 import { runScaleSim, type ScaleShape } from '../../test/sim/scale/scale.ts'
 import { watchSeeds } from '../../test/sim/watchdog.ts'
 import { type LedgerSimResult, runLedgerSim } from '../../test/sim/ledger/run.ts'
+import { type MaintenanceSimResult, runMaintenanceSim } from '../../test/sim/maintenance/run.ts'
 
 interface SimulationOutcome {
   readonly failure: string | null
@@ -89,6 +90,12 @@ const LEDGER: World<LedgerSimResult, BugDetectedBy<'ledger'>> = {
   bugs: bugsDetectedBy('ledger'),
   run: runLedgerSim,
   counts: (sum) => `days ${sum((it) => it.days)}  jobs ${sum((it) => it.jobs)}`,
+}
+
+const MAINTENANCE: World<MaintenanceSimResult> = {
+  bugs: [],
+  run: runMaintenanceSim,
+  counts: (sum) => `events ${sum((it) => it.events)}  requests ${sum((it) => it.requests)}`,
 }
 
 const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
@@ -319,7 +326,7 @@ function runFromArguments<Of extends SimulationOutcome>(world: World<Of>): Promi
   if (values.seed !== undefined && /^\d+$/.test(values.seed)) return runSingleSeed(world, Number(values.seed))
   if (range === null)
     exitWithUsageError(
-      'usage: scripts/sim [--world raft|quorum|cluster|backup|disaster|group|queue|ledger] --seed N | --seeds A..B ' +
+      'usage: scripts/sim [--world raft|quorum|cluster|backup|disaster|group|queue|ledger|maintenance] --seed N | --seeds A..B ' +
         '[--transactions] [--bug NAME | --search]',
     )
   const [from, to] = [Number(range[1]), Number(range[2])]
@@ -334,7 +341,8 @@ if (values.world === 'disaster') await runFromArguments(DISASTER)
 if (values.world === 'group') await runFromArguments(GROUP)
 if (values.world === 'queue') await runFromArguments(QUEUE)
 if (values.world === 'ledger') await runFromArguments(LEDGER)
+if (values.world === 'maintenance') await runFromArguments(MAINTENANCE)
 if (values.world === 'quorum') await runFromArguments(QUORUM)
 if (values.world !== 'raft')
-  exitWithUsageError('--world must be one of: raft quorum cluster backup disaster group queue ledger scale')
+  exitWithUsageError('--world must be one of: raft quorum cluster backup disaster group queue ledger maintenance scale')
 await runFromArguments(RAFT)

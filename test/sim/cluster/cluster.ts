@@ -62,6 +62,8 @@ export interface ClusterSimOptions extends RequiredWorkloads {
   /** Lowers byte budgets below the size of a record. */
   readonly largeRecords?: boolean
   readonly archive?: SimBrokerEnvironment['archive']
+  /** Replaces the endpoint of the push workload. */
+  readonly pushSender?: SimBrokerEnvironment['pushSender']
   readonly print?: (line: string) => void
 }
 
@@ -219,7 +221,7 @@ export class ClusterSimulation {
       shape: this.swarm.shape,
       links: this.links,
       archive: this.#options.archive,
-      pushSender: this.#push === null ? undefined : (clock) => this.#push!.senderFor(clock),
+      pushSender: this.#push === null ? this.#options.pushSender : (clock) => this.#push!.senderFor(clock),
       brokerOf: (other) => this.brokerOf(other),
       onIdentity: (_, clusterId) => {
         if (this.#clusterId === null || isClusterIdRecoveredFrom(clusterId, this.#clusterId))

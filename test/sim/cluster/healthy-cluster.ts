@@ -31,6 +31,7 @@ export function startHealthyCluster(
       },
       faults: new Map(),
       hasKeys: false,
+      ...(options.pushSender && { hasPush: false }),
     },
     options,
   )

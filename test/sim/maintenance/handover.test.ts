@@ -1,0 +1,153 @@
+// Directed tests of planned moves and stops, including the faults that can interrupt them.
+
+import { expect, test } from 'bun:test'
+import { Timers } from '../../../src/core/foundation/timers/index.ts'
+import { runMaintenanceSim } from './run.ts'
+import { type Json, ServedCluster } from './served-cluster.ts'
+
+const JOB = [{ value: 'job' }]
+
+/** A cluster with the topic `t` of one partition, and its queue `q`, which allows one attempt. */
+function start(): ServedCluster {
+  const cluster = new ServedCluster(1)
+  cluster.sim.finish(cluster.call('PUT', 'topics/t', { partitions: 1 }))
+  cluster.sim.finish(cluster.call('PUT', 'topics/t/queues/q', { attemptsMax: 1 }))
+  cluster.sim.pass(500)
+  return cluster
+}
+
+const leaderOf = ({ sim }: ServedCluster): number => sim.image!.topicNamed('t')!.partitions[0].leader!
+
+function moveLeader(cluster: ServedCluster, nodeId: number): Promise<unknown> {
+  return cluster.frontOf(1).broker.member.operate({ kind: 'move-leader', name: 't', partition: 0, nodeId } as never)
+}
+
+/** Returns the virtual time that an operation takes. */
+function time({ sim }: ServedCluster, operation: Promise<unknown>): number {
+  const startMs = sim.world.now
+  sim.finish(operation)
+  return sim.world.now - startMs
+}
+
+function post(cluster: ServedCluster, nodeId: number): Promise<Json> {
+  return cluster.call('POST', 'topics/t/records', JOB, {}, cluster.frontOf(nodeId))
+}
+
+test('no application notices a restart', () => {
+  expect(runMaintenanceSim(2, { plan: ['restart'] }).failure).toBeNull()
+})
+
+const WAITS = {
+  receive: ['POST', 'topics/t/queues/q/receive?wait=20s'],
+  'receive at most once': ['POST', 'topics/t/queues/q/receive?wait=20s&ack=now'],
+  poll: ['POST', 'groups/g/members/m/poll?wait=20s'],
+  fetch: ['GET', 'topics/t/records?wait=20s'],
+}
+
+// One of the three brokers is the coordinator, and the others forward the request.
+for (const [name, [method, path]] of Object.entries(WAITS))
+  test.each([1, 2, 3])(`a waiting ${name} ends at once and takes nothing when broker %d stops`, (nodeId) => {
+    const cluster = start()
+    const { sim } = cluster
+    sim.finish(cluster.call('PUT', 'groups/g/members/m', { topics: ['t'] }))
+    sim.finish(cluster.call('POST', 'groups/g/members/m/poll'))
+    const waiting = cluster.call(method, path, undefined, {}, cluster.frontOf(nodeId))
+    sim.pass(500)
+    expect(time(cluster, cluster.stop(nodeId))).toBeLessThan(1_000)
+    expect(sim.finish(waiting).records).toEqual([])
+    sim.finish(cluster.call('POST', 'topics/t/records', JOB))
+    const { records } = sim.finish(cluster.call('POST', 'topics/t/queues/q/receive?wait=1s'))
+    expect(records).toMatchObject([{ value: 'job', attempt: 1 }])
+  })
+
+test('long polls outlast several moves of their coordinators', () => {
+  const cluster = start()
+  const { sim } = cluster
+  sim.finish(cluster.call('PUT', 'groups/g/members/m', { topics: ['t'] }))
+  sim.finish(cluster.call('POST', 'groups/g/members/m/poll'))
+  const waiting = Promise.all(Object.values(WAITS).map(([method, path]) => cluster.call(method, path)))
+  for (const nodeId of [1, 2, 3]) {
+    const { member } = cluster.frontOf(nodeId).broker
+    sim.finish(member.operate({ kind: 'drain-broker', nodeId, drains: 'leaders' } as never))
+    sim.pass(6_000)
+    sim.finish(member.operate({ kind: 'drain-broker', nodeId, drains: 'none' } as never))
+  }
+  expect(sim.finish(waiting).flatMap(({ records }) => records)).toEqual([])
+})
+
+test('writes that are in flight during a move succeed, and are stored once', () => {
+  const cluster = start()
+  const { sim } = cluster
+  for (const broker of sim.brokers) broker.extraSyncMs = 100
+  const writes = [1, 2, 3].map((nodeId) => post(cluster, nodeId))
+  const target = (leaderOf(cluster) % 3) + 1
+  const moved = moveLeader(cluster, target)
+  for (let n = 0; n < 20; n++) {
+    sim.pass(30)
+    writes.push(post(cluster, (n % 3) + 1))
+  }
+  sim.finish(Promise.all([moved, ...writes]))
+  expect(leaderOf(cluster)).toBe(target)
+  expect(sim.finish(cluster.call('GET', 'topics/t/records?from=earliest')).records).toHaveLength(writes.length)
+})
+
+test.each([
+  ['cannot commit', (cluster: ServedCluster) => void (cluster.sim.brokerOf(2)!.extraSyncMs = 60_000)],
+  ['crashes', (cluster: ServedCluster) => void cluster.sim.sleep(0.01).then(() => cluster.sim.brokerOf(2)!.end(null))],
+])('a move goes ahead within the bound if the old leader %s', (_, fail) => {
+  const cluster = start()
+  cluster.sim.finish(moveLeader(cluster, 2))
+  cluster.sim.pass(500)
+  fail(cluster)
+  post(cluster, 2).catch(() => {})
+  const moved = moveLeader(cluster, 3)
+  cluster.sim.until('the leader moves', 1_200, () => leaderOf(cluster) === 3)
+  cluster.sim.finish(moved)
+})
+
+test('a leader ends its hold if no move follows, and does not hold again at once', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const leader = leaderOf(cluster)
+  const { id } = sim.image!.topicNamed('t')!
+  const { life } = sim.brokerOf(leader)!
+  const { replica } = [...life!.broker!.localPartitions()].find(({ replica }) => replica?.topicId === id)!
+  const hold = () => replica!.holdWrites(new Timers(life!.clock))
+  sim.finish(hold())
+  expect(time(cluster, post(cluster, leader))).toBeWithin(1_500, 2_200)
+  sim.finish(hold())
+  expect(time(cluster, post(cluster, leader))).toBeLessThan(100)
+})
+
+test('a broker hands over its leaderships even if it has no time to drain', () => {
+  const cluster = start()
+  const leader = leaderOf(cluster)
+  cluster.sim.finish(cluster.stop(leader, 0))
+  expect(time(cluster, post(cluster, (leader % 3) + 1))).toBeLessThan(500)
+})
+
+test('behind a proxy, a stopping broker fails its readiness check first and keeps serving', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const leader = leaderOf(cluster)
+  const stopped = cluster.stop(leader, 10_000, true)
+  sim.pass(3_500)
+  expect(sim.finish(cluster.frontOf(leader).fetch('/readyz', {})).status).toBe(503)
+  sim.finish(post(cluster, leader))
+  expect(leaderOf(cluster)).toBe(leader)
+  expect(time(cluster, stopped)).toBeLessThan(1_500)
+})
+
+test("every broker reads a group's offsets, for the Kafka clients that still ask the previous coordinator", () => {
+  const cluster = start()
+  const { sim } = cluster
+  sim.finish(post(cluster, 1))
+  sim.finish(cluster.call('PUT', 'groups/g/members/m', { topics: ['t'], from: 'earliest' }))
+  const { cursor } = sim.finish(cluster.call('POST', 'groups/g/members/m/poll?wait=5s'))
+  sim.finish(cluster.call('POST', `groups/g/members/m/poll?commit=${cursor}`))
+  const request = { group: 'g', member: null, dropsOrphans: false }
+  for (const nodeId of [1, 2, 3]) {
+    const stored = sim.finish(cluster.frontOf(nodeId).broker.groups.readOffsets(request))
+    expect(stored).toMatchObject({ offsets: [{ nextOffset: 1 }] })
+  }
+})

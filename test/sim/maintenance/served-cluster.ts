@@ -1,0 +1,139 @@
+// Simulated brokers with their HTTP and WebSocket front ends, behind a load balancer that repeats nothing.
+
+import type { Broker } from '../../../src/core/broker/index.ts'
+import type { PushSender } from '../../../src/core/foundation/ports/index.ts'
+import { ForwardingSigner } from '../../../src/edge/auth/forwarding-signer.ts'
+import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
+import { shutDown } from '../../../src/edge/node/shutdown.ts'
+import { createPush, createTestApp, withContentLength } from '../../conformance/target.ts'
+import type { ClusterSimulation } from '../cluster/cluster.ts'
+import { startHealthyCluster } from '../cluster/healthy-cluster.ts'
+import type { SimBroker } from '../cluster/sim-broker.ts'
+import type { SimClock } from '../clock.ts'
+import { SimRandom } from '../random.ts'
+
+export type Json = ReturnType<typeof JSON.parse>
+
+const DRAIN_MS = 10_000
+
+export interface ServedClusterOptions {
+  readonly brokers?: number
+  readonly pushSender?: (clock: SimClock) => PushSender
+  readonly print?: ((line: string) => void) | undefined
+}
+
+/** The front ends of one broker process. */
+class FrontEnds {
+  readonly broker: Broker
+  readonly gate: RequestAuthenticator
+  readonly push: ReturnType<typeof createPush>
+  readonly app: ReturnType<typeof createTestApp>['app']
+  requestsInFlight = 0
+  isStopping = false
+
+  constructor({ life }: SimBroker, sendPeerRequest: (url: URL, init: RequestInit) => Promise<Response>) {
+    const { clock, peers } = life!
+    this.broker = life!.broker!
+    this.gate = new RequestAuthenticator(this.broker, clock, null, new ForwardingSigner(() => ['secret']))
+    this.push = createPush(this.broker, this.gate, { clock, peers })
+    const { app, monitor } = createTestApp(this.broker, this.gate, { push: this.push, sendPeerRequest })
+    monitor.end()
+    this.app = app
+  }
+
+  async fetch(path: string, init: RequestInit): Promise<Response> {
+    this.requestsInFlight++
+    try {
+      const response = await this.app.fetch(new Request(new URL(path, 'http://localhost/v1/'), withContentLength(init)))
+      return new Response(response.body && (await response.bytes()), response)
+    } finally {
+      this.requestsInFlight--
+    }
+  }
+}
+
+export class ServedCluster {
+  readonly sim: ClusterSimulation
+  readonly random: SimRandom
+  readonly #fronts = new Map<number, FrontEnds>()
+
+  constructor(seed: number, { print, ...options }: ServedClusterOptions = {}) {
+    this.random = new SimRandom(seed, 'maintenance')
+    this.sim = startHealthyCluster(seed, { ...options, ...(print && { print }) })
+    for (const broker of this.sim.brokers) this.#serve(broker)
+  }
+
+  frontOf(nodeId: number): FrontEnds {
+    return this.#fronts.get(nodeId)!
+  }
+
+  /** Returns a broker that is not stopping. */
+  pick(): FrontEnds {
+    return this.random.pick([...this.#fronts.values()].filter(({ isStopping }) => !isStopping))
+  }
+
+  /** Sends one request. Returns the JSON of the response, or throws if it is an error. */
+  async call(method: string, path: string, json?: unknown, more: object = {}, front = this.pick()): Promise<Json> {
+    const headers = { ...(json !== undefined && { 'content-type': 'application/json' }), ...more }
+    const response = await front.fetch(path, { method, headers, body: JSON.stringify(json) })
+    const text = await response.text()
+    if (!response.ok) throw new Error(`${method} ${path} at ${front.broker.identity.nodeId}: ${text}`)
+    return text === '' ? null : JSON.parse(text)
+  }
+
+  /** Stops a broker as SIGTERM does. */
+  async stop(nodeId: number, drainMs = DRAIN_MS, hasProxies = false): Promise<void> {
+    const { sim } = this
+    const front = this.frontOf(nodeId)
+    const simBroker = sim.brokerOf(nodeId)!
+    const { broker, push, app } = front
+    const { clock } = simBroker.life!
+    front.isStopping = true
+    sim.say(`${nodeId} SIGTERM`)
+    const drainClients = async (close: () => Promise<void>): Promise<void> => {
+      const deadlineMs = sim.world.now + drainMs
+      const socketsClosed = push.drain(drainMs)
+      app.stop(drainMs)
+      while (front.requestsInFlight > 0 && sim.world.now < deadlineMs) await sim.sleep(5)
+      await socketsClosed
+      simBroker.life!.isClosing = true
+      await close()
+    }
+    await shutDown({ broker, router: push.coordinators.router, clock, drainMs, hasProxies, drainClients })
+    if (front.requestsInFlight > 0)
+      sim.fail(`broker ${nodeId} exited with ${front.requestsInFlight} requests in flight`)
+    this.#fronts.delete(nodeId)
+    simBroker.end(null)
+  }
+
+  async start(nodeId: number): Promise<void> {
+    const broker = this.sim.brokerOf(nodeId)!
+    broker.start()
+    while (!broker.isReady) await this.sim.sleep(0.1)
+    this.#serve(broker)
+  }
+
+  #serve(broker: SimBroker): void {
+    this.#fronts.set(broker.nodeId, new FrontEnds(broker, (url, init) => this.#forward(url, init)))
+  }
+
+  async #forward(
+    { hostname, pathname, search }: URL,
+    { endWait, ...init }: RequestInit & { endWait?: AbortSignal },
+  ): Promise<Response> {
+    const served = new AbortController()
+    const travel = (): Promise<void> => this.sim.sleep(this.sim.links.times.delayMsMin)
+    const { promise, resolve, reject } = Promise.withResolvers<Response>()
+    init.signal?.addEventListener('abort', () => reject(new Error('the request was cancelled')))
+    for (const signal of [init.signal, endWait])
+      signal?.addEventListener('abort', () => void travel().then(() => served.abort()))
+    await travel()
+    // The address of a simulated broker is its id, which a URL turns into an IP address.
+    const front = this.#fronts.get(Number(hostname.split('.').at(-1)))
+    if (front === undefined) throw Object.assign(new Error('no connection'), { code: 'ConnectionRefused' })
+    front
+      .fetch(pathname + search, { ...init, signal: served.signal })
+      .then((response) => travel().then(() => resolve(response)), reject)
+    return promise
+  }
+}
