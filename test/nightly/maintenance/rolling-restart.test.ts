@@ -1,0 +1,59 @@
+// Restarts every broker in turn and then replaces one, under applications of every kind. None of them may notice.
+
+import { afterAll, expect } from 'bun:test'
+import { join } from 'node:path'
+import {
+  type Application,
+  PLAIN_APPLICATIONS,
+  SHIPPED_APPLICATIONS,
+  startApplications,
+} from '../../e2e/maintenance/applications.ts'
+import { Stage } from '../../e2e/maintenance/stage.ts'
+import { PROFILES } from '../../support/broker-host.ts'
+import { createScratchFolder } from '../../support/broker-process.ts'
+import { installInNewEnvironment, PYTHON_CLIENT } from '../../support/python.ts'
+import { testRequiring } from '../../support/requirements.ts'
+
+/** Longer than `--drain-ms`. */
+const SLOW_JOB_MS = 12_000
+
+const { folder, remove } = createScratchFolder('maintenance-python')
+afterAll(remove)
+const requirements = await Bun.file(join(import.meta.dir, '../kafka/requirements.txt')).text()
+const python = await installInNewEnvironment(folder, PYTHON_CLIENT, /^confluent-kafka.*/m.exec(requirements)![0])
+
+const inPython =
+  (kind: string): Application =>
+  async (stage, name) => {
+    const tally = await stage.declare(name, kind === 'worker' ? { order: 'key', leaseMs: 60_000 } : undefined)
+    const kafka = Array.from(stage.kafkaPorts.values(), (port) => `127.0.0.1:${port}`).join()
+    const command = [python, join(import.meta.dir, 'applications.py'), kind, name, kafka, `${stage.slowJobMs}`]
+    const { stdin } = stage.spawn(command, (line) => {
+      const { sent, received, attempt, problem } = JSON.parse(line)
+      if (sent !== undefined) tally.sent.add(sent)
+      if (received !== undefined) tally.receive(received, attempt)
+      if (problem !== undefined) tally.notice(problem)
+      if (!stage.isSending) void stdin.end()
+    })
+  }
+
+const PYTHON_APPLICATIONS = { 'python-worker': inPython('worker'), 'python-group': inPython('group') }
+const KAFKA_APPLICATIONS = { 'kafka-classic': inPython('classic'), 'kafka-consumer': inPython('consumer') }
+
+for (const [name, conditions] of Object.entries({ local: undefined, cloud: PROFILES.cloud }))
+  testRequiring('haproxy', 'C compiler')(
+    `no application notices a rolling restart or the replacement of a broker (${name})`,
+    async () => {
+      await using stage = new Stage()
+      stage.slowJobMs = SLOW_JOB_MS
+      await stage.startCluster(conditions)
+      const all = { ...SHIPPED_APPLICATIONS, ...PLAIN_APPLICATIONS, ...PYTHON_APPLICATIONS, ...KAFKA_APPLICATIONS }
+      await startApplications(stage, all)
+      for (const id of [1, 2, 3]) await stage.restart(id)
+      await stage.balance()
+      await stage.replaceBroker()
+      await stage.whenAllProgress()
+      expect(await stage.finish()).toEqual([])
+    },
+    900_000,
+  )
