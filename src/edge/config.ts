@@ -563,8 +563,8 @@ export const SETTINGS = {
     ...numericSetting('ms', 0, 600 * SECOND_MS),
     default: 10 * SECOND_MS,
     about:
-      'How long in-flight requests may continue after SIGTERM. Set it below the kill timeout of your process ' +
-      'supervisor.',
+      'How long in-flight requests, pushes and WebSocket jobs may continue after SIGTERM. Set it at least 15 seconds ' +
+      'below the kill timeout of your process supervisor.',
   },
   metricsTop: {
     ...numericSetting('number', 0, 1_000),
