@@ -2,7 +2,6 @@
 
 import { describe, expect, spyOn, test } from 'bun:test'
 import type { BrokerSettings } from '../../../../src/core/broker/index.ts'
-import { limits } from '../../../../src/core/foundation/base/index.ts'
 import {
   type DispatchFilter,
   type FetchRequest,

@@ -161,6 +161,6 @@ test('any transfers stay within the limit, all get their turn, and return all me
 test('the budgets leave room for garbage, keep their limits on a large host, and fit the largest request', () => {
   const rows = Object.values(MEMORY_BUDGETS)
   expect(rows.reduce((sum, { share }) => sum + (share ?? 0), 0)).toBeLessThanOrEqual(0.75)
-  expect(Object.values(memoryBudgetsFor(Infinity))).toEqual(rows.map(({ limit }) => limits[limit]))
+  expect(Object.values(memoryBudgetsFor(Infinity))).toEqual(rows.map(({ limit }) => ({ ...limits })[limit]))
   expect(memoryBudgetsFor(256 * MIB, 16 * MIB)).toMatchObject({ answerBytesMax: 22 * MIB, produceBytesMax: 19 * MIB })
 })
