@@ -6,7 +6,7 @@ import type { Problem } from '../../openapi/client/index.ts'
 import { NaruError } from './naru-error.ts'
 import type { StopSignal } from './stop.ts'
 import { BrokerHangDetector } from './hang-detector.ts'
-import { withRequestTimeout } from './request-timeout.ts'
+import { type Fetch, withRequestTimeout } from './request-timeout.ts'
 import type { TicketCache } from './ticket-cache.ts'
 import type { ClientWarnings } from './warnings.ts'
 
@@ -27,14 +27,21 @@ export interface FailedRequest {
   readonly leaderUrl: string | null
 }
 
-/** Makes one call to the generated API client. */
-export type Send<Data> = (request: { readonly client: Client; readonly signal: AbortSignal }) => Promise<Result<Data>>
+/** Makes one call to the generated API client. A call whose response may be large must use `fetch`. */
+export type Send<Data> = (request: {
+  readonly client: Client
+  readonly signal: AbortSignal
+  readonly fetch: typeof fetch
+}) => Promise<Result<Data>>
 type Result<Data> = { data?: Data | undefined; error?: unknown; response?: Response | undefined }
 
 export interface RequestOptions {
   readonly stopping: StopSignal
-  /** The timeout of one attempt. */
+  /** The timeout of one attempt. It starts again while a large response arrives, but never runs past `deadlineMs`. */
   readonly timeoutMs: number
+  readonly deadlineMs?: number
+  /** Set if the user has not chosen the deadline. It then ends no attempt whose response is arriving. */
+  readonly isDefaultDeadline?: boolean
   /** Default: the current broker. */
   readonly url?: string | undefined
   /** Whether to abandon a hung broker after about five seconds, if there is another. Default: true. */
@@ -134,10 +141,10 @@ export class BrokerSelector {
   }
 
   /** Returns the same result as the generated client with `parseAs: 'text'`, without its cost of merging options. */
-  async fetchText(client: Client, path: string, init: RequestInit): Promise<Result<string>> {
+  async fetchText(client: Client, path: string, init: RequestInit, send: Fetch = fetch): Promise<Result<string>> {
     let response: Response | undefined
     try {
-      response = await fetch(await this.#addAuthorization(new Request(`${client.getConfig().baseUrl}${path}`, init)))
+      response = await send(await this.#addAuthorization(new Request(`${client.getConfig().baseUrl}${path}`, init)))
       const text = await response.text()
       return response.ok ? { response, data: text } : { response, error: JSON.parse(text) }
     } catch (error) {
@@ -166,9 +173,11 @@ export class BrokerSelector {
   /** Sends one request, and selects the broker for the next one. */
   async request<Data>(options: RequestOptions, send: Send<Data>): Promise<BrokerResponse<Data>> {
     const { stopping, timeoutMs, url = this.url, detectsHang = true, followsHint = true } = options
-    const run = (signal: AbortSignal): Promise<Result<Data>> => send({ client: this.client(url), signal })
+    const run = (signal: AbortSignal, watched: Fetch): Promise<Result<Data>> =>
+      send({ client: this.client(url), signal, fetch: watched as typeof fetch })
+    const deadlineMs = options.isDefaultDeadline === true ? Infinity : options.deadlineMs
     const watchedUrl = detectsHang ? this.urlToMonitor(url) : null
-    const response = this.toResponse(await withRequestTimeout(timeoutMs, stopping, run, watchedUrl))
+    const response = this.toResponse(await withRequestTimeout(timeoutMs, stopping, run, watchedUrl, deadlineMs))
     if (stopping.aborted) return response
     if (response.kind === 'done' && options.followsLeader === true) this.switchToLeader(response.leaderUrl)
     if (response.kind === 'done' || !response.error.retryable) {

@@ -9,6 +9,7 @@ import { KeyWatcher } from './key-watcher.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule, TIMER_MS_MAX } from './option-rules.ts'
 import { generateRandomId } from './random-name.ts'
 import { requestWithRetries } from './request-retries.ts'
+import { uploadTimeMs } from './request-timeout.ts'
 import { StopController, type StopSignal } from './stop.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
 import { WriteSequencer } from './write-sequencer.ts'
@@ -24,7 +25,10 @@ export interface KeyStoreOptions extends WarningOptions {
   key?: ApiKeySource | undefined
   /** A topic with the setting `keyIndex: 'on'`. */
   topic: string
-  /** Total time for one call, including retries but not `waitMs` or earlier writes to its key. Default: 30 seconds. */
+  /**
+   * Total time for one call, including retries but not `waitMs` or earlier writes to its key.
+   * Default: 30 seconds, plus the time that a large value needs.
+   */
   timeoutMs?: number | undefined
 }
 
@@ -66,6 +70,7 @@ const RULES: OptionRules<KeyStoreOptions> = {
   timeoutMs: rule.duration(),
 }
 const NOT_MODIFIED = 304
+const TIMEOUT_MS = 30_000
 /** The length of each long poll for a job result. It is below the idle timeout of common proxies. */
 const RESULT_POLL_MS = 25_000
 /**
@@ -92,13 +97,13 @@ export class KeyStore<T = unknown> {
   readonly #watcher: KeyWatcher
   readonly #url: string
   readonly #writes = new WriteSequencer()
-  readonly #timeoutMs: number
+  readonly #timeoutMs: number | undefined
   readonly #stopping = new StopController()
 
   /** @throws {TypeError} If an option is invalid. */
   constructor(options: KeyStoreOptions) {
     const warnings = new ClientWarnings(options)
-    const { brokers, key, topic, timeoutMs = 30_000 } = checkOptions(options, RULES, warnings)
+    const { brokers, key, topic, timeoutMs } = checkOptions(options, RULES, warnings)
     this.#brokers = new BrokerSelector(brokers, key, warnings)
     this.#warnings = warnings
     this.#onLoss = warnOfLoss(warnings, 'the value of a key')
@@ -134,13 +139,14 @@ export class KeyStore<T = unknown> {
     const headers = changedFrom === null ? {} : { 'if-none-match': changedFrom.etag }
     const waitEndMs = Date.now() + waitMs
     return this.#request<KeyEntry<T> | null>(
-      async ({ client, signal }) => {
+      async ({ client, signal, fetch }) => {
         const wait = `${Math.max(0, Math.ceil(waitEndMs - Date.now()))}ms`
         const result = await client.get<{ 200: ArrayBuffer }>({
           url,
           query: waitMs === 0 ? query : { ...query, wait },
           headers,
           parseAs: 'arrayBuffer',
+          fetch,
           signal,
         })
         const { data, error, response } = result
@@ -283,7 +289,9 @@ export class KeyStore<T = unknown> {
       const result = await client.request(request)
       return { ...result, data: result.response?.headers.get('etag') ?? undefined }
     }
-    return this.#writes.run([url], () => this.#request(send))
+    return this.#writes.run([url], () =>
+      this.#request(send, this.#timeoutMs === undefined ? uploadTimeMs(body?.length ?? 0) : 0),
+    )
   }
 
   /** Encodes every key as base64url, because a URL cannot hold all keys as text. */
@@ -297,8 +305,13 @@ export class KeyStore<T = unknown> {
   }
 
   #request<Data>(send: Send<Data>, waitMs = 0, stopping: StopSignal = this.#stopping): Promise<Data> {
-    const deadlineMs = Date.now() + waitMs + this.#timeoutMs
-    return requestWithRetries(this.#brokers, { stopping, timeoutMs: Infinity, deadlineMs, owner: 'key store' }, send)
+    const deadlineMs = Date.now() + waitMs + (this.#timeoutMs ?? TIMEOUT_MS)
+    const isDefaultDeadline = this.#timeoutMs === undefined
+    return requestWithRetries(
+      this.#brokers,
+      { stopping, timeoutMs: Infinity, deadlineMs, isDefaultDeadline, owner: 'key store' },
+      send,
+    )
   }
 }
 

@@ -4,7 +4,10 @@ import { Backoff, sleep } from './backoff.ts'
 import type { BrokerSelector, RequestOptions, Send } from './brokers.ts'
 import { NaruError } from './naru-error.ts'
 
-export interface RetryPolicy extends Pick<RequestOptions, 'stopping' | 'timeoutMs' | 'followsLeader'> {
+export interface RetryPolicy extends Pick<
+  RequestOptions,
+  'stopping' | 'timeoutMs' | 'followsLeader' | 'isDefaultDeadline'
+> {
   /** No retry starts after this time, and an attempt in progress ends then. Default: none. */
   readonly deadlineMs?: number
   /** If false, a request that may have taken effect is not retried. Default: true. */

@@ -9,6 +9,7 @@ const DATA = 'data:'
 export async function* readEventData(
   body: ReadableStream<Uint8Array>,
   signal: AbortSignal,
+  onProgress: () => void = () => {},
 ): AsyncGenerator<string, void, undefined> {
   const reader = body.getReader()
   const cancel = (): void => void reader.cancel().catch(() => {})
@@ -22,6 +23,8 @@ export async function* readEventData(
       const { done, value } = await reader.read()
       if (done) return
       const text = decoder.decode(value, { stream: true })
+      // Complete events count by themselves.
+      if (!text.includes('\n')) onProgress()
       let start = 0
       for (let end = text.indexOf('\n'); end >= 0; end = text.indexOf('\n', start)) {
         pieces.push(text.slice(start, end))

@@ -23,7 +23,12 @@ export async function runEventStreamTransport(context: ConsumerTransportContext,
   let silence = setTimeout(leave, FIRST_EVENT_TIMEOUT_MS)
   try {
     const body = await openStream(context, leaving.signal)
-    for await (const data of readEventData(body, leaving.signal)) {
+    const onProgress = (): void => {
+      watch?.recordActivity()
+      clearTimeout(silence)
+      silence = setTimeout(leave, IDLE_TIMEOUT_MS)
+    }
+    for await (const data of readEventData(body, leaving.signal, onProgress)) {
       watch?.recordActivity()
       clearTimeout(silence)
       handleEvent(context, context.read(data) as Event, data.length)

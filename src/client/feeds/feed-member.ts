@@ -374,13 +374,14 @@ class HttpMemberSession implements MemberChannel {
     const { brokers, requestTimeoutMs } = this.#context
     const shouldGiveUp = (_: NaruError, attempts: number): boolean => attempts === ATTEMPTS_MAX || this.#ended.aborted
     const policy = { stopping: signal, timeoutMs: timeoutMs ?? requestTimeoutMs, shouldGiveUp }
-    return requestWithRetries(brokers, policy, ({ client, signal: limited }) =>
+    return requestWithRetries(brokers, policy, ({ client, signal: limited, fetch }) =>
       client[method]<{ 200: string }>({
         url: `/v1/groups/${encodeURIComponent(this.#membership.group)}${path}`,
         ...(body === undefined ? null : { body, headers: { 'content-type': 'application/json' } }),
         ...(query === undefined ? null : { query }),
         parseAs: 'text',
         signal: limited,
+        fetch,
       }),
     )
   }

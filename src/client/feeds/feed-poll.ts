@@ -42,7 +42,7 @@ async function fetchRecords(context: ConsumerTransportContext, signal: AbortSign
   const isOne = topics.length === 1
   // Read the body as text, because the user may have supplied a custom JSON parser.
   const options = { stopping: signal, timeoutMs: requestTimeoutMs + POLL_WAIT_S * 1000, followsLeader: true }
-  return brokers.request(options, ({ client, signal: limited }) =>
+  return brokers.request(options, ({ client, signal: limited, fetch }) =>
     client.get<{ 200: string }>({
       url:
         partition !== null
@@ -55,6 +55,7 @@ async function fetchRecords(context: ConsumerTransportContext, signal: AbortSign
       headers: { accept: 'application/json' },
       parseAs: 'text',
       signal: limited,
+      fetch,
     }),
   )
 }

@@ -145,14 +145,18 @@ export class DeduplicatedSendQueue {
     batch.bytes = encoder.encode(`[${texts.splice(0).join(',')}]`)
     if (settings.isCompressed) batch.bytes = await gzip(batch.bytes)
     const headers = settings.isCompressed ? { 'Content-Encoding': 'gzip' as const } : {}
-    const { records, duplicates = 0 } = await sendWithRetries({ ...this.#context, deadlineMs }, 'request', (given) => {
-      // The body is already serialized.
-      const body = batch.bytes as unknown as ProduceBody
-      const request = { ...given, query: { acks: settings.acks }, headers, body, bodySerializer: null }
-      return partition === ANY_PARTITION
-        ? produce({ ...request, path: { topic } })
-        : produceToPartition({ ...request, path: { topic, partition } })
-    })
+    const { records, duplicates = 0 } = await sendWithRetries(
+      { ...this.#context, deadlineMs, bodyBytes: batch.bytes.length },
+      'request',
+      (given) => {
+        // The body is already serialized.
+        const body = batch.bytes as unknown as ProduceBody
+        const request = { ...given, query: { acks: settings.acks }, headers, body, bodySerializer: null }
+        return partition === ANY_PARTITION
+          ? produce({ ...request, path: { topic } })
+          : produceToPartition({ ...request, path: { topic, partition } })
+      },
+    )
     batch.duplicateCount = duplicates
     batch.succeed({ ...UNKNOWN_POSITION, records })
   }

@@ -56,7 +56,7 @@ export async function scheduleDelayedRecord(
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)
   const names = [`${topic}/${id}`, ...(debounce === undefined ? [] : [`${topic}/~debounce-${debounce}`])]
   try {
-    const { scheduled = [] } = await sendInOrder(context, names, (request) =>
+    const { scheduled = [] } = await sendInOrder({ ...context, bodyBytes: body.length }, names, (request) =>
       produce({
         ...request,
         path: { topic },

@@ -3,14 +3,25 @@
 import type { BrokerSelector, Send } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { requestWithRetries } from '../request-retries.ts'
+import { uploadTimeMs } from '../request-timeout.ts'
 import type { StopSignal } from '../stop.ts'
+
+export interface UploadTimeouts {
+  readonly deliveryTimeoutMs: number
+  readonly requestTimeoutMs: number
+  /** Whether each timeout is the default, which grows with the size of the upload. */
+  readonly extendsDelivery: boolean
+  readonly extendsRequests: boolean
+}
 
 export interface RetriedRequestContext {
   readonly brokers: BrokerSelector
-  readonly settings: { readonly deliveryTimeoutMs: number; readonly requestTimeoutMs: number }
+  readonly settings: UploadTimeouts
   readonly stopping: StopSignal
   /** When the retries end. Default: after `deliveryTimeoutMs`. */
   readonly deadlineMs?: number
+  /** The size of the request body, if it may be large. */
+  readonly bodyBytes?: number
   requested(isRetry: boolean): void
 }
 
@@ -21,7 +32,13 @@ export async function sendWithRetries<Data>(
   send: Send<Data>,
 ): Promise<Data> {
   const { brokers, settings, stopping, deadlineMs = Date.now() + settings.deliveryTimeoutMs } = context
-  const policy = { stopping, deadlineMs, timeoutMs: settings.requestTimeoutMs, isUpload: true }
+  const uploadMs = uploadTimeMs(context.bodyBytes ?? 0)
+  const policy = {
+    stopping,
+    deadlineMs: deadlineMs + (settings.extendsDelivery ? uploadMs : 0),
+    timeoutMs: settings.requestTimeoutMs + (settings.extendsRequests ? uploadMs : 0),
+    isUpload: true,
+  }
   let attempts = 0
   try {
     return await requestWithRetries(brokers, policy, (request) => {

@@ -21,8 +21,9 @@ import { NaruError } from '../naru-error.ts'
 import type { BatchBufferPool } from './batch-buffer-pool.ts'
 import { gzipBatch } from './codec.ts'
 import { PendingBatch } from './pending-batch.ts'
-import type { RetriedRequestContext } from './retried-request.ts'
+import type { RetriedRequestContext, UploadTimeouts } from './retried-request.ts'
 import { UPLOAD_TIMEOUT_MS_MIN } from '../request-retries.ts'
+import { uploadTimeMs } from '../request-timeout.ts'
 
 /** The producer id and epoch, by which the broker detects duplicate batches. */
 export interface ClientProducerIdentity {
@@ -30,13 +31,11 @@ export interface ClientProducerIdentity {
   readonly producerEpoch: number
 }
 
-export interface SendQueueSettings {
+export interface SendQueueSettings extends UploadTimeouts {
   readonly lingerMs: number
   readonly batchBytes: number
   readonly isCompressed: boolean
   readonly inFlightMax: number
-  readonly deliveryTimeoutMs: number
-  readonly requestTimeoutMs: number
   readonly acks: 'all' | '1' | '0'
 }
 
@@ -232,7 +231,8 @@ export class PartitionSendQueue {
         result = this.#expire(batch)
       } else {
         this.#context.requested(attempts > 0)
-        this.#responseDeadlines.set(batch, Math.max(batch.deadlineMs, Date.now() + UPLOAD_TIMEOUT_MS_MIN))
+        const extraMs = this.#context.settings.extendsDelivery ? this.#uploadMs : 0
+        this.#responseDeadlines.set(batch, Math.max(batch.deadlineMs + extraMs, Date.now() + UPLOAD_TIMEOUT_MS_MIN))
         const response = await this.#attempt(batch)
         result = this.#responseDeadlines.delete(batch) ? await this.#handleResponse(batch, response, backoff) : 'gone'
       }
@@ -266,6 +266,11 @@ export class PartitionSendQueue {
     }
   }
 
+  /** The time that the batches in flight may need, because they share the network. */
+  get #uploadMs(): number {
+    return uploadTimeMs(this.#inFlight.reduce((sum, { bytes }) => sum + bytes.length, 0))
+  }
+
   /** Sends the batch once, directly to the leader if it is known. */
   async #attempt(batch: PendingBatch): Promise<BrokerResponse<{ baseOffset: number; appendedAt: number }>> {
     const { brokers, settings, stopping } = this.#context
@@ -274,7 +279,8 @@ export class PartitionSendQueue {
     // Abandon a hung broker early only if the batch can be retried. A retry gets the full timeout, because the network
     // may just be slow.
     const detectsHang = identity !== null && !batch.isUncertain
-    const options = { stopping, url, timeoutMs: settings.requestTimeoutMs, detectsHang, followsHint: false }
+    const timeoutMs = settings.requestTimeoutMs + (settings.extendsRequests ? this.#uploadMs : 0)
+    const options = { stopping, url, timeoutMs, detectsHang, followsHint: false }
     const headers = identity && {
       'Producer-Id': identity.producerId,
       'Producer-Epoch': identity.producerEpoch,

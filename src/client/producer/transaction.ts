@@ -123,7 +123,7 @@ export async function commitClientTransaction(
 }
 
 async function commitWithKey(key: string, body: Uint8Array, context: TransactionContext): Promise<void> {
-  await sendWithRetries(context, 'transaction', (request) =>
+  await sendWithRetries({ ...context, bodyBytes: body.length }, 'transaction', (request) =>
     produceTopics({
       ...request,
       headers: { 'Idempotency-Key': key },
