@@ -20,7 +20,8 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `search-truncated`: `from: 'last:N'` may have missed older matches. This code is used only for warnings.
  * - `ignored-option`: an option has no effect. This code is used only for warnings.
  * - `invalid-record`: the record failed validation, so it was not sent or not passed to the application.
- * - `job-at-risk`: retention may delete a job before its next attempt, or an aborted job was acknowledged.
+ * - `job-at-risk`: retention may delete a job before its next attempt, an aborted job was acknowledged, or a job's
+ *   download outlasted its lease.
  *   This code is used only for warnings.
  * - `unreachable`: no broker responded.
  * - `value-incomplete`: an object such as a `Map` was stored as `{}`. This code is used only for warnings.

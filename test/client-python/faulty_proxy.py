@@ -15,7 +15,8 @@ class FaultyProxy(ThreadingHTTPServer):
         self.broker = urlsplit(broker).netloc
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.paths = []
-        # Called with the path of each request. It may block, and returns "refuse", "lose", "html" or None.
+        # Called with the path of each request. It may block, and returns "refuse", "lose", "html", None, or a function
+        # that runs before the response is forwarded.
         self.fault = lambda path: None
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
@@ -47,6 +48,8 @@ class _Handler(BaseHTTPRequestHandler):
                 connection.request(self.command, self.path, body, dict(self.headers))
                 response = connection.getresponse()
                 content = response.read()
+            if callable(fault):
+                fault()
             if fault in ("refuse", "lose"):
                 return self.send_error(502)
             self.send_response(response.status)

@@ -438,3 +438,20 @@ def test_a_job_that_outlasts_the_overlap_of_a_rotation_fails_no_newer_job(stage,
     jobs[0][1].call_soon_threadsafe(finish.set)
     until(lambda: len(ann.values + ann.failures) == 3)
     assert sorted(ann.values) == [1, 2]
+
+
+@pytest.mark.parametrize(
+    ("settings", "state", "attempts"),
+    [({}, "waiting", [1]), ({"order": "key"}, "waiting", [1]), ({"order": "key", "attemptsMax": 1}, "dead", [])],
+)
+def test_a_job_that_arrives_after_its_lease_runs_unless_its_key_has_moved_on(
+    stage, proxy, caplog, settings, state, attempts
+):
+    stage.create_queue(0, leaseMs=1_000, backoffMs=[HOUR_MS], **settings)
+    stage.admin.request("POST", f"/v1/topics/{stage.topic}/records", {"key": "k", "value": "x" * 100_000})
+    path = f"{stage.queue_path}/records?state={state}&preview=1B"
+    proxy.once("/receive", lambda: lambda: until(lambda: stage.admin.request("GET", path)["records"]))
+    ran = []
+    stage.work(lambda job: ran.append(job.attempt), brokers=proxy.url)
+    until(lambda: "leaseMs" in caplog.text and len(ran) == len(attempts))
+    assert ran == attempts

@@ -61,6 +61,7 @@ class Response:
     headers: Mapping[str, str]
     # Parsed JSON, or the bytes of any other media type.
     body: Any
+    size: int = 0
 
 
 def backoff_delays() -> Iterator[float]:
@@ -188,7 +189,8 @@ class Brokers:
             ) as response:
                 content = await response.read()
                 is_json = content and response.content_type.endswith(("/json", "+json"))
-                return Response(response.status, response.headers, decode_json(content) if is_json else content)
+                parsed = decode_json(content) if is_json else content
+                return Response(response.status, response.headers, parsed, len(content))
         except (aiohttp.ClientError, OSError, asyncio.TimeoutError, json.JSONDecodeError) as cause:
             error = _unreachable(url, str(cause) or type(cause).__name__)
             if isinstance(cause, aiohttp.ClientConnectorCertificateError):

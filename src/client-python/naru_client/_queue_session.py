@@ -33,6 +33,8 @@ SETTINGS_CACHE_S = 30
 ACK_WAIT_S = 0.02
 # How long a stopping worker keeps retrying a request that settles a job.
 SETTLE_RETRY_S = 30
+# A smaller response cannot have been slow by its size, so a long poll has spent its time waiting.
+SLOW_BYTES_MIN = 64 * 1024
 
 
 class Lease:
@@ -46,6 +48,8 @@ class Lease:
         self.is_exclusive: bool = delivery.get("alone", False)
         self.signal = AbortSignal()
         self.extended_at = -math.inf
+        # False if the job runs although its lease has expired. It can be acknowledged until it is redelivered.
+        self.is_held = True
         self.expiry = self.expire_after(lease_ms / 1000)
 
     def expire_after(self, seconds: float) -> asyncio.TimerHandle:
@@ -114,6 +118,9 @@ class QueueSession:
             self._refreshing = spawn(self._refresh_settings())
             return []
         self._use_lease(self._wanted_lease_ms)
+        await self._wait_for_unheld_jobs()
+        if self.stopping.is_set():
+            return []
         self._name = self._name or f"{socket.gethostname()}:{os.getpid()}"
         acks = self._take_acks() if self._has_backlog else []
         is_refill = self._has_backlog
@@ -121,6 +128,7 @@ class QueueSession:
         query = {"limit": limit, "lease": f"{self._lease_ms}ms", "wait": f"{0 if is_refill else wait_ms}ms"}
         body = _encode_acks(acks) if acks else None
         request = Request("POST", f"{self._path}/receive", body, query, {"naru-receiver": self._name}, wait_ms)
+        started_at = monotonic()
         try:
             response = await self._brokers.send(request, should_retry=lambda: not (is_refill or self.stopping.is_set()))
         except NaruError as error:
@@ -132,12 +140,69 @@ class QueueSession:
         delivery = response.body
         for ack in acks:
             self._finish(ack, ack.lease.find_loss(delivery))
-        leases = [Lease(record, delivery, self._lease_ms) for record in delivery["records"]]
+        records, unheld = delivery["records"], set[str]()
+        waited_ms = 0 if is_refill or response.size >= SLOW_BYTES_MIN else wait_ms
+        if records and (monotonic() - started_at) * 1000 - waited_ms >= self._lease_ms / 2:
+            records, unheld = await self._check_slow_jobs(records)
+        leases = [Lease(record, delivery, self._lease_ms) for record in records]
+        for lease in leases:
+            lease.is_held = lease.receipt not in unheld
         self.leases.update(leases)
         self._has_backlog = len(leases) == limit
         if not self._has_backlog:
             self.flush_acks()
         return leases
+
+    async def _wait_for_unheld_jobs(self) -> None:
+        """A receive would take those jobs again, and their receipts could then no longer acknowledge them."""
+        until = monotonic() + self._lease_ms / 1000
+        while not all(lease.is_held for lease in self.leases) and monotonic() < until and not self.stopping.is_set():
+            self.flush_acks()
+            await asyncio.sleep(ACK_WAIT_S)
+
+    async def _check_slow_jobs(self, records: list[dict[str, Any]]) -> tuple[list[dict[str, Any]], set[str]]:
+        """Renews the leases after a slow download. Returns the jobs that may run, and the receipts without a lease."""
+        expired = await self._renew("extend", [record["receipt"] for record in records], [])
+        if not expired:
+            return records, set()
+        # A queue with key order or at a limit leases no expired job again.
+        unheld = set(await self._renew("visibility", expired, expired))
+        runnable = [record for record in records if record["receipt"] not in unheld or await self._may_run(record)]
+        warn(
+            "job-at-risk",
+            f"Receiving {len(expired)} jobs took longer than their lease of {self._lease_ms} ms. "
+            f"{len(records) - len(runnable)} of them are skipped, because the queue has moved on, and the others run. "
+            "Raise lease_ms, or the queue's leaseMs.",
+        )
+        return runnable, unheld
+
+    async def _renew(self, operation: str, receipts: list[str], lost_on_error: list[str]) -> list[str]:
+        body = {"receipts": receipts, "leaseMs": self._lease_ms}
+        try:
+            return list((await self._post(operation, body, self._lease_ms / 1000)).get("lost", ()))
+        except NaruError:
+            return lost_on_error
+
+    async def _may_run(self, record: dict[str, Any]) -> bool:
+        """False if the job was redelivered, finished or cancelled, or if its key has moved on."""
+        timeout_s = self._lease_ms / 1000
+        try:
+            # A job passes through the states in this order, so it cannot be missed.
+            for state in ("waiting", "ready", "dead"):
+                place = {"partition": record["partition"], "offset": record["offset"]}
+                request = Request(
+                    "GET", f"{self._path}/records", None, {"state": state, "limit": 1, "preview": "1B", **place}
+                )
+                found = (await self._brokers.call(request, timeout_s))["records"]
+                if not found or (found[0]["offset"], found[0]["attempts"]) != (record["offset"], record["attempt"]):
+                    continue
+                # A dead job no longer holds its key.
+                if state != "dead" or not ("key" in record or "keyBase64" in record):
+                    return True
+                return bool((await self._brokers.call(Request("GET", self._path), timeout_s))["order"] != "key")
+        except NaruError:
+            return True
+        return False
 
     async def _load_settings(self) -> None:
         self._wanted_lease_ms = (await self._brokers.call(Request("GET", self._path)))["leaseMs"]
@@ -161,8 +226,8 @@ class QueueSession:
         try:
             while True:
                 started_at, interval_s_max = monotonic(), self._lease_ms / 3000
-                if self.leases:
-                    request = spawn(self._extend(list(self.leases)))
+                if held := [lease for lease in self.leases if lease.is_held]:
+                    request = spawn(self._extend(held))
                     requests.add(request)
                     request.add_done_callback(requests.discard)
                     await asyncio.wait([request], timeout=interval_s_max)

@@ -13,7 +13,11 @@ import { defaultWorkerName } from './worker-name.ts'
 import { requestWithRetries } from '../request-retries.ts'
 
 const REQUEST_OPTIONS = { timeoutMs: 30_000, followsLeader: true }
+const READ_ATTEMPTS_MAX = 3
 const JSON_HEADERS = { 'content-type': 'application/json' }
+
+/** A smaller response cannot have been slow by its size, so a long poll has spent its time waiting. */
+const SLOW_BYTES_MIN = 64 * 1024
 
 export interface ReceiveRequest {
   readonly limit: number
@@ -22,6 +26,9 @@ export interface ReceiveRequest {
   /** The body of an acknowledgement to include in the request. */
   readonly ack?: string | { receipts: string[] }
 }
+
+/** A response with jobs. `isSlow` is true if it took so long that their leases may have expired. */
+export type Delivery = Received & { readonly isSlow: boolean }
 
 export class QueueApiClient {
   readonly #brokers: BrokerSelector
@@ -53,13 +60,38 @@ export class QueueApiClient {
     return this.#request(this.#sender('GET', '', {}), stopping, JSON.parse)
   }
 
-  receive({ limit, leaseMs, waitMs, ack }: ReceiveRequest): Promise<Received | FailedRequest> {
+  receive({ limit, leaseMs, waitMs, ack }: ReceiveRequest): Promise<Delivery | FailedRequest> {
+    const startMs = Date.now()
+    const read = (text: string): Delivery => {
+      const isSlow = isSlowReceive(Date.now() - startMs, waitMs, text.length, leaseMs)
+      return Object.assign(this.#readDelivery(text) as Received, { isSlow })
+    }
     const path = `/receive?limit=${limit}&lease=${leaseMs}ms&wait=${waitMs}ms`
     const init =
       ack === undefined
         ? { headers: this.#nameHeader }
         : { body: bodyOf(ack), headers: { ...JSON_HEADERS, ...this.#nameHeader } }
-    return this.#request(this.#sender('POST', path, init), this.#stopping, this.#readDelivery)
+    return this.#request(this.#sender('POST', path, init), this.#stopping, read)
+  }
+
+  /** Returns the attempts that a job has used if it is in `state`, and otherwise null. */
+  async attemptsIn(
+    state: 'waiting' | 'ready' | 'dead',
+    job: { partition: number; offset: number },
+  ): Promise<number | null> {
+    const path = `/records?state=${state}&partition=${job.partition}&offset=${job.offset}&limit=1&preview=1B`
+    const { records } = await this.#read<{ records: { offset: number; attempts: number }[] }>(path)
+    return records[0]?.offset === job.offset ? records[0].attempts : null
+  }
+
+  async hasKeyOrder(): Promise<boolean> {
+    return (await this.#read<Queue>('')).order === 'key'
+  }
+
+  async #read<T>(path: string): Promise<T> {
+    const shouldGiveUp = (_: NaruError, attempts: number): boolean => attempts === READ_ATTEMPTS_MAX
+    const policy = { ...REQUEST_OPTIONS, stopping: this.#stopping, shouldGiveUp }
+    return JSON.parse(await requestWithRetries(this.#brokers, policy, this.#sender('GET', path, {}))) as T
   }
 
   /**
@@ -67,7 +99,7 @@ export class QueueApiClient {
    * lost. Retries on the available brokers until one of them responds or `shouldGiveUp` returns true.
    */
   async settle(
-    operation: 'ack' | 'nack' | 'postpone' | 'release' | 'extend',
+    operation: 'ack' | 'nack' | 'postpone' | 'release' | 'extend' | 'visibility',
     body: string | QueueNack | { receipts: string[]; leaseMs: number },
     shouldGiveUp: () => boolean,
   ): Promise<Pick<Received, 'lost' | 'cancelled'>> {
@@ -119,8 +151,8 @@ export class QueueApiClient {
   }
 
   #sender(method: 'GET' | 'POST', path: string, init: RequestInit): Send<string> {
-    return async ({ client, signal }) => {
-      const result = await this.#brokers.fetchText(client, this.#path + path, { ...init, method, signal })
+    return async ({ client, signal, fetch }) => {
+      const result = await this.#brokers.fetchText(client, this.#path + path, { ...init, method, signal }, fetch)
       if (result.error === undefined) this.#refusals.recovered()
       else if (isProblem(result.error) && result.error.retryable) this.#refusals.failed(NaruError.of(result.error))
       return result
@@ -132,6 +164,11 @@ export class QueueApiClient {
 export function foreignReceiptsOf(error: unknown): ReadonlySet<string> {
   const foreign = error instanceof NaruError ? error.problem?.['foreign'] : undefined
   return new Set(Array.isArray(foreign) ? (foreign as string[]) : [])
+}
+
+/** Whether the leases of a response may expire before their first regular extension. */
+function isSlowReceive(elapsedMs: number, waitMs: number, bytes: number, leaseMs: number): boolean {
+  return (bytes >= SLOW_BYTES_MIN ? elapsedMs : elapsedMs - waitMs) >= leaseMs / 2
 }
 
 /** A string is already JSON. */

@@ -3,6 +3,7 @@
 
 import type { QueueNack, Received } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/foundation/base/index.ts'
+import { sleep } from '../backoff.ts'
 import { errorMessageOf, type FailedRequest } from '../brokers.ts'
 import { toConsumedRecord } from '../consumer/consumed-record.ts'
 import { NaruError } from '../naru-error.ts'
@@ -14,7 +15,8 @@ import { PostponeError, RetryAfterError } from './job-errors.ts'
 import { buildAckBody, type EncodedResult, RESULT_BYTES_MAX, unstorableResultError } from './job-result.ts'
 import { WorkerLease } from './lease.ts'
 import type { CommonWorkerOptions, Job, QueueAddress } from './options.ts'
-import { foreignReceiptsOf, QueueApiClient } from './queue-api-client.ts'
+import { type Delivery, foreignReceiptsOf, QueueApiClient } from './queue-api-client.ts'
+import { type CheckedJobs, checkSlowJobs } from './slow-receive.ts'
 
 /** The longest delay that brokers of every version accept. */
 const LEGACY_DELAY_MS_MAX = 86_400_000
@@ -32,6 +34,7 @@ const DETAIL_PAUSE_MS = 60_000
 const UNKNOWN_OPERATION_CODES: readonly string[] = ['not-found', 'unsupported']
 /** The errors with which a broker rejects the value of an acknowledgement. */
 const REJECTED_RESULT_CODES: readonly string[] = ['record-too-large', 'invalid', 'malformed']
+const UNLEASED_CHECK_MS = 50
 /** An upper bound on the bytes that a job adds to an acknowledgement, apart from its result. */
 const ACK_ENTRY_BYTES = 200
 
@@ -79,6 +82,8 @@ export class QueueSession {
   #leaseMs: number | null = null
   #settingsFetchedAtMs = 0
   readonly #leases = new Set<WorkerLease>()
+  /** The jobs that run although their leases have expired. A receive would take them again and void their receipts. */
+  readonly #unleased = new Set<WorkerLease>()
   #extendTimer: ReturnType<typeof setInterval> | undefined
   #hasWarnedOfDelay = false
   #isEnded = false
@@ -110,10 +115,13 @@ export class QueueSession {
       if (this.#owner.closing.aborted) return 0
     }
     const leaseMs = this.#leaseMs!
+    for (const untilMs = Date.now() + leaseMs; this.#unleased.size > 0 && Date.now() < untilMs;) {
+      await sleep(UNLEASED_CHECK_MS, this.#owner.closing)
+      if (this.#owner.closing.aborted) return 0
+    }
     const delivery = await this.#calls.receive({ limit, leaseMs, waitMs })
     if ('retryAfterMs' in delivery) return delivery
-    this.#deliver(delivery, limit, leaseMs)
-    return delivery.records.length
+    return this.#deliver(delivery, limit, leaseMs, delivery.isSlow ? await this.#checkSlow(delivery, leaseMs) : null)
   }
 
   /**
@@ -209,12 +217,32 @@ export class QueueSession {
     return null
   }
 
-  #deliver({ records, alone, storesResults }: Received, limit: number, leaseMs: number): void {
+  async #checkSlow({ records }: Received, leaseMs: number): Promise<CheckedJobs | null> {
+    if (records.length === 0) return null
+    const checked = await checkSlowJobs(this.#calls, records, leaseMs)
+    const { expiredCount, skipped } = checked
+    if (expiredCount === 0) return checked
+    const message =
+      `Receiving ${expiredCount} jobs of the queue "${this.#address.queue}" took longer than their lease of ${leaseMs} ms. ` +
+      `${skipped.size} of them are skipped, because the queue has moved on, and the others run. Raise leaseMs.`
+    this.#owner.warnings.warn(new NaruError('job-at-risk', message, { outcome: 'none', retryable: false }))
+    return checked
+  }
+
+  /** Passes the jobs to the worker, and returns their number. */
+  #deliver(
+    { records, alone, storesResults }: Received,
+    limit: number,
+    leaseMs: number,
+    checked: CheckedJobs | null,
+  ): number {
     this.#hasBacklog = records.length === limit
     const { topic, queue } = this.#address
-    const jobs = records.map((record): LeasedJob => {
+    const runnable = checked === null ? records : records.filter(({ receipt }) => !checked.skipped.has(receipt!))
+    const jobs = runnable.map((record): LeasedJob => {
       const lease = new WorkerLease(record.receipt!, leaseMs)
-      this.#leases.add(lease)
+      if (checked?.unleased.has(lease.receipt) === true) this.#unleased.add(lease)
+      else this.#leases.add(lease)
       const job = Object.assign(toConsumedRecord(record, topic), { queue }, storesResults && { storesResults }) as Job
       return { job, lease, session: this, isExclusive: alone === true }
     })
@@ -224,11 +252,13 @@ export class QueueSession {
     // If the refresh fails, the cached value stays in use.
     if (Date.now() - this.#settingsFetchedAtMs > SETTINGS_CACHE_MS) this.#loadLeaseMs().catch(() => {})
     if (jobs.length > 0) this.#owner.onReceived(jobs)
+    return jobs.length
   }
 
   #forget(leased: LeasedJob): void {
     leased.lease.end()
     this.#leases.delete(leased.lease)
+    this.#unleased.delete(leased.lease)
     this.#owner.onSettled(leased)
   }
 
@@ -247,12 +277,14 @@ export class QueueSession {
       try {
         const delivery = await this.#ackAndReceive(body, acks.length, leaseMs)
         const settled = delivery?.lost === undefined ? await this.#calls.settle('ack', body, shouldGiveUp) : delivery
+        // The acknowledged jobs keep their slots meanwhile, because the new jobs take them over.
+        const checked = delivery?.isSlow === true ? await this.#checkSlow(delivery, leaseMs) : null
         const lost = new Set(settled.lost)
         for (const { leased, resolve } of acks) {
           this.#forget(leased)
           resolve(lost.has(leased.lease.receipt) ? (cancellationOf(leased.lease, settled) ?? leaseLostError()) : null)
         }
-        if (delivery !== null) this.#deliver(delivery, acks.length, leaseMs)
+        if (delivery !== null) this.#deliver(delivery, acks.length, leaseMs, checked)
       } catch (error) {
         if (typeof body === 'string' && (await this.#handleRejectedResults(acks, error))) continue
         const foreign = foreignReceiptsOf(error)
@@ -298,8 +330,9 @@ export class QueueSession {
    * Acknowledges jobs and receives the same number of new jobs in one request. Returns null if no new jobs are expected
    * or wanted, or if the request failed. The caller must then send a plain acknowledgement.
    */
-  async #ackAndReceive(ack: ReturnType<typeof buildAckBody>, limit: number, leaseMs: number): Promise<Received | null> {
-    if (!this.#hasBacklog || !this.#canAckInReceive || !this.#owner.mayRefill(this)) return null
+  async #ackAndReceive(ack: ReturnType<typeof buildAckBody>, limit: number, leaseMs: number): Promise<Delivery | null> {
+    if (this.#unleased.size > 0 || !this.#hasBacklog || !this.#canAckInReceive || !this.#owner.mayRefill(this))
+      return null
     const delivery = await this.#calls.receive({ limit, leaseMs, waitMs: 0, ack })
     if (!('retryAfterMs' in delivery)) return delivery
     if (delivery.error.code === 'malformed') this.#canAckInReceive = false
