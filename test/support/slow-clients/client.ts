@@ -5,22 +5,26 @@ import type { Row, Seat } from './rows.ts'
 
 /** A stalled writer keeps back this much of its request. */
 const WITHHELD_BYTES = 100
+const EMPTY_KAFKA_BYTES_MAX = 1_000
 
 export class SlowClient {
   receivedBytes = 0
   /** The HTTP status of the response, or 0. */
   status = 0
   isClosed = false
+  readonly #port: number
   readonly #socket: Socket
   readonly #row: Row
   readonly #seat: Seat
   readonly #bytesPerS: number
+  #isEmpty = false
   #unsent: Buffer[] = []
   /** The bytes that the client may move now. */
   #allowedBytes = 0
 
   /** With a rate of 0, a reader reads nothing but a handshake, and a writer sends all but the end of its request. */
   constructor(port: number, row: Row, seat: Seat, bytesPerS: number) {
+    this.#port = port
     this.#row = row
     this.#seat = seat
     this.#bytesPerS = bytesPerS
@@ -29,6 +33,24 @@ export class SlowClient {
     this.#socket.on('data', (bytes: Buffer) => this.#onData(bytes))
     if (row.afterHandshake !== undefined) this.#socket.write(Buffer.concat(row.request(seat)))
     else this.#begin(row.request(seat))
+  }
+
+  get name(): string {
+    return this.#row.name
+  }
+
+  get hasRecord(): boolean {
+    return this.receivedBytes >= this.#seat.value.length
+  }
+
+  /** True if the broker has responded, and expects the client to ask again. */
+  get isRefused(): boolean {
+    return this.status === 503 || (this.#row.mayBeEmpty === true && this.#isEmpty)
+  }
+
+  retry(): SlowClient {
+    this.close()
+    return new SlowClient(this.#port, this.#row, this.#seat, this.#bytesPerS)
   }
 
   #begin(request: Buffer[]): void {
@@ -47,6 +69,9 @@ export class SlowClient {
     const isFirst = this.receivedBytes === 0
     this.receivedBytes += bytes.length
     if (isFirst && this.#row.port === 'http') this.status = Number(bytes.toString('latin1', 9, 12))
+    if (isFirst)
+      this.#isEmpty =
+        this.#row.port === 'http' ? bytes.includes('\r\n\r\n{}') : bytes.readUInt32BE(0) < EMPTY_KAFKA_BYTES_MAX
     if (isFirst && this.#row.afterHandshake !== undefined) return this.#begin(this.#row.afterHandshake(this.#seat))
     if (this.#row.direction === 'in') return
     this.#allowedBytes -= bytes.length

@@ -20,6 +20,8 @@ export interface CrowdShape {
   readonly clients: number
   /** The rate of each client, or 0 if the clients stall. */
   readonly bytesPerS: number
+  /** If true, a reader leaves once it has a record, and asks again if it was refused. */
+  readonly isPersistent?: boolean
   /** The run ends when this returns true. */
   isOver(elapsedMs: number, clients: readonly SlowClient[]): boolean
 }
@@ -108,11 +110,16 @@ export class CrowdStage {
           // A burst of connections would overflow the listener's backlog.
           if (i % 50 === 49) await Bun.sleep(TICK_MS)
         }
-      for (let [startMs, lastMs] = [performance.now(), performance.now()]; !shape.isOver(lastMs - startMs, clients);) {
+      const startMs = performance.now()
+      for (let lastMs = startMs; !shape.isOver(lastMs - startMs, clients);) {
         await Bun.sleep(TICK_MS)
         const elapsedMs = performance.now() - lastMs
         lastMs += elapsedMs
-        for (const client of clients) client.advance(elapsedMs)
+        for (const [i, client] of clients.entries()) {
+          client.advance(elapsedMs)
+          if (shape.isPersistent && client.hasRecord) client.close()
+          else if (shape.isPersistent && client.isRefused) clients[i] = client.retry()
+        }
       }
     } finally {
       report.isOver = true

@@ -23,6 +23,8 @@ export interface Row {
   readonly name: string
   readonly direction: 'in' | 'out'
   readonly port: 'http' | 'kafka'
+  /** True if a response without records means that the client must ask again. */
+  readonly mayBeEmpty?: boolean
   /** What must exist before the client connects. */
   readonly needs?: 'queue' | 'member' | 'sqs' | undefined
   /** The largest record that the transport carries, if it cannot carry every one. */
@@ -115,7 +117,7 @@ function operation(op: object): Buffer[] {
   return [Buffer.from(JSON.stringify({ id: 's', ...op }))]
 }
 
-export function sqsRequest(action: string, body: Buffer): Buffer[] {
+function sqsRequest(action: string, body: Buffer): Buffer[] {
   const headers = { 'content-type': 'application/x-amz-json-1.0', 'x-amz-target': `AmazonSQS.${action}` }
   return httpRequest('POST', '/', headers, body)
 }
@@ -143,6 +145,7 @@ export const ROWS: readonly Row[] = [
     direction: 'out',
     port: 'http',
     needs: 'sqs',
+    mayBeEmpty: true,
     request() {
       const body = { QueueUrl: `http://localhost/000000000000/${SQS_QUEUE}`, WaitTimeSeconds: 20 }
       return sqsRequest('ReceiveMessage', Buffer.from(JSON.stringify({ ...body, VisibilityTimeout: 3_600 })))
@@ -157,6 +160,7 @@ export const ROWS: readonly Row[] = [
   },
   {
     name: 'Kafka fetch',
+    mayBeEmpty: true,
     direction: 'out',
     port: 'kafka',
     request: ({ offset }) => [
