@@ -102,7 +102,7 @@ export class Stage extends AsyncDisposableStack {
   async restart(id: number): Promise<void> {
     await this.#cluster.stop(id)
     await this.#startBroker(id)
-    await this.#operate(id, 'health', '--wait', '90s')
+    await this.#operate(id, 'health', '--cluster-only', '--wait', '90s')
   }
 
   /** Follows the manual to add broker 4 and retire broker 3. */

@@ -13,7 +13,7 @@ const QUEUES = {
   ordered: { order: 'key', leaseMs: 60_000 },
   results: { results: 'answers', leaseMs: 60_000 },
   sockets: { order: 'key', leaseMs: 60_000 },
-  pushed: { attemptsMax: 1, push: { url: 'https://example.com/', concurrency: 16 } },
+  pushed: { attemptsMax: 1, results: 'answers', push: { url: 'https://example.com/', concurrency: 16 } },
 }
 const MEMBERS = ['ann', 'bob']
 

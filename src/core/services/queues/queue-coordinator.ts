@@ -165,7 +165,10 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
 
   async #acknowledge(command: SettleReceiptsCommand, topic: string): Promise<QueueCoordinatorReply<'settle'>> {
     const reply = await this.#results.acknowledge(command, topic)
-    if (reply.kind === 'results-unavailable') this.#acknowledgements.keep(command)
+    if (reply.kind !== 'results-unavailable') return reply
+    // The next coordinator can store the results, and keeps those that are already stored.
+    if (this.queue(command) === null) return { kind: 'coordinator-loading' }
+    this.#acknowledgements.keep(command)
     return reply
   }
 

@@ -66,7 +66,8 @@ export class PushSettler {
 
   /**
    * Acknowledges, fails or releases the records. Retries if the coordinator rejects the command temporarily, for
-   * example because its disk is full. If the coordinator has moved, the settlement follows it.
+   * example because its disk is full. If the coordinator has ended, whatever it replied, the settlement goes to the
+   * next one.
    */
   async settle(receipts: readonly DeliveryReceipt[], settlement: ForwardedSettlement): Promise<void> {
     const { random, timers, forwarder } = this.#context
@@ -81,12 +82,11 @@ export class PushSettler {
         settlement,
         isInHistory: true,
       })
-      if (reply.kind === 'not-coordinator') {
+      if (reply.kind === 'settled') left = left.slice(reply.count)
+      else if (reply.kind === 'not-coordinator' || this.#coordinator.queue(this.#name) === null) {
         await forwarder.forward(this.#name, left, settlement)
         break
-      }
-      if (reply.kind === 'settled') left = left.slice(reply.count)
-      else if (++failures === SUBMIT_ATTEMPTS_MAX || this.#coordinator.queue(this.#name) === null) break
+      } else if (++failures === SUBMIT_ATTEMPTS_MAX) break
       else await timers.sleep(RETRY_INTERVAL_MS)
     }
     this.#runningCount--
