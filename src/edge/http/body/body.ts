@@ -112,7 +112,8 @@ export class RequestBodyReader {
   ): Promise<Uint8Array | Problem> | Uint8Array | Problem {
     if (declared > bytesMax) return tooLarge(declared, bytesMax)
     const kept = (request as ReadRequest)[KEPT_BODY]
-    if (kept !== undefined) return share === null ? kept : reserveKept(kept, share)
+    if (kept !== undefined) return share === null ? kept : awaitReserved(kept, share, share.acquire(kept.length))
+    if (declared >= 0 && declared <= limits.TRANSFER_ALLOWANCE_BYTES) return this.#buffered(request, declared, share)
     if (declared >= 0 && (share === null || declared <= UPFRONT_RESERVATION_BYTES_MAX)) {
       const entered = share?.acquire(declared) ?? true
       return entered === true
@@ -175,11 +176,22 @@ export class RequestBodyReader {
     return (await entered) ? this.#buffered(request, declared) : share.memory.refusal()
   }
 
-  #buffered(request: Request, declared: number): Promise<Uint8Array | Problem> {
+  /** If `share` is given, the body is reserved once it has arrived, so that stalled clients leave room for others. */
+  #buffered(
+    request: Request,
+    declared: number,
+    share: BodyMemoryReservation | null = null,
+  ): Promise<Uint8Array | Problem> {
     const { bodyMs, bodyBytesPerS } = this.#limits
     const wait = new BodyWait(this.#deadlines, performance.now() + bodyMs + (declared / bodyBytesPerS) * 1_000)
     request.arrayBuffer().then(
-      (buffer) => wait.end(keep(request, new Uint8Array(buffer))),
+      (buffer) => {
+        // A request that has timed out has ended its reservation.
+        if (wait.hasExpired) return
+        const body = keep(request, new Uint8Array(buffer))
+        const entered = share?.acquire(body.length) ?? true
+        wait.end(entered === true ? body : awaitReserved(body, share!, entered))
+      },
       () => wait.end(disconnectedProblem),
     )
     return wait.promise
@@ -194,23 +206,29 @@ export class RequestBodyReader {
     const startMs = performance.now()
     const chunks: Uint8Array[] = []
     let bytes = 0
+    let reservedBytes = 0
     for (;;) {
       const leftMs = startMs + bodyMs + (bytes / bodyBytesPerS) * 1_000 - performance.now()
       const chunk = await upload.next(leftMs)
       if (chunk instanceof Problem) return chunk
-      if (chunk === null) return chunks.length === 1 ? chunks[0] : Buffer.concat(chunks, bytes)
+      if (chunk === null) {
+        const body = chunks.length === 1 ? chunks[0] : Buffer.concat(chunks, bytes)
+        return share === null || bytes === reservedBytes ? body : awaitReserved(body, share, share.acquire(bytes))
+      }
       bytes += chunk.length
       if (bytes > bytesMax) {
         const problem = tooLarge(null, bytesMax)
         return (await upload.drain()) ? problem : withConnectionClose(problem)
       }
-      if (share !== null && !(await share.acquire(chunk.length))) {
+      chunks.push(chunk)
+      if (share === null || bytes <= limits.TRANSFER_ALLOWANCE_BYTES) continue
+      if (!(await share.acquire(bytes - reservedBytes))) {
         // Release the memory for other requests before draining the rest of the body.
         share.end()
         const problem = share.memory.refusal()
         return (await upload.drain()) ? problem : withConnectionClose(problem)
       }
-      chunks.push(chunk)
+      reservedBytes = bytes
     }
   }
 
@@ -224,8 +242,12 @@ function keep(request: ReadRequest, body: Uint8Array): Uint8Array {
   return (request[KEPT_BODY] = body)
 }
 
-async function reserveKept(body: Uint8Array, share: BodyMemoryReservation): Promise<Uint8Array | Problem> {
-  return (await share.acquire(body.length)) ? body : share.memory.refusal()
+async function awaitReserved(
+  body: Uint8Array,
+  share: BodyMemoryReservation,
+  entered: boolean | Promise<boolean>,
+): Promise<Uint8Array | Problem> {
+  return (await entered) ? body : share.memory.refusal()
 }
 
 /**
@@ -234,7 +256,8 @@ async function reserveKept(body: Uint8Array, share: BodyMemoryReservation): Prom
  */
 class BodyWait<Arrived = Uint8Array> extends Deadline {
   readonly promise: Promise<Arrived | Problem>
-  readonly #resolve: (arrived: Arrived | Problem) => void
+  hasExpired = false
+  readonly #resolve: (arrived: Arrived | Problem | Promise<Arrived | Problem>) => void
   readonly #deadlines: DeadlineList
   readonly #upload: StreamedUpload | null
 
@@ -249,12 +272,13 @@ class BodyWait<Arrived = Uint8Array> extends Deadline {
     deadlines.add(this)
   }
 
-  end(arrived: Arrived | Problem): void {
+  end(arrived: Arrived | Problem | Promise<Arrived | Problem>): void {
     this.#deadlines.delete(this)
     this.#resolve(arrived)
   }
 
   override expire(): void {
+    this.hasExpired = true
     this.#resolve(this.#upload === null ? stalled() : this.#upload.abort())
   }
 }

@@ -1,6 +1,7 @@
 // Reads a request body through chunk decoders, such as gzip and CSV. Callers see only the decoded bytes, so limits and
 // quotas apply to the decoded size.
 
+import { limits } from '../../../core/foundation/base/index.ts'
 import { type ChunkDecoder, decodeChunks, type DecoderMemory, DecodingError, Problem } from '../../wire/index.ts'
 import type { BodyMemoryReservation } from '../../operations/index.ts'
 
@@ -51,17 +52,20 @@ export class DecompressedRequestBody implements RequestBodyStream {
     withinMs: number,
     share: BodyMemoryReservation,
   ): Promise<Uint8Array | null | Problem> {
-    for (let bytes = 0; bytes <= bytesMax;) {
+    for (let bytes = 0, reservedBytes = 0; bytes <= bytesMax;) {
       const chunk = await this.#decode(withinMs)
       if (chunk instanceof Problem) return chunk
-      if (chunk === null) return Buffer.concat(this.#decoded.splice(0), bytes)
-      if (!(await share.acquire(chunk.length))) {
+      bytes += chunk?.length ?? 0
+      // The allowance is reserved only with the rest of the body, so that stalled clients leave room for others.
+      const wantedBytes = chunk === null || bytes > limits.TRANSFER_ALLOWANCE_BYTES ? bytes : 0
+      if (wantedBytes > reservedBytes && !(await share.acquire(wantedBytes - reservedBytes))) {
         share.end()
         await this.drain()
         return share.memory.refusal()
       }
+      reservedBytes = wantedBytes
+      if (chunk === null) return Buffer.concat(this.#decoded.splice(0), bytes)
       this.#decoded.push(chunk)
-      bytes += chunk.length
     }
     return null
   }
