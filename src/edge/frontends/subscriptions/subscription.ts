@@ -195,7 +195,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     } catch (error) {
       this.#outlet.failed(this, error)
     } finally {
-      if (this.#unsent === null || this.#state === 'paused') this.#reader?.release()
+      if (this.#unsent === null) this.#reader?.release()
       this.#isRunning = false
     }
   }
@@ -235,8 +235,10 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     if (this.#reader !== reader) return
     if (step !== null) {
       this.#unsent = this.offer(step, reader.memory) ? null : { step, cursor }
-      if (this.#unsent === null) reader.releaseChunk()
-      if (this.#unsent === null && step.kind === 'unit') step.free()
+      if (this.#unsent === null || this.#state === 'paused') {
+        if (step.kind === 'unit') step.free()
+        reader.releaseChunk()
+      }
       return reader.yieldToEventLoop()
     }
     const completeAt = changesCursor(reader.state!)

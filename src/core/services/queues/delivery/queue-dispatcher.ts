@@ -57,7 +57,7 @@ const TURNS_PER_RESPONSE_MIN = 10
 /** Maximum time for which a fair queue reads ahead before it serves its receivers. */
 const READ_AHEAD_MS_MAX = 200
 const RECEIVERS_PER_ROUND = 64
-/** A round reads no further jobs while receivers have yet to confirm this much memory for theirs. */
+/** A round reads no further jobs once it holds this much that no receiver has reserved yet. */
 const UNCONFIRMED_BYTES_MAX = 8 << 20
 /** Delay before the next round if records were skipped and the queue's new position could not be stored. */
 const REOPEN_DELAY_MS = 100
@@ -247,10 +247,8 @@ export class QueueDispatcher {
         return mayLease && hasMemory
       }
       if (isConfirmed === true && typeof isReserved === 'boolean') isConfirmed = lease(true, isReserved)
-      else {
-        isConfirmed = Promise.all([isConfirmed, isReserved]).then((both) => lease(...both))
-        unconfirmedBytes += bytes
-      }
+      else isConfirmed = Promise.all([isConfirmed, isReserved]).then((both) => lease(...both))
+      if (isConfirmed instanceof Promise || ask.reserve === undefined) unconfirmedBytes += bytes
       if (isConfirmed === false || unconfirmedBytes > UNCONFIRMED_BYTES_MAX) break
     }
     const isComplete = isConfirmed instanceof Promise ? await isConfirmed : isConfirmed

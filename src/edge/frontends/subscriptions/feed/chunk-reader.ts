@@ -303,7 +303,8 @@ export class ChunkReader {
     })
   }
 
-  #read(): ChunkReadResult | null | Promise<ChunkReadResult | null> {
+  /** A large record is read only in a tick of its own, because many readers can reach it at once. */
+  #read(hasYielded = false): ChunkReadResult | null | Promise<ChunkReadResult | null> {
     this.#session.refreshPartitions()
     if (this.#session.skipsRecords) this.#cursor = null
     this.#previousOffsets = this.#session.positions.map(({ offset }) => offset)
@@ -314,6 +315,7 @@ export class ChunkReader {
     const cached = this.#takeFromCache()
     if (cached !== null) return cached
     const likelyBytes = this.#large === null ? estimateRecordMemoryBytes(position) : 0
+    if (likelyBytes > 0 && !hasYielded) return this.#session.yieldToEventLoop().then(() => this.#read(true))
     return this.memory.tryGrow(likelyBytes)
       ? this.#gather(this.#drafts.acquire())
       : this.#readAfterWait(position, likelyBytes)
@@ -325,7 +327,7 @@ export class ChunkReader {
     this.isWaitingForMemory = true
     const isReserved = await this.#session.waitForMemory(position, this.memory, bytes, isOver)
     this.isWaitingForMemory = false
-    if (isReserved && !this.#isClosed) return this.#read()
+    if (isReserved && !this.#isClosed) return this.#read(true)
     this.release()
     return null
   }

@@ -166,6 +166,7 @@ export class FetchResponseBuilder {
     const start = this.#out.length
     this.#isFull = false
     let tickBytes = 0
+    let hasYielded = false
     while (this.recordCount < bounds.recordsMax && !this.isScanLimitReached) {
       const position = this.#largeBatch?.position ?? this.#session.ready()
       if (position === null) {
@@ -173,7 +174,14 @@ export class FetchResponseBuilder {
         return
       }
       if (bounds.mayRead?.(position) === false) return
-      if (this.#largeBatch === null && !this.#reserve(position, estimateRecordMemoryBytes(position))) return
+      const likelyBytes = this.#largeBatch === null ? estimateRecordMemoryBytes(position) : 0
+      // The requests that arrive together must not all encode a large record in the same tick.
+      if (likelyBytes > 0 && !hasYielded) {
+        hasYielded = true
+        await this.#session.yieldToEventLoop()
+        continue
+      }
+      if (!this.#reserve(position, likelyBytes)) return
       this.#stepBytes = 0
       const readBytes = this.#estimateReadBytes(position, bounds)
       const reading = this.#session.read(position, readBytes, (bytes): undefined =>
