@@ -107,8 +107,8 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
   'budget-full': {
     for: '5m',
     expr:
-      `naru_budget_used_bytes{pool!~"recent-writes|archive"} ` +
-      `/ naru_budget_limit_bytes{pool!~"recent-writes|archive"} > ${BUDGET_SHARE_MAX}`,
+      `naru_budget_used_bytes{pool!~"recent-writes|archive|place-sends|disk-reads"} ` +
+      `/ naru_budget_limit_bytes{pool!~"recent-writes|archive|place-sends|disk-reads"} > ${BUDGET_SHARE_MAX}`,
   },
   'limit-near': { for: '5m', expr: `naru_limit_used / naru_limit_max >= ${CAPACITY_NOTICE_SHARE}` },
   'jit-off': { for: '0m', expr: 'naru_jit_enabled == 0' },

@@ -464,7 +464,8 @@ export const SETTINGS = {
     default: 30 * SECOND_MS,
     about:
       'How long a WebSocket or event stream (SSE) client may stop reading before the broker closes the ' +
-      'connection. The client can reconnect and resume.',
+      'connection. The client can reconnect and resume. Other HTTP responses are closed after this time only if other ' +
+      'clients are waiting for their memory.',
   },
 
   quotaRequestsPerS: {

@@ -260,7 +260,7 @@ groups:
           action: 'Raise the file descriptor limit (`LimitNOFILE=` in the systemd unit, or `ulimit -n` in the shell) and restart the broker. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/descriptors-low
       - alert: NaruBudgetFull
-        expr: 'naru_budget_used_bytes{pool!~"recent-writes|archive"} / naru_budget_limit_bytes{pool!~"recent-writes|archive"} > 0.9'
+        expr: 'naru_budget_used_bytes{pool!~"recent-writes|archive|place-sends|disk-reads"} / naru_budget_limit_bytes{pool!~"recent-writes|archive|place-sends|disk-reads"} > 0.9'
         for: 5m
         labels: { severity: warning }
         annotations:

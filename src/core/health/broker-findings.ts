@@ -42,8 +42,8 @@ const SYNC_LOOP_TURNS = 3
 const CPU_ADVICE =
   'Run `vmstat 1` on the host of broker BROKER, and check the CPU limit of its container or service. Give the broker ' +
   'a full core, or move other work off its host.'
-/** Memory pools that evict entries automatically. It is normal for them to be full. */
-const CACHE_POOLS = new Set(['recent-writes', 'archive'])
+/** Memory pools that evict entries automatically, or that one large record fills. It is normal for them to be full. */
+const CACHE_POOLS = new Set(['recent-writes', 'archive', 'place-sends', 'disk-reads'])
 /** How long the archive storage may be unavailable before it is reported. */
 const ARCHIVE_OUTAGE_MS = 60_000
 export const ARCHIVE_BACKLOG_AGE_MS = 10 * 60_000

@@ -68,6 +68,11 @@ export class MemoryPool {
     return this.#used.general + this.#used.spare
   }
 
+  /** The use that metrics report. A pool counts as full while transfers wait, although its spare share may be free. */
+  get reportedBytes(): number {
+    return Math.max(this.usedBytes, this.hasWaiters ? this.limitBytes : 0)
+  }
+
   get hasWaiters(): boolean {
     return this.#waiters.size > 0
   }

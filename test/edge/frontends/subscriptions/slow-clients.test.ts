@@ -25,7 +25,7 @@ test('a subscriber of another topic waits for one timeout at most, with heartbea
   const healthy = open({ op: 'subscribe', topics: ['other'] })
   rig.produce('crowd', [VALUE])
   rig.pass(1_000)
-  expect(usedBytes()).toBeWithin(BUDGET_BYTES / 2, BUDGET_BYTES)
+  expect(usedBytes()).toBe(BUDGET_BYTES)
   rig.produce('other', ['small'])
   rig.pass(100)
   expect(healthy.values('s')).toEqual(['small'])

@@ -44,7 +44,7 @@ export class KafkaServer {
     const { responseMemory, sessionMemory } = this.#context
     meter.gauge('naru_kafka_connections', () => this.#connections.size)
     for (const [pool, [usedBytes, limitBytes]] of Object.entries({
-      'kafka-responses': [() => responseMemory.usedBytes, responseMemory.limitBytes],
+      'kafka-responses': [() => responseMemory.reportedBytes, responseMemory.limitBytes],
       'kafka-fetch-sessions': [() => sessionMemory.used, sessionMemory.limit],
     } as const)) {
       meter.gauge('naru_budget_used_bytes', usedBytes, { pool })
