@@ -85,7 +85,7 @@ test.each([['medium', 30, MEDIUM], ...(IS_SHORT ? [] : [['large', 3, LARGE] as c
         bytesPerS: MBIT_BYTES,
         isPersistent: true,
         isOver(_, all) {
-          expect(all.filter((one) => one.isClosed && !one.hasRecord).map((one) => one.name)).toEqual([])
+          expect(all.filter((one) => one.isClosed && !one.hasRecord).map(String)).toEqual([])
           return all.every((one) => one.hasRecord)
         },
       })

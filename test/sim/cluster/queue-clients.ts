@@ -11,6 +11,7 @@
 //   Q7  In a key-ordered queue, a record is delivered only if all earlier ones with its key are acknowledged or dead.
 //   Q8  The attempt history shows a `nack` at most once for each record, and only for the deliveries that it named.
 
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import type { AttemptEntry } from '../../../src/core/services/attempts/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { QUEUES_TOPIC } from '../../../src/core/cluster/metadata/index.ts'
@@ -249,6 +250,7 @@ class JobProducer implements SimBrokerClient {
 }
 
 class Receiver implements SimBrokerClient {
+  #reserveCount = 0
   readonly #random: SimRandom
   readonly #deliveries: DeliveryChecker
   #inHand: ReceivedQueueRecord[] = []
@@ -267,13 +269,20 @@ class Receiver implements SimBrokerClient {
     }
   }
 
+  /** If the budgets are scaled down, some receivers lack memory, and some answer late, like those of other brokers. */
+  #reserve(site: SimClientContext): boolean | Promise<boolean> {
+    if (limits.TRANSFER_ALLOWANCE_BYTES > 0) return true
+    const hasMemory = ++this.#reserveCount % 5 !== 0
+    return this.#reserveCount % 2 === 0 ? hasMemory : site.sleep(3).then(() => hasMemory)
+  }
+
   async #receive(site: SimClientContext): Promise<void> {
     const { broker } = site
     const askedAt = this.#deliveries.nowMs()
     const deadlineMs = broker.monotonicMs() + this.#random.pick([0, 20, 200])
     const ask = { recordsMax: this.#random.int(1, 6), bytesMax: 10_000, isDone: false, deadlineMs, onPark: IGNORE_PARK }
     this.#deliveries.unheard++
-    const delivery = await broker.queues.receive(JOB_QUEUE, ask)
+    const delivery = await broker.queues.receive(JOB_QUEUE, { ...ask, reserve: () => this.#reserve(site) })
     if (site.isDead) return
     // A request that was rejected immediately cannot have leased any record.
     if (delivery.kind === 'delivery' || this.#deliveries.nowMs() === askedAt) this.#deliveries.unheard--

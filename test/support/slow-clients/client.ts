@@ -35,8 +35,8 @@ export class SlowClient {
     else this.#begin(row.request(seat))
   }
 
-  get name(): string {
-    return this.#row.name
+  toString(): string {
+    return `${this.#row.name}: status ${this.status}, ${this.receivedBytes} bytes`
   }
 
   get hasRecord(): boolean {

@@ -80,3 +80,18 @@ test('malformed messages and calls from a peer are rejected', () => {
   for (const text of ['', '[]', '{"kind":"delete-group"}', '{"kind":"leave","group":1}'])
     expect(() => decodeCoordinatorCall(Buffer.from(text))).toThrow(InvalidPeerMessageError)
 })
+
+test('a coordinator asks the caller only for memory above the allowance that it has not yet reserved', async () => {
+  const sizes = [1_000, 200_000, 100_000, 900_000, 0, 0, 100_000]
+  const { caller } = connect(async (_body, _onPark, reserve) => {
+    const answers = []
+    for (const bytes of sizes) answers.push(Number(await reserve(bytes)))
+    return Uint8Array.from(answers)
+  })
+  const asked: number[] = []
+  const reply = await caller.call({ ...CALL, reserve: (bytes) => asked.push(bytes) > 0 && bytes < 500_000 })
+  expect([asked, [...(reply as Uint8Array)]]).toEqual([
+    [200_000, 900_000, 0, 100_000],
+    [1, 1, 1, 0, 1, 1, 1],
+  ])
+})
