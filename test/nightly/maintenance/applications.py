@@ -46,7 +46,9 @@ def worker():
         time.sleep(int(slow_job_ms) / 1000 if job.value % 20 == 0 else 0)
 
     start(feed_with_producer)
-    Worker(name, "q", brokers=brokers, concurrency=20, on_failed=lambda error, _: report(problem=repr(error))).run(handle)
+    Worker(name, "q", brokers=brokers, concurrency=20, on_failed=lambda error, _: report(problem=repr(error))).run(
+        handle
+    )
 
 
 def group():
@@ -59,7 +61,9 @@ def group():
 def kafka(protocol):
     settings = {"bootstrap.servers": kafka_brokers, "log_level": 0}
     producer = KafkaProducer({**settings, "enable.idempotence": True})
-    consumer = KafkaConsumer({**settings, "group.id": name, "group.protocol": protocol, "auto.offset.reset": "earliest"})
+    consumer = KafkaConsumer(
+        {**settings, "group.id": name, "group.protocol": protocol, "auto.offset.reset": "earliest"}
+    )
 
     def send(value):
         producer.produce(name, str(value), on_delivery=lambda error, _: error and report(problem=str(error)))
