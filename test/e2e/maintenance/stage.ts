@@ -3,7 +3,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { HostConditions } from '../../support/broker-host.ts'
-import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, pollUntilTrue, waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
@@ -25,12 +25,12 @@ export class Tally {
 
   constructor(readonly notice: (problem: unknown) => void) {}
 
-  receive(value: unknown, attempt = 1): void {
+  receive(value: unknown, attempt = 1, position = ''): void {
     const nowMs = performance.now()
     this.pauseMsMax = Math.max(this.pauseMsMax, nowMs - (this.#receivedAtMs ?? nowMs))
     this.#receivedAtMs = nowMs
     if (attempt !== 1) this.notice(`${value} came as attempt ${attempt}`)
-    if (this.received.has(Number(value))) this.notice(`${value} was repeated`)
+    if (this.received.has(Number(value))) this.notice(`${value} was repeated ${position}`)
     this.received.add(Number(value))
   }
 }
@@ -98,11 +98,11 @@ export class Stage extends AsyncDisposableStack {
     return this.#cluster.startBroker(id, [...ports, ...flags])
   }
 
-  /** Restarts a broker, and waits for the health check as the manual says. */
+  /** Restarts a broker, and waits for the readiness probe of a rolling restart. */
   async restart(id: number): Promise<void> {
     await this.#cluster.stop(id)
-    await this.#startBroker(id)
-    await this.#operate(id, 'health', '--cluster-only', '--wait', '90s')
+    const { url } = await this.#startBroker(id)
+    await waitUntil(async () => (await fetch(`${url}/readyz?inSync=true`)).ok)
   }
 
   /** Follows the manual to add broker 4 and retire broker 3. */

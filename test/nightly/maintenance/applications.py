@@ -74,9 +74,17 @@ def kafka(protocol):
 
     start(lambda: feed(send))
     consumer.subscribe([name], on_revoke=on_rebalance, on_lost=on_rebalance)
+    positions = {}
     while True:
-        if (message := consumer.poll(1)) is not None:
-            report(problem=str(message.error())) if message.error() else report(received=int(message.value()))
+        if (message := consumer.poll(1)) is None:
+            continue
+        if message.error():
+            report(problem=str(message.error()))
+            continue
+        # The positions of a repeat show whether the record was stored twice or read twice.
+        value = int(message.value())
+        positions.setdefault(value, []).append((message.partition(), message.offset()))
+        report(received=value, position=f"at {positions[value]}")
 
 
 def start(target):

@@ -29,9 +29,9 @@ const inPython =
     const kafka = Array.from(stage.kafkaPorts.values(), (port) => `127.0.0.1:${port}`).join()
     const command = [python, join(import.meta.dir, 'applications.py'), kind, name, kafka, `${stage.slowJobMs}`]
     const { stdin } = stage.spawn(command, (line) => {
-      const { sent, received, attempt, problem } = JSON.parse(line)
+      const { sent, received, attempt, position, problem } = JSON.parse(line)
       if (sent !== undefined) tally.sent.add(sent)
-      if (received !== undefined) tally.receive(received, attempt)
+      if (received !== undefined) tally.receive(received, attempt, position)
       if (problem !== undefined) tally.notice(problem)
       if (!stage.isSending) void stdin.end()
     })
