@@ -62,6 +62,15 @@ describe('leadership', () => {
     expect(errors).toEqual(['FENCED_LEADER_EPOCH', 'UNKNOWN_LEADER_EPOCH'])
   })
 
+  test('a waiting fetch returns no records if the leader epoch has advanced meanwhile', () => {
+    const { leaderEpoch: currentLeaderEpoch, highWatermark } = replica()
+    const request = { ...fetchRequest('t', highWatermark, { currentLeaderEpoch }), minBytes: 1, maxWaitMs: 1_000 }
+    const fetching = rig.listener.connect().send('Fetch', request, 12)
+    rig.pass(100)
+    using _ = override(replica(), { leaderEpoch: currentLeaderEpoch + 1 })
+    expect(rig.run(fetching).responses[0].partitions[0].errorCode).toBe(74)
+  })
+
   test('an epoch ends where an accepted data loss has reused offsets, and a future one has no end', () => {
     const { leaderEpoch } = replica()
     const endOf = (leaderEpoch: number) =>

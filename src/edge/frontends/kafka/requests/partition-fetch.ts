@@ -126,11 +126,15 @@ export class PartitionFetch {
 
   async finish(): Promise<FetchedPartition> {
     const { replica } = this
-    const { partition, fetchOffset } = this.#requested
+    const { partition, fetchOffset, currentLeaderEpoch } = this.#requested
     this.#call.context.commitAudit?.noteFetch(this.#call, replica, fetchOffset, this.#offset)
     // The permission may have been removed during the wait. Any other error recurs after the records that precede it.
     const failure = this.#call.topicDenial('fetch', this.#topic.name) ?? (this.#bytes > 0 ? null : this.failure)
     if (failure !== null) return failedPartition(partition, failure)
+    // A move of replicas starts an epoch under the same leader. librdkafka takes a record of an epoch that it did not ask
+    // for as a truncation, and reads it again.
+    if (currentLeaderEpoch >= 0 && currentLeaderEpoch < replica.leaderEpoch)
+      return failedPartition(partition, new Failure('FENCED_LEADER_EPOCH'))
     assert(totalBytes(this.#chunks) === this.#bytes, 'a fetch has reserved exactly the records that it returns')
     assert(this.#bytes > 0 === this.#recordCount > 0, 'a fetch returns the records that it has passed')
     const gapBatches = this.#passGap()
