@@ -37,7 +37,10 @@ class AbortSignal:
         return self._event.wait(seconds) and self.aborted
 
     def __reduce__(self) -> tuple[type["AbortSignal"], tuple[()]]:
-        """Lets a job be copied, or passed to another process. The signal of the copy never aborts."""
+        """Lets a job be copied or pickled, for example for a process pool.
+
+        The copy gets a new signal that is not connected to the worker, so cancelling the job does not abort it.
+        """
         return AbortSignal, ()
 
     def _abort(self, reason: AbortReason) -> None:
