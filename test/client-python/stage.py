@@ -13,6 +13,7 @@ from concurrent.futures import Future
 from types import SimpleNamespace
 
 from naru_client import Admin, AsyncWorker, Consumer, Producer, ProducerRecord, Worker
+from naru_client._runtime import get_runtime
 
 WAIT_S = float(os.environ.get("NARU_WAIT_SECONDS", 90))
 
@@ -135,4 +136,5 @@ class Stage:
         return self.admin.request("GET", f"/v1/groups/{self.group}")["members"]
 
     def warnings(self, code):
+        get_runtime().logs.flush(WAIT_S)
         return [record.getMessage() for record in self.caplog.records if getattr(record, "code", None) == code]

@@ -1,10 +1,13 @@
 """The client under Python's own hazards: threads, forks, signals and the end of the interpreter."""
 
 import asyncio
+import logging
 import signal
 
 import pytest
 from naru_client import AsyncProducer
+from naru_client._log_relay import BACKLOG_RECORDS_MAX, LogRelay
+from naru_client._runtime import get_runtime
 from stage import WAIT_S, in_thread, until
 
 
@@ -142,3 +145,148 @@ def test_ctrl_c_ends_a_send_during_an_outage_and_a_member_leaves(stage, proxy):
     child.send_signal(signal.SIGINT)
     assert "KeyboardInterrupt" in child.communicate(timeout=WAIT_S)[1]
     assert (stage.committed(), stage.members()) == (2, [])
+
+
+def test_a_child_of_a_fork_without_python_hooks_can_send(stage):
+    stage.create_topic()
+    child = stage.spawn("""
+        import ctypes
+        producer = Producer()
+        producer.send(topic, "parent")
+        time.sleep(0.5)  # Such a fork needs the other threads to be waiting.
+        if ctypes.PyDLL(None).fork() == 0:
+            signal.alarm(60)
+            producer.send(topic, "child")
+            os._exit(0)
+        assert os.wait()[1] == 0
+    """)
+    output_of(child)
+    assert stage.stored() == ["parent", "child"]
+
+
+def test_a_program_exits_if_it_raises_while_a_generator_holds_a_consumer(stage):
+    stage.create_topic(2)
+    child = stage.spawn("""
+        def read():
+            with Consumer(topic, group=group) as consumer:
+                yield from consumer
+        records = read()
+        next(records)
+        raise ValueError("planned")
+    """)
+    assert child.communicate(timeout=WAIT_S)[1].endswith("ValueError: planned\n")
+
+
+@pytest.mark.parametrize("first", ["Producer().send(topic)", "pass"])
+def test_a_finalizer_at_exit_can_close_clients_and_its_send_fails_at_once(stage, first):
+    stage.create_topic()
+    child = stage.spawn(f"""
+        class Holder:
+            clients, name = [Producer(), Consumer(topic), Worker(topic, group)], topic
+            def __del__(self, write=os.write, error_type=NaruError):
+                for client in self.clients:
+                    client.close()
+                try:
+                    self.clients[0].send(self.name)
+                except error_type as error:
+                    write(1, (error.code + " " + error.outcome).encode())
+        {first}
+        holder = Holder()
+    """)
+    assert output_of(child) == "closed none"
+
+
+def test_a_finalizer_on_the_io_thread_closes_a_consumer(stage):
+    stage.create_topic(1)
+    consumer = stage.member().__enter__()
+    assert len(stage.members()) == 1
+    get_runtime().loop.call_soon_threadsafe(consumer.close)
+    until(lambda: stage.members() == [])
+
+
+@pytest.mark.parametrize(
+    "send", ["Producer(**options).send(topic)", "asyncio.run(AsyncProducer(**options).send(topic))"]
+)
+def test_calls_fail_when_the_io_thread_has_ended(stage, closed_url, send):
+    child = stage.spawn(f"""
+        from naru_client._runtime import get_runtime
+        loop = get_runtime().loop
+        options = dict(brokers="{closed_url}", key=lambda: loop.call_soon_threadsafe(sys.exit) and "key")
+        for _ in range(2):
+            try:
+                {send}
+            except NaruError as error:
+                print(error.code, error.outcome)
+        Producer().close()
+        os._exit(0)
+    """)
+    assert output_of(child) == "closed unknown\nclosed none\n"
+
+
+def test_a_blocked_call_fails_in_a_child_that_a_signal_handler_forks(stage, proxy):
+    stage.create_topic()
+    arrived, resume = proxy.hold("/records")
+    child = stage.spawn(f"""
+        signal.signal(signal.SIGUSR1, lambda *_: os.fork() and os.wait())
+        try:
+            Producer(brokers="{proxy.url}").send(topic, 0)
+        except NaruError as error:
+            print(error.code, error.outcome)
+    """)
+    arrived.wait(WAIT_S)
+    child.send_signal(signal.SIGUSR1)
+    assert in_thread(child.stdout.readline).result(WAIT_S) == "closed unknown\n"
+    resume.set()
+    assert (output_of(child), stage.stored()) == ("", [0])
+
+
+def test_a_send_works_after_a_thread_could_not_be_started(stage):
+    stage.create_topic()
+    child = stage.spawn("""
+        from unittest import mock
+        import contextlib
+        with mock.patch("threading.Thread.start", side_effect=RuntimeError), contextlib.suppress(RuntimeError):
+            Producer().send(topic, 0)
+        Producer().send(topic, 1)
+    """)
+    assert (output_of(child), stage.stored()) == ("", [1])
+
+
+def test_a_root_log_handler_can_send_records_at_level_debug_and_through_an_outage(stage, proxy):
+    stage.create_topic()
+    faults = ["refuse"] * 3
+    proxy.fault = lambda _: faults.pop() if faults else None
+    child = stage.spawn(f"""
+        import logging, naru_client._brokers
+        naru_client._brokers.OUTAGE_WARNING_S = 0
+        os.environ["PYTHONASYNCIODEBUG"] = "1"
+        producer = Producer(brokers="{proxy.url}")
+        class Handler(logging.Handler):
+            def emit(self, record):
+                producer.send(topic, getattr(record, "code", record.msg))
+        logging.basicConfig(level=logging.DEBUG, handlers=[Handler()])
+        logging.info("first")
+    """)
+    output_of(child)
+    assert stage.stored() == ["first", "unreachable"]
+
+
+def test_a_warning_is_logged_before_its_call_returns(stage):
+    child = stage.spawn("""
+        import logging, naru_client._runtime
+        naru_client._runtime.LOG_WAIT_S = 120
+        logging.getLogger("naru_client").addFilter(lambda record: time.sleep(0.3) or print(record.code))
+        Consumer(topic, group=group).__enter__()
+        os._exit(0)
+    """)
+    assert output_of(child) == "unknown-topic\n"
+
+
+def test_the_log_relay_survives_a_failing_handler_and_limits_its_backlog(caplog):
+    relay = LogRelay()
+    relay.add(logging.makeLogRecord({"name": "naru_client", "levelno": None}))
+    for _ in range(BACKLOG_RECORDS_MAX):
+        relay.add(logging.makeLogRecord({"name": "naru_client", "levelno": logging.WARNING}))
+    relay.thread.start()
+    relay.flush(WAIT_S)
+    assert len(caplog.records) == BACKLOG_RECORDS_MAX - 1

@@ -13,7 +13,7 @@ from ._errors import warn
 from ._feed import CursorFeed
 from ._group_feed import GroupFeed
 from ._records import ConsumedRecord, ValueFormat, check_value_format, decode_record, without_none
-from ._runtime import Runtime, blocking, call, call_async, get_runtime, run_until, spawn, submit
+from ._runtime import Runtime, blocking_close, call, call_async, get_runtime, run_until, spawn, submit
 
 T = TypeVar("T")
 
@@ -150,7 +150,7 @@ class _Consumer:
 class Consumer(_Consumer):
     """Reads topics from a cursor, or as a member of a group. Use it in a `with` block, and iterate over it."""
 
-    close = blocking(_Consumer._close)
+    close = blocking_close(_Consumer._close)
 
     def __iter__(self) -> Iterator[ConsumedRecord]:
         token = self._loop_token = object()

@@ -14,7 +14,7 @@ from ._arguments import api_path, check_integer
 from ._brokers import Brokers, BrokerUrls, KeySource, Request
 from ._errors import NaruError
 from ._records import ProducerRecord, Sent, encode_record
-from ._runtime import Operation, await_write, awaitable, blocking, call_async, spawn
+from ._runtime import Operation, await_write, awaitable, blocking, blocking_close, call_async, spawn
 from ._send_queue import REQUEST_RECORDS_MAX, SendQueue, count_fitting
 
 T = TypeVar("T")
@@ -224,7 +224,7 @@ class Producer(_Producer):
     send_batch = blocking(_Producer._send_batch)
     schedule = blocking(_Producer._schedule)
     cancel = blocking(_Producer._cancel)
-    close = blocking(_Producer._close)
+    close = blocking_close(_Producer._close)
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self.close(timeout_ms=_exit_timeout_ms(error))

@@ -21,7 +21,7 @@ from ._job import Job
 from ._queue_session import Lease, QueueSession, unstorable_result_error
 from ._records import ValueFormat, check_value_format, decode_record, encode_json
 from ._runners import Returned, TaskRunner, ThreadRunner
-from ._runtime import Runtime, awaitable, block_on, blocking, get_runtime, job_writes, run_until, spawn, submit
+from ._runtime import Runtime, awaitable, block_on, blocking_close, get_runtime, job_writes, run_until, spawn, submit
 from ._sigterm import on_sigterm
 
 # Stopping an idle worker takes up to this long.
@@ -280,7 +280,7 @@ def _log_failure(error: BaseException, job: Job) -> None:
 class Worker(_Worker):
     """Processes the jobs of a queue at least once, each in a thread."""
 
-    close = blocking(_Worker._close)
+    close = blocking_close(_Worker._close)
 
     def run(self, handler: Callable[[Job], Any]) -> None:
         """Calls `handler` for each job, until the worker is stopped or meets a permanent error.
