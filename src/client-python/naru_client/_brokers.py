@@ -1,19 +1,21 @@
 """Sends requests and retries them. Any broker accepts any request, so a retry goes to the next broker in the list."""
 
 import asyncio
+import functools
 import inspect
 import io
 import json
 import math
 import os
 import random
+from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from ssl import SSLContext, create_default_context
 from time import monotonic
 from typing import Any
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import unquote, urlencode, urlsplit
 
 import aiohttp
 
@@ -27,6 +29,8 @@ KeySource = str | Callable[[], str] | None
 CONNECT_TIMEOUT_S = 10
 # This limits the broker's silence and not the whole response, so that a large record can cross a slow link.
 SILENCE_TIMEOUT_S = 30
+# A broker reads from a slow archive for this long before it responds with the records that it has.
+ARCHIVE_READ_S = 32
 # Aborting a write makes its outcome unknown, so an attempt that starts just before the deadline still gets this long.
 ATTEMPT_TIMEOUT_S_MIN = 2
 PROBE_AFTER_S = 2
@@ -38,6 +42,9 @@ KEY_TIMEOUT_S = 30
 LARGE_BODY_BYTES = 256 * 1024
 # The length of a long poll. It is below the idle timeout of common proxies.
 LONG_POLL_MS = 20_000
+# OpenSSL's codes for a certificate whose issuer is not trusted, and for a CA certificate without a key usage.
+UNTRUSTED_ISSUER_CODES = (2, 18, 19, 20, 21)
+MISSING_KEY_USAGE_CODE = 92
 
 
 @dataclass
@@ -53,6 +60,7 @@ class Request:
     is_idempotent: bool = True
     # If true, any other successful response, such as a proxy's maintenance page, counts as no response.
     expects_object: bool = True
+    may_read_archive: bool = False
 
 
 @dataclass
@@ -75,7 +83,8 @@ class Brokers:
     def __init__(self, urls: BrokerUrls, key: KeySource, ssl: SSLContext | None) -> None:
         if not (key is None or isinstance(key, str) or callable(key)) or inspect.iscoroutinefunction(key):
             raise TypeError("key must be a string, or a function that returns one and is not async")
-        self._urls = _parse_urls(urls)
+        # Errors show the URLs, so their user names and passwords are kept apart.
+        self._urls, self._basic_credentials = _parse_urls(urls)
         self._index = 0
         self._key: KeySource | Path = key
         if key is None and (key_file := os.environ.get("NARU_KEY_FILE")):
@@ -173,10 +182,12 @@ class Brokers:
 
     async def _exchange(self, url: str, request: Request, body: bytes | None) -> Response:
         headers = {} if body is None else {"content-type": "application/json"}
+        if url in self._basic_credentials:
+            headers["authorization"] = f"Basic {self._basic_credentials[url]}"
         if self._key is not None:
             headers["authorization"] = f"Bearer {await _read_key(self._key)}"
         headers.update((name.lower(), value) for name, value in request.headers.items())
-        silence_s = SILENCE_TIMEOUT_S + request.wait_ms / 1000
+        silence_s = SILENCE_TIMEOUT_S + max(request.wait_ms / 1000, ARCHIVE_READ_S if request.may_read_archive else 0)
         try:
             async with get_runtime().session.request(
                 request.method,
@@ -194,7 +205,7 @@ class Brokers:
         except (aiohttp.ClientError, OSError, asyncio.TimeoutError, json.JSONDecodeError) as cause:
             error = _unreachable(url, str(cause) or type(cause).__name__)
             if isinstance(cause, aiohttp.ClientConnectorCertificateError):
-                error.message += " To trust a private certificate authority, set NARU_CA to its file."
+                error.message += _certificate_advice(getattr(cause.certificate_error, "verify_code", None))
             # aiohttp repeats a PUT or DELETE by itself, so its failure to connect may follow an attempt that was sent.
             is_unsent = isinstance(cause, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError)
             if is_unsent and request.method not in ("PUT", "DELETE"):
@@ -223,22 +234,57 @@ def _unreachable(url: str, cause: str) -> NaruError:
     return NaruError("unreachable", f"No response from {url}: {cause}.", "unknown", retryable=True)
 
 
+def _certificate_advice(verify_code: int | None) -> str:
+    if verify_code == MISSING_KEY_USAGE_CODE:
+        return (
+            " Python 3.13 and later require a key usage in the certificate of an authority. Reissue that certificate"
+            " with the same key and subject, which keeps the brokers' certificates valid: openssl req -x509 -key ca.key"
+            " -out ca.pem -days 3650 -subj /CN=naru-ca -addext keyUsage=critical,keyCertSign,cRLSign"
+        )
+    if verify_code in UNTRUSTED_ISSUER_CODES:
+        return " To trust a private certificate authority, set NARU_CA to its file."
+    return ""
+
+
 def _error_of_response(url: str, response: Response) -> NaruError:
     if isinstance(response.body, dict) and {"code", "outcome", "retryable"} <= response.body.keys():
         return error_of(response.body)
     if response.status == 413:
         message = f"The request is too large for {url}. Check the body size limit of the broker and of its proxy"
         return NaruError("body-too-large", message, problem={"status": 413})
-    return _unreachable(url, f"received status {response.status} from a server that is not a Naru broker")
+    message = f"{url} returned status {response.status} from a server that is not a Naru broker, such as a proxy."
+    return NaruError("unreachable", message, "unknown", retryable=True)
 
 
-def _parse_urls(given: BrokerUrls) -> list[str]:
+def _parse_urls(given: BrokerUrls) -> tuple[list[str], dict[str, str]]:
+    """Returns the URLs without credentials, and the encoded credentials of those that had some."""
     if given is None:
         given = os.environ.get("NARU_SERVER") or "http://localhost:7070"
     urls = [url.strip().rstrip("/") for url in (given.split(",") if isinstance(given, str) else given)]
-    if not urls or not all(url.scheme in ("http", "https") and url.hostname for url in map(urlsplit, urls)):
-        raise ValueError(f"brokers must be one or more http:// or https:// URLs, got {given!r}")
-    return urls
+    if not urls or not all(map(_is_valid_url, urls)):
+        shown = "a URL with credentials, whose special characters must be percent-encoded"
+        raise ValueError(
+            f"brokers must be one or more http:// or https:// URLs, got {shown if '@' in repr(given) else repr(given)}"
+        )
+    credentials = {}
+    for index, url in enumerate(urls):
+        parts = urlsplit(url)
+        urls[index] = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+        if parts.username or parts.password:
+            # aiohttp encodes the credentials of a URL in Latin-1 too.
+            pair = unquote(f"{parts.username}:{parts.password or ''}").encode("latin-1", "replace")
+            credentials[urls[index]] = b64encode(pair).decode()
+    return urls, credentials
+
+
+def _is_valid_url(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        if "@" in url:
+            _ = parts.port  # If a password contains "/", "?" or "#", its first part is parsed as the port.
+    except ValueError:
+        return False
+    return parts.scheme in ("http", "https") and bool(parts.hostname)
 
 
 def _load_tls_files() -> SSLContext | None:
@@ -246,9 +292,23 @@ def _load_tls_files() -> SSLContext | None:
     if not authority and not certificate:
         return None
     try:
-        context = create_default_context(cafile=authority or None)
-        if certificate:
-            context.load_cert_chain(certificate, os.environ.get("NARU_CLIENT_KEY") or None)
+        files = (authority or None, certificate or None, (certificate and os.environ.get("NARU_CLIENT_KEY")) or None)
+        return _create_tls_context(*files, tuple(_version_of(file) for file in files if file))
     except OSError as cause:
         raise ValueError(f"Cannot load the file in NARU_CA, NARU_CLIENT_CERT or NARU_CLIENT_KEY: {cause}") from cause
+
+
+def _version_of(file: str) -> tuple[int, int, int]:
+    status = os.stat(file)
+    return status.st_ino, status.st_size, status.st_ctime_ns
+
+
+@functools.lru_cache(maxsize=4)
+def _create_tls_context(
+    authority: str | None, certificate: str | None, key: str | None, _versions: object
+) -> SSLContext:
+    """Clients share a context until the files change, because only requests with the same context share connections."""
+    context = create_default_context(cafile=authority)
+    if certificate:
+        context.load_cert_chain(certificate, key)
     return context

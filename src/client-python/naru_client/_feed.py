@@ -61,7 +61,8 @@ class CursorFeed:
         cursor = self.page.cursor
         start = self._start if cursor is None or self._start == "state" else None
         query = {**self._query, "cursor": cursor, "from": start, "clamp": True, "wait": f"{wait_ms}ms"}
-        response = await self._brokers.call(Request("GET", self._path, query=query, wait_ms=wait_ms))
+        fetch = Request("GET", self._path, query=query, wait_ms=wait_ms, may_read_archive=True)
+        response = await self._brokers.call(fetch)
         if response.get("searchTruncated"):
             warn("search-truncated", f'The search for "{start}" stopped early, so older records may be missing')
         self.page = await read_page(response)

@@ -52,7 +52,7 @@ class GroupFeed:
             # The cursor also commits offsets that have no record, such as those of aborted transactions.
             cursor = self.page.cursor if self.page.is_finished else None
             query = {"commit": cursor, "limit": self._limit, "wait": f"{wait_ms}ms"}
-            poll = Request("POST", f"{self._member_path}/poll", query=query, wait_ms=wait_ms)
+            poll = Request("POST", f"{self._member_path}/poll", query=query, wait_ms=wait_ms, may_read_archive=True)
             page = await read_page(await self._brokers.call(poll))
             page.owned_until = monotonic() + self._session_s
             self._heartbeats = spawn(self._send_heartbeats(page))
