@@ -5,7 +5,7 @@ import pickle
 import socket
 import threading
 import time
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from uuid import UUID
 
@@ -261,3 +261,23 @@ def test_schedule_accepts_a_time_that_was_computed_from_seconds(stage):
     at = int(time.time() + 3_600) * 1000
     assert stage.producer().schedule(stage.topic, deliver_at=at + 0.25).deliver_at == at + 1
     assert stage.producer().schedule(stage.topic, delay_ms=7_200_000.5).deliver_at > at
+
+
+def test_a_time_can_be_a_datetime_a_timedelta_or_a_float(stage):
+    stage.create_topic()
+    producer, at = stage.producer(), int(time.time() + 3_600)
+    moment = datetime.fromtimestamp(at, timezone(timedelta(hours=2)))
+    for timestamp in (moment, at * 1000 - 0.5, 5.0):
+        producer.send(stage.topic, timestamp=timestamp, ttl_ms=timedelta(hours=1))
+    assert [record.timestamp for record in stage.reader(follow=False)] == [at * 1000, at * 1000, 5]
+    assert producer.schedule(stage.topic, deliver_at=moment).deliver_at == at * 1000
+    assert producer.schedule(stage.topic, delay_ms=timedelta(hours=2)).deliver_at > at * 1000
+
+
+@pytest.mark.parametrize("name", ["timestamp", "ttl_ms", "deliver_at", "delay_ms"])
+def test_an_invalid_time_names_its_argument(stage, name):
+    write = getattr(Producer(), "send" if name in ("timestamp", "ttl_ms") else "schedule")
+    seconds = [] if name.endswith("_ms") else [1_800_000_000.5]
+    for value in (datetime(2030, 1, 1), "5", True, -1, float("nan"), float("inf"), *seconds):
+        with pytest.raises(NaruError, match=f"^{name} must be"):
+            write(stage.topic, **{name: value})

@@ -1,7 +1,6 @@
 """Sends records, at once or after a delay."""
 
 import asyncio
-import math
 import os
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
@@ -13,7 +12,7 @@ from typing import Any, TypeVar
 from ._arguments import api_path, check_integer
 from ._brokers import Brokers, BrokerUrls, KeySource, Request
 from ._errors import NaruError
-from ._records import ProducerRecord, Sent, encode_record
+from ._records import Duration, Instant, ProducerRecord, Sent, encode_duration, encode_instant, encode_record
 from ._runtime import Operation, await_write, awaitable, blocking, blocking_close, call_async, spawn
 from ._send_queue import REQUEST_RECORDS_MAX, SendQueue, count_fitting
 
@@ -73,8 +72,8 @@ class _Producer:
         key: str | bytes | None = None,
         headers: Mapping[str, str] | None = None,
         tags: Sequence[str] | None = None,
-        timestamp: int | None = None,
-        ttl_ms: int | None = None,
+        timestamp: Instant | None = None,
+        ttl_ms: Duration | None = None,
         tombstone: bool = False,
         idempotency_key: str | None = None,
     ) -> Operation[Sent]:
@@ -136,15 +135,15 @@ class _Producer:
         topic: str,
         value: Any = None,
         *,
-        delay_ms: float | None = None,
-        deliver_at: float | None = None,
+        delay_ms: Duration | None = None,
+        deliver_at: Instant | None = None,
         schedule_id: str | None = None,
         debounce: str | None = None,
-        delay_max_ms: float | None = None,
+        delay_max_ms: Duration | None = None,
         key: str | bytes | None = None,
         headers: Mapping[str, str] | None = None,
         tags: Sequence[str] | None = None,
-        ttl_ms: int | None = None,
+        ttl_ms: Duration | None = None,
     ) -> ScheduledRecord:
         """Delivers a record after `delay_ms`, or at `deliver_at` in milliseconds since the Unix epoch.
 
@@ -154,8 +153,12 @@ class _Producer:
             raise ValueError("Set exactly one of delay_ms and deliver_at")
         if schedule_id is None:
             schedule_id = secrets.token_hex(16)
-        timing = {"delayMs": delay_ms, "deliverAt": deliver_at, "debounce": debounce, "delayMaxMs": delay_max_ms}
-        timing |= {name: math.ceil(ms) for name, ms in timing.items() if isinstance(ms, float)}
+        timing = {
+            "delayMs": encode_duration("delay_ms", delay_ms),
+            "deliverAt": encode_instant("deliver_at", deliver_at),
+            "debounce": debounce,
+            "delayMaxMs": encode_duration("delay_max_ms", delay_max_ms),
+        }
         record = ProducerRecord(value, key=key, headers=headers, tags=tags, ttl_ms=ttl_ms)
         body = encode_record(record, {"scheduleId": schedule_id, **timing})
         names = {(topic, name) for name in (schedule_id, debounce) if name is not None}

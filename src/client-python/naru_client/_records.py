@@ -1,10 +1,11 @@
 """The records that applications send and receive, and their form in the JSON API."""
 
 import json
+import math
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
-from datetime import date, time
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any, Literal
 from uuid import UUID
@@ -13,6 +14,12 @@ from ._arguments import to_list
 from ._errors import NaruError
 
 ValueFormat = Literal["auto", "bytes"]
+# A number counts milliseconds, which for an instant start at the Unix epoch.
+Instant = float | datetime
+Duration = float | timedelta
+
+# As milliseconds, a smaller number is a time before 1974, so it is far more likely to count seconds.
+LIKELY_SECONDS_MAX = 10**11
 
 
 def _to_text(value: object) -> str:
@@ -36,8 +43,8 @@ class ProducerRecord:
     key: str | bytes | None = None
     headers: Mapping[str, str] | None = None
     tags: Sequence[str] | None = None
-    timestamp: int | None = None
-    ttl_ms: int | None = None
+    timestamp: Instant | None = None
+    ttl_ms: Duration | None = None
     tombstone: bool = False
     idempotency_key: str | None = None
 
@@ -92,6 +99,34 @@ def without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
+def encode_instant(name: str, instant: Instant | None) -> int | None:
+    if isinstance(instant, datetime):
+        if instant.utcoffset() is None:
+            raise _invalid_time(name, "a datetime with a time zone", instant)
+        return round(instant.timestamp() * 1000)
+    if isinstance(instant, float) and instant < LIKELY_SECONDS_MAX and not instant.is_integer():
+        raise _invalid_time(name, "in milliseconds, such as time.time() * 1000", instant)
+    return _encode_ms(name, instant, "a datetime")
+
+
+def encode_duration(name: str, duration: Duration | None) -> int | None:
+    ms = duration / timedelta(milliseconds=1) if isinstance(duration, timedelta) else duration
+    return _encode_ms(name, ms, "a timedelta")
+
+
+def _encode_ms(name: str, ms: float | None, alternative: str) -> int | None:
+    if ms is None:
+        return None
+    if isinstance(ms, bool) or not isinstance(ms, int | float) or not -1 < ms < math.inf:
+        raise _invalid_time(name, f"{alternative}, or a number of milliseconds that is not negative", ms)
+    return math.ceil(ms)
+
+
+def _invalid_time(name: str, rule: str, given: object) -> NaruError:
+    """Has the code and status with which the broker rejects an invalid time."""
+    return NaruError("invalid", f"{name} must be {rule}, got {given!r}", problem={"status": 422})
+
+
 def encode_record(record: ProducerRecord, extra_fields: Mapping[str, Any]) -> bytes:
     try:
         if record.tombstone and record.value is not None:
@@ -100,8 +135,8 @@ def encode_record(record: ProducerRecord, extra_fields: Mapping[str, Any]) -> by
             **_encode_field("key", record.key),
             "headers": dict(record.headers) if record.headers else None,
             "tags": to_list(record.tags) if record.tags else None,
-            "timestamp": record.timestamp,
-            "ttlMs": record.ttl_ms,
+            "timestamp": encode_instant("timestamp", record.timestamp),
+            "ttlMs": encode_duration("ttl_ms", record.ttl_ms),
             **extra_fields,
         }
         content = {"tombstone": True} if record.tombstone else _encode_field("value", record.value)
