@@ -281,3 +281,43 @@ def test_an_invalid_time_names_its_argument(stage, name):
     for value in (datetime(2030, 1, 1), "5", True, -1, float("nan"), float("inf"), *seconds):
         with pytest.raises(NaruError, match=f"^{name} must be"):
             write(stage.topic, **{name: value})
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_a_concurrent_send_does_not_overtake_part_of_a_large_batch(stage, proxy, monkeypatch, is_cancelled):
+    async def main():
+        producer, _, resume = await queue_behind_held_send(stage, proxy, [0])
+        batch = asyncio.create_task(producer.send_batch(stage.topic, map(ProducerRecord, [1, 2, "x" * 200, 4])))
+        last = asyncio.create_task(producer.send(stage.topic, 5))
+        arrived, resume_batch = proxy.hold("/records")
+        resume.set()
+        await asyncio.to_thread(arrived.wait, WAIT_S)
+        if is_cancelled:
+            batch.cancel()
+            await asyncio.wait([batch])
+            assert stage.stored() == [0]
+        resume_batch.set()
+        await last
+        assert await producer.send_batch(stage.topic, []) == []
+
+    monkeypatch.setattr("naru_client._send_queue.REQUEST_BYTES_MAX", 250)
+    stage.create_topic()
+    asyncio.run(main())
+    assert stage.stored() == ([0, 1, 2, 5] if is_cancelled else [0, 1, 2, "x" * 200, 4, 5])
+
+
+@pytest.mark.nightly
+def test_each_part_of_a_batch_has_its_own_deadline_and_a_send_behind_it_keeps_its_own(stage, proxy, monkeypatch):
+    monkeypatch.setattr("naru_client._send_queue.REQUEST_RECORDS_MAX", 1)
+    stage.create_topic()
+    producer = stage.producer(brokers=proxy.url, delivery_timeout_ms=4_000)
+    arrived, resume = proxy.hold("/records")
+    batch = in_thread(producer.send_batch, stage.topic, map(ProducerRecord, range(2)))
+    arrived.wait(WAIT_S)
+    behind = in_thread(failure_of, producer.send, stage.topic)
+    time.sleep(3)
+    proxy.fault = lambda _: "refuse"
+    resume.set()
+    assert behind.result(WAIT_S) == ("delivery-timeout", "none")
+    proxy.fault = lambda _: None
+    assert [sent.offset for sent in batch.result(WAIT_S)] == [0, 1]

@@ -14,7 +14,7 @@ from ._brokers import Brokers, BrokerUrls, KeySource, Request
 from ._errors import NaruError
 from ._records import Duration, Instant, ProducerRecord, Sent, encode_duration, encode_instant, encode_record
 from ._runtime import Operation, await_write, awaitable, blocking, blocking_close, call_async, spawn
-from ._send_queue import REQUEST_RECORDS_MAX, SendQueue, count_fitting
+from ._send_queue import SendQueue
 
 T = TypeVar("T")
 
@@ -111,20 +111,12 @@ class _Producer:
 
     async def _enqueue(self, path: str, encoded: list[bytes]) -> list[Any]:
         writes = self._writes
-        positions: list[Any] = []
-        while rest := encoded[len(positions) : len(positions) + REQUEST_RECORDS_MAX]:
-            if path not in writes.queues:
-                writes.queues[path] = SendQueue(self._brokers, path)
-                writes.start(self._drain(path))
-            try:
-                positions += await writes.queues[path].send(
-                    rest[: count_fitting([one] for one in rest)], self._timeout_s
-                )
-            except NaruError as error:
-                if positions and error.outcome == "none":
-                    error.outcome = "partial"
-                raise
-        return positions
+        if not encoded:
+            return []
+        if path not in writes.queues:
+            writes.queues[path] = SendQueue(self._brokers, path)
+            writes.start(self._drain(path))
+        return await writes.queues[path].send(encoded, self._timeout_s)
 
     async def _drain(self, path: str) -> None:
         await self._writes.queues[path].drain()
