@@ -5430,6 +5430,19 @@ export type Produced = {
         duplicate: boolean;
     }>;
     /**
+     * Position of each record of a request with a `sendId`, unless records are delayed or have an `idempotencyKey`.
+     */
+    placement?: {
+        /**
+         * The batches that contain the records. The records of a batch have consecutive offsets.
+         */
+        batches: Array<PlacedBatch>;
+        /**
+         * Index in `batches` for each record, in request order.
+         */
+        records: Array<number>;
+    };
+    /**
      * How the broker read a CSV body.
      */
     csv?: {
@@ -5488,6 +5501,21 @@ export type Produced = {
      * Position after the last stored record in each partition that was written.
      */
     cursor?: string;
+};
+
+export type PlacedBatch = {
+    /**
+     * Partition that the records were appended to.
+     */
+    partition: number;
+    /**
+     * Offset of the first appended record.
+     */
+    baseOffset: number;
+    /**
+     * Time when the broker appended the records, in Unix milliseconds.
+     */
+    appendedAt: number;
 };
 
 export type PartitionResult = {
@@ -5575,6 +5603,19 @@ export type ProducedLine = (PartitionResult & {
          */
         duplicate: boolean;
     }>;
+    /**
+     * Position of each record of a request with a `sendId`, unless records are delayed or have an `idempotencyKey`.
+     */
+    placement?: {
+        /**
+         * The batches that contain the records. The records of a batch have consecutive offsets.
+         */
+        batches: Array<PlacedBatch>;
+        /**
+         * Index in `batches` for each record, in request order.
+         */
+        records: Array<number>;
+    };
     /**
      * How the broker read a CSV body.
      */
@@ -6062,6 +6103,19 @@ export type ProducedTopics = {
              */
             duplicate: boolean;
         }>;
+        /**
+         * Position of each record of a request with a `sendId`, unless records are delayed or have an `idempotencyKey`.
+         */
+        placement?: {
+            /**
+             * The batches that contain the records. The records of a batch have consecutive offsets.
+             */
+            batches: Array<PlacedBatch>;
+            /**
+             * Index in `batches` for each record, in request order.
+             */
+            records: Array<number>;
+        };
         /**
          * How the broker read a CSV body.
          */
@@ -15548,6 +15602,10 @@ export type ProduceData = {
          */
         transaction?: string;
         /**
+         * A random id that replaces the `Idempotency-Key` header. The broker recognizes a retry even if it has another API key, and the response has the position of each record. The body must be JSON with record objects.
+         */
+        sendId?: string;
+        /**
          * Deliver the records after this delay, such as 10m (at most one year). JSON records can set `delayMs` instead.
          */
         delay?: string;
@@ -15899,6 +15957,10 @@ export type ProduceToPartitionData = {
          * Transaction id from `POST /v1/transactions`. The records become visible when the transaction commits.
          */
         transaction?: string;
+        /**
+         * A random id that replaces the `Idempotency-Key` header. The broker recognizes a retry even if it has another API key, and the response has the position of each record. The body must be JSON with record objects.
+         */
+        sendId?: string;
         /**
          * Deliver the records after this delay, such as 10m (at most one year). JSON records can set `delayMs` instead.
          */

@@ -14,6 +14,7 @@ export function formatProduceResultJsonFields(
   outcome: ProduceOutcome,
 ): string {
   const fields = partitionFields(broker, outcome)
+  if (outcome.placement !== undefined) return `${fields},"placement":${JSON.stringify(outcome.placement)}`
   return outcome.deduplicated === undefined ? fields : `${fields},${JSON.stringify(outcome.deduplicated).slice(1, -1)}`
 }
 

@@ -90,6 +90,11 @@ export class PreviousProduceAttempt {
     return null
   }
 
+  /** Returns the stored batch that starts with record number `ordinal` of the request's records in this partition. */
+  batchAt(partition: number, ordinal: number): IdempotencyKeyState['ranges'][number] | undefined {
+    return this.#byPartition.get(partition)?.ranges.find(({ firstOrdinal }) => firstOrdinal === ordinal)
+  }
+
   /** Whether the retry includes all stored records. `reached` returns the retry's record count for a partition. */
   isCoveredBy(reached: (attempt: PreviousProduceAttempt, partition: number) => number): boolean {
     for (const [partition, stored] of this.#byPartition) if (reached(this, partition) < stored.nextOrdinal) return false

@@ -102,6 +102,8 @@ export interface IdempotencyKeyInfo {
    * The seed for the digest of each partition. It is a hash of the full body if the body is available, and 0 otherwise.
    */
   bodySeed: bigint
+  /** Set for a `sendId`. Records without a key are then spread one by one, and the outcome has a `placement`. */
+  tracksRecords?: true
 }
 
 export interface ProduceOutcome {
@@ -119,6 +121,14 @@ export interface ProduceOutcome {
   splitsKeys?: boolean
   /** Set if records have their own idempotency keys. A streaming request has no `records`. */
   deduplicated?: { duplicates: number; records?: RecordPosition[] }
+  /** Set for a successful request that `tracksRecords`, unless records have their own idempotency keys. */
+  placement?: RecordPlacement
+}
+
+/** `records` has the index in `batches` for each record. The records of a batch have consecutive offsets. */
+export interface RecordPlacement {
+  batches: { partition: number; baseOffset: number; appendedAt: number }[]
+  records: number[]
 }
 
 /** A record's own idempotency key, its partition, and the partition count with which that was chosen. */

@@ -22,6 +22,7 @@ import { addPartitionResult, AppendQueue } from './append-queue.ts'
 import type { PreviousProduceAttempt } from './idempotency.ts'
 import { type PartitionBuffer, PartitionBuffers } from './partition-buffers.ts'
 import { TRACKING_BYTES } from './record-deduplicator.ts'
+import { RecordPlacementTracker } from './record-placement.ts'
 import { validateRecordForTopic } from './record-refusal.ts'
 import type { AppendedBatch, ProduceSessionDependencies, ProduceOutcome, ProduceRequest } from './request.ts'
 import { WriterHeaderPolicy } from './writer-policy.ts'
@@ -42,6 +43,7 @@ export class ProduceSession {
   readonly #buffers: PartitionBuffers
   readonly #queue: AppendQueue
   readonly #policy: WriterHeaderPolicy | null
+  readonly #placement: RecordPlacementTracker | null = null
   #freshCount = 0
   /** The number of records with their own keys, and of finished batches of other records. */
   #trackedCount = 0
@@ -70,6 +72,11 @@ export class ProduceSession {
     this.#policy = WriterHeaderPolicy.of(request, route.config)
     this.#buffers = new PartitionBuffers(host, request, route, previousAttempt)
     this.#queue = new AppendQueue(host, request, route.topic, this.#buffers.list)
+    if (request.idempotency?.tracksRecords) {
+      assert(!request.streaming, 'a stream has too many records to track')
+      const placement = (this.#placement = new RecordPlacementTracker(request.idempotency.keyHash))
+      this.#queue.onBatch = (batch) => placement.acknowledge(batch)
+    }
   }
 
   /** The error that stopped the request, or null. */
@@ -160,11 +167,12 @@ export class ProduceSession {
     const index = this.recordCount++
     if (refusal !== null) return this.#refuseRecord(refusal)
     if (record.idempotencyKey !== null) return this.#addWithOwnKey(record, record.idempotencyKey, index)
-    let buffer = this.#bufferFor(record, index)
+    const spreadKey = this.#placement?.spreadKeyOf(index)
+    let buffer = this.#bufferFor(record, index, spreadKey)
     while (buffer?.attempt) {
-      if (this.#isAlreadyStored(buffer.attempt, buffer, source, start, end)) return
+      if (this.#isAlreadyStored(buffer.attempt, buffer, source, start, end)) return this.#placement?.add(buffer)
       if (buffer.successor === null) break
-      buffer = this.#bufferFor(record, index, undefined, buffer.successor)
+      buffer = this.#bufferFor(record, index, spreadKey, buffer.successor)
     }
     if (buffer === null) return
     this.#endKeyedGroup()
@@ -178,6 +186,7 @@ export class ProduceSession {
       buffer.firstRecord = index
       buffer.batchOrdinal = buffer.ordinal - 1
     }
+    this.#placement?.add(buffer)
     if (this.#previousAttempt !== null) buffer.digest = this.#pendingDigest
     this.#freshCount++
     this.storedBytes += estimateEncodedRecordBytes(stored)
@@ -310,6 +319,8 @@ export class ProduceSession {
       firstUnaccepted: refusal === null ? null : firstNotStored,
     }
     if (this.#buffers.splitsKeys) outcome.splitsKeys = true
+    const placement = refusal === null && deduplicator === null ? this.#placement?.resolve() : null
+    if (placement) outcome.placement = placement
     if (deduplicator === null) return outcome
     const records = deduplicator.positions.toSorted((a, b) => a.record - b.record)
     return { ...outcome, deduplicated: this.#request.streaming ? { duplicates } : { duplicates, records } }

@@ -193,6 +193,19 @@ export const ProduceResponseSchema = z
       ),
     created: z.literal(true).optional().describe('Present if this request created the topic.'),
     ...deduplicationFields,
+    placement: z
+      .object({
+        batches: z
+          .array(
+            PartitionResultSchema.pick({ partition: true, baseOffset: true, appendedAt: true }).openapi('PlacedBatch'),
+          )
+          .describe('The batches that contain the records. The records of a batch have consecutive offsets.'),
+        records: z.array(z.int()).describe('Index in `batches` for each record, in request order.'),
+      })
+      .optional()
+      .describe(
+        'Position of each record of a request with a `sendId`, unless records are delayed or have an `idempotencyKey`.',
+      ),
     csv: z
       .object({
         delimiter: z.enum(CSV_DELIMITER_NAMES).describe('The field delimiter.'),

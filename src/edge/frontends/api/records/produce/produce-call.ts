@@ -110,11 +110,14 @@ export function parseProduceRequest(
   const shared = keepsMediaType && !parameters.isTombstone ? encodeMediaTypeHeaders(headers, given) : undefined
   const request = parseProduceOptions(address, query, call, shared)
   if (request instanceof Problem) return request
-  const key = headers['idempotency-key']
+  const sendId = query.get('sendId')
+  if (sendId !== undefined && headers['idempotency-key'] !== undefined)
+    return new Problem('malformed', 'Use Idempotency-Key or sendId, not both')
+  const key = sendId ?? headers['idempotency-key']
   if (key !== undefined) {
     const refused = applyIdempotencyKey(
       request,
-      call.caller.idempotencyScope,
+      sendId === undefined ? call.caller.idempotencyScope : sendIdScopeOf(call.caller),
       key,
       codec,
       JSON.stringify([
@@ -130,6 +133,7 @@ export function parseProduceRequest(
       ]),
     )
     if (refused !== null) return refused
+    if (sendId !== undefined) request.idempotency!.tracksRecords = true
   }
   const delay = parseDelayParams(query)
   if (delay instanceof Problem) return delay
@@ -145,6 +149,11 @@ export function parseProduceRequest(
   )
     (report ??= new BodyReport()).isCsvUnsplit = true
   return { request, format, decoders, given, parameters, keyPointer, tagPointer, report, delay }
+}
+
+/** All writers share one namespace, except that a ticket must not be able to suppress the records of other users. */
+function sendIdScopeOf(caller: AuthenticatedCaller): string {
+  return `\0send${caller.ticket === null ? '' : caller.idempotencyScope}`
 }
 
 /**

@@ -37,6 +37,11 @@ export const BATCH_PRODUCE_QUERY = {
 
 export const PRODUCE_QUERY = {
   ...BATCH_PRODUCE_QUERY,
+  sendId: textParameter(
+    'A random id that replaces the `Idempotency-Key` header. The broker recognizes a retry even if it has another ' +
+      'API key, and the response has the position of each record. The body must be JSON with record objects.',
+    z.string().min(1).max(limits.IDEMPOTENCY_KEY_CHARS_MAX),
+  ),
   delay: optionalDurationParameter(
     'Deliver the records after this delay, such as 10m (at most one year). JSON records can set `delayMs` ' +
       'instead.',
