@@ -18,6 +18,7 @@ class FaultyProxy(ThreadingHTTPServer):
         # Called with the path of each request. It may block, and returns "refuse", "lose", "html", None, or a function
         # that runs before the response is forwarded.
         self.fault = lambda path: None
+        self.rewrite = lambda path: path
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def once(self, part, fault):
@@ -45,7 +46,7 @@ class _Handler(BaseHTTPRequestHandler):
             if fault == "html":
                 return self.send_error(200)
             if fault != "refuse":
-                connection.request(self.command, self.path, body, dict(self.headers))
+                connection.request(self.command, self.server.rewrite(self.path), body, dict(self.headers))
                 response = connection.getresponse()
                 content = response.read()
             if callable(fault):

@@ -287,7 +287,7 @@ def test_an_invalid_time_names_its_argument(stage, name):
 def test_a_concurrent_send_does_not_overtake_part_of_a_large_batch(stage, proxy, monkeypatch, is_cancelled):
     async def main():
         producer, _, resume = await queue_behind_held_send(stage, proxy, [0])
-        batch = asyncio.create_task(producer.send_batch(stage.topic, map(ProducerRecord, [1, 2, "x" * 200, 4])))
+        batch = asyncio.create_task(producer.send_batch(stage.topic, map(ProducerRecord, [1, 2, "x" * 240, 4])))
         last = asyncio.create_task(producer.send(stage.topic, 5))
         arrived, resume_batch = proxy.hold("/records")
         resume.set()
@@ -303,7 +303,7 @@ def test_a_concurrent_send_does_not_overtake_part_of_a_large_batch(stage, proxy,
     monkeypatch.setattr("naru_client._send_queue.REQUEST_BYTES_MAX", 250)
     stage.create_topic()
     asyncio.run(main())
-    assert stage.stored() == ([0, 1, 2, 5] if is_cancelled else [0, 1, 2, "x" * 200, 4, 5])
+    assert stage.stored() == ([0, 1, 2, 5] if is_cancelled else [0, 1, 2, "x" * 240, 4, 5])
 
 
 @pytest.mark.nightly

@@ -14,7 +14,8 @@ from ._brokers import Brokers, BrokerUrls, KeySource, Request
 from ._errors import NaruError
 from ._records import Duration, Instant, ProducerRecord, Sent, encode_duration, encode_instant, encode_record
 from ._runtime import Operation, await_write, awaitable, blocking, blocking_close, call_async, spawn
-from ._send_queue import SendQueue
+from ._send_ids import SendIds
+from ._send_queue import EncodedRecord, SendQueue
 
 T = TypeVar("T")
 
@@ -55,6 +56,7 @@ class _Producer:
     ) -> None:
         check_integer("delivery_timeout_ms", delivery_timeout_ms)
         self._brokers = Brokers(brokers, key, ssl)
+        self._send_ids = SendIds(self._brokers)
         self._timeout_s = delivery_timeout_ms / 1000
         self._writes_by_process: dict[int, _Writes] = {}
         self._is_closed = False
@@ -101,7 +103,7 @@ class _Producer:
         encoded = [(record, _encode(record)) for record in records]
         return self._store(topic, [record for record, _ in encoded], [text for _, text in encoded])
 
-    async def _store(self, topic: str, records: list[ProducerRecord], encoded: list[bytes]) -> list[Sent]:
+    async def _store(self, topic: str, records: list[ProducerRecord], encoded: list[EncodedRecord]) -> list[Sent]:
         self._check_open()
         positions = await self._writes.start(self._enqueue(api_path("topics", topic, "records"), encoded))
         return [
@@ -109,12 +111,12 @@ class _Producer:
             for one, at in zip(records, positions, strict=True)
         ]
 
-    async def _enqueue(self, path: str, encoded: list[bytes]) -> list[Any]:
+    async def _enqueue(self, path: str, encoded: list[EncodedRecord]) -> list[Any]:
         writes = self._writes
         if not encoded:
             return []
         if path not in writes.queues:
-            writes.queues[path] = SendQueue(self._brokers, path)
+            writes.queues[path] = SendQueue(self._brokers, self._send_ids, path)
             writes.start(self._drain(path))
         return await writes.queues[path].send(encoded, self._timeout_s)
 
@@ -205,11 +207,11 @@ def _exit_timeout_ms(error: BaseException | None) -> int | None:
     return None if isinstance(error, Exception | None) else 0
 
 
-def _encode(record: ProducerRecord) -> bytes:
+def _encode(record: ProducerRecord) -> EncodedRecord:
     if not isinstance(record, ProducerRecord):
         raise TypeError(f"send_batch takes ProducerRecord objects, got {type(record).__name__}")
-    key = secrets.token_hex(16) if record.idempotency_key is None else record.idempotency_key
-    return encode_record(record, {"idempotencyKey": key})
+    key = record.idempotency_key
+    return EncodedRecord(encode_record(record, {"idempotencyKey": key}), key is not None)
 
 
 class Producer(_Producer):
