@@ -151,7 +151,7 @@ async function runHistory(
 }
 
 for (const seed of SEEDS) {
-  const deployment = seed % 4 === 0 ? 'standalone' : 'cluster'
+  const deployment = seed % 4 === 0 ? 'standalone' : seed % 4 === 1 && IS_PYTHON ? 'cloud' : 'cluster'
   testRequiring('node')(
     `clients make progress, skip nothing and report every failure (seed ${seed}, ${deployment})`,
     async () => {
