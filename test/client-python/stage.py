@@ -101,9 +101,10 @@ class Stage:
 
         return SimpleNamespace(worker=worker, values=values, failures=failures, done=done, close=close)
 
-    def spawn(self, code):
+    def spawn(self, code, first=""):
         """Runs a program in which `topic` and `group` are defined. A background job of a shell ignores Ctrl-C."""
         prelude = f"""
+            {first}
             import asyncio, os, signal, sys, threading, time
             from naru_client import *
             from patience import raise_time_limits

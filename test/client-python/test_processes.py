@@ -290,3 +290,36 @@ def test_the_log_relay_survives_a_failing_handler_and_limits_its_backlog(caplog)
     relay.thread.start()
     relay.flush(WAIT_S)
     assert len(caplog.records) == BACKLOG_RECORDS_MAX - 1
+
+
+def test_under_gevent_other_greenlets_run_their_own_loops_and_a_child_leaves_its_parents_requests_alone(stage, proxy):
+    stage.create_topic()
+    arrived, resume = proxy.hold("/records")
+    child = stage.spawn(
+        f"""
+        import gevent
+        async def main():
+            loop = asyncio.get_running_loop()
+            await AsyncProducer().send(topic, "async")
+            assert asyncio.get_running_loop() is loop
+        asyncio.run(main())
+        sending = gevent.spawn(Producer(brokers="{proxy.url}").send, topic, "parent")
+        gevent.select.select([0], [], [])
+        from naru_client._runtime import get_runtime
+        loop = get_runtime().loop
+        if (pid := os.fork()) == 0:
+            loop.call_soon_threadsafe(print, "the loop of the parent ran")
+            sending.kill()
+            Producer().send(topic, "child")
+            os._exit(0)
+        print(os.waitpid(pid, 0)[1])
+        sending.get()
+        """,
+        first="from gevent import monkey; monkey.patch_all()",
+    )
+    arrived.wait(WAIT_S)
+    print(file=child.stdin, flush=True)
+    assert in_thread(child.stdout.readline).result(WAIT_S) == "0\n"
+    resume.set()
+    output_of(child)
+    assert stage.stored() == ["async", "child", "parent"]
