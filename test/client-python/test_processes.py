@@ -306,10 +306,17 @@ def test_under_gevent_other_greenlets_run_their_own_loops_and_a_child_leaves_its
         sending = gevent.spawn(Producer(brokers="{proxy.url}").send, topic, "parent")
         gevent.select.select([0], [], [])
         from naru_client._runtime import get_runtime
-        loop = get_runtime().loop
+        asyncio.run(asyncio.sleep(0))
+        loop, parent = get_runtime().loop, os.getpid()
+        def tick():
+            if os.getpid() != parent:
+                print("the loop of the parent ran")
+            loop.call_later(0.01, tick)
+        loop.call_soon_threadsafe(tick)
+        time.sleep(0.05)
         if (pid := os.fork()) == 0:
-            loop.call_soon_threadsafe(print, "the loop of the parent ran")
             sending.kill()
+            time.sleep(0.1)
             Producer().send(topic, "child")
             os._exit(0)
         print(os.waitpid(pid, 0)[1])
