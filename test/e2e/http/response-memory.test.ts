@@ -81,7 +81,12 @@ for (const path of [RECORDS_PATH, BATCHES_PATH]) {
     await expectSmallReadSucceeds()
     const before = await residentBytes()
     const refusedBefore = await refusedCount()
-    for (let i = 0; i < READERS; i++) sockets.push(await openStalledReader(path))
+    // Responses that are built together share the memory and may be short, so the first one is built alone.
+    sockets.push(await openStalledReader(path))
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+      return (await usedBytes()) > 0 && (await inFlightRequestCount()) <= 1
+    })
+    for (let i = 1; i < READERS; i++) sockets.push(await openStalledReader(path))
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await inFlightRequestCount()) <= 1)
     expect(await usedBytes()).toBeLessThanOrEqual(limits.ANSWER_BYTES_MAX)
     expect((await residentBytes()) - before).toBeLessThan(limits.ANSWER_BYTES_MAX + MARGIN_BYTES)
