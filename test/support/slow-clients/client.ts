@@ -5,6 +5,9 @@ import type { Row, Seat } from './rows.ts'
 
 /** A stalled writer keeps back this much of its request. */
 const WITHHELD_BYTES = 100
+const STALLING_WRITER_BYTES_PER_S = 20_000_000
+/** The runtime copies what a socket does not take at once. */
+const PIECE_BYTES = 256 * 1024
 const EMPTY_KAFKA_BYTES_MAX = 1_000
 
 export class SlowClient {
@@ -60,8 +63,7 @@ export class SlowClient {
     } else if (this.#bytesPerS > 0) this.#unsent = request
     else {
       const largest = request.reduce((a, b) => (b.length > a.length ? b : a))
-      for (const part of request.slice(0, request.indexOf(largest))) this.#socket.write(part)
-      this.#socket.write(largest.subarray(0, -WITHHELD_BYTES))
+      this.#unsent = [...request.slice(0, request.indexOf(largest)), largest.subarray(0, -WITHHELD_BYTES)]
     }
   }
 
@@ -80,11 +82,12 @@ export class SlowClient {
 
   /** Moves the bytes that the rate allows for the elapsed time. Unused time is saved for one second at most. */
   advance(elapsedMs: number): void {
-    this.#allowedBytes = Math.min(this.#bytesPerS, this.#allowedBytes + (this.#bytesPerS * elapsedMs) / 1_000)
+    const bytesPerS = this.#bytesPerS || (this.#row.direction === 'in' ? STALLING_WRITER_BYTES_PER_S : 0)
+    this.#allowedBytes = Math.min(bytesPerS, this.#allowedBytes + (bytesPerS * elapsedMs) / 1_000)
     if (this.#allowedBytes <= 0) return
     this.#socket.resume()
-    while (this.#unsent.length > 0 && this.#allowedBytes >= 1) {
-      const piece = this.#unsent[0].subarray(0, Math.floor(this.#allowedBytes))
+    while (this.#unsent.length > 0 && this.#allowedBytes >= 1 && !this.#socket.writableNeedDrain && !this.isClosed) {
+      const piece = this.#unsent[0].subarray(0, Math.min(PIECE_BYTES, Math.floor(this.#allowedBytes)))
       this.#socket.write(piece)
       this.#allowedBytes -= piece.length
       this.#unsent[0] = this.#unsent[0].subarray(piece.length)
