@@ -169,6 +169,15 @@ export class BodyMemoryReservation {
     this.#bytes = bytes
   }
 
+  /** Waits while the other bodies alone exceed the limit. Resolves to false if that lasts too long. */
+  async waitWhileOverdrawn(): Promise<boolean> {
+    const large = this.memory.budgets[1]
+    if (large.used - this.#bytes <= large.limit) return true
+    const hasRoom = await this.memory.acquire(large, 0, 1)
+    if (hasRoom) large.release(1)
+    return hasRoom || large.used - this.#bytes <= large.limit
+  }
+
   end(): void {
     if (this.#bytes > 0) this.#budget.release(this.#bytes)
     this.#bytes = 0

@@ -67,6 +67,7 @@ export class JsonArrayParser {
   readonly lineCount = null
   readonly longLine = null
   readonly bufferedBytes = 0
+  readonly incompleteBytes = 0
   readonly #values: JsonValueReader
   readonly #splitPointer: JsonPointerPath
   #bytes: Uint8Array = new Uint8Array(0)

@@ -262,7 +262,9 @@ class ProduceStream {
     for (;;) {
       const first = this.#firstChunk
       this.#firstChunk = null
-      const chunk = first ?? (await body?.next(this.#permit.denial === null ? idleMs : 0)) ?? null
+      // An upload may pause between lines, but not while it holds much of one.
+      const waitMs = this.#holdsLongLine() ? Math.min(idleMs, this.#path.bodies.bodyMs) : idleMs
+      const chunk = first ?? (await body?.next(this.#permit.denial === null ? waitMs : 0)) ?? null
       if (chunk instanceof Problem) return this.#permit.denial ?? chunk
       if (chunk !== null && first === null) this.#intake.receiveChunk(chunk.length)
       // Reading pauses while the quota is exceeded, which applies backpressure to the client.
@@ -285,7 +287,9 @@ class ProduceStream {
       if (chunk === null && !parser.isPaused) break
       await this.#waitForCapacity(chunk?.length ?? 0, lines)
       this.#pauseAtBytes = session.heldBytes + STEP_BYTES
-      if (!parser.isPaused) break
+      const { share } = this.#intake
+      if (!parser.isPaused)
+        return this.#holdsLongLine() && !(await share.waitWhileOverdrawn()) ? share.memory.refusal() : null
       await this.#allowance?.throttle('produceBytes', 0)
       const prescan = parser.longLine && (await this.#prescan(parser.longLine))
       const denied = this.#permit.denial
@@ -294,6 +298,10 @@ class ProduceStream {
       if (error === null && chunk === null && !parser.isPaused) error = parser.end()
     }
     return error === null ? null : bodyErrorToProblem(error)
+  }
+
+  #holdsLongLine(): boolean {
+    return this.#body.incompleteBytes > limits.TRANSFER_ALLOWANCE_BYTES
   }
 
   async #prescan(line: Uint8Array): Promise<JsonPrescan | null> {
@@ -333,7 +341,10 @@ class ProduceStream {
       }
       // The upload may stay idle for a long time, and must not hold memory meanwhile.
       this.#session.shrink()
-      if (!this.#body.isPaused) this.#intake.share.set(0)
+      const parser = this.#body
+      if (parser.isPaused) return
+      if (parser.lineCount !== null) parser.shrink()
+      this.#intake.share.set(this.#holdsLongLine() ? parser.bufferedBytes : 0)
     }, this.#path.lingerMs)
   }
 
