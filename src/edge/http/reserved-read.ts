@@ -9,6 +9,7 @@ import { problemResponse } from './responses.ts'
 
 /** How long the size of a large read serves as the estimate for the other reads of its topic. */
 const ESTIMATE_MS = 1_000
+const LARGE_READ_BYTES = limits.FETCH_BYTES_DEFAULT / 2
 
 export class ReservedReads implements ReservedReader {
   readonly #budget: ResponseMemoryBudget
@@ -20,14 +21,19 @@ export class ReservedReads implements ReservedReader {
   }
 
   /**
-   * Runs `read`, and repeats it after a wait if it has lacked memory. The request holds nothing during that wait. Set
-   * `isLongPoll` if the first read may wait for a change, so that it starts without memory.
+   * Runs `read`, and repeats it after a wait if it has lacked memory. The request holds nothing during that wait.
+   * `likely` is the expected size in bytes. A long poll may wait for a change, so it starts without memory.
    */
-  async respond(call: HttpRequestContext, topic: string, read: ReservedRead, isLongPoll = false): Promise<Response> {
+  async respond(
+    call: HttpRequestContext,
+    topic: string,
+    read: ReservedRead,
+    likely: number | 'long-poll' = 0,
+  ): Promise<Response> {
     const share = this.#budget.reserve(call, topic)
     let isAbandoned: (() => boolean) | null = null
     try {
-      for (let bytes = isLongPoll ? 0 : this.#estimateFor(topic); ;) {
+      for (let bytes = likely === 'long-poll' ? 0 : this.#estimateFor(topic, likely); ;) {
         if (bytes > 0) {
           disableIdleTimeout(call)
           isAbandoned ??= share.waitLimit()
@@ -49,17 +55,16 @@ export class ReservedReads implements ReservedReader {
     }
   }
 
-  #estimateFor(topic: string): number {
+  #estimateFor(topic: string, likelyBytes: number): number {
     for (const [oldest, { untilMs }] of this.#estimates) {
       if (untilMs > performance.now()) break
       this.#estimates.delete(oldest)
     }
-    return this.#estimates.get(topic)?.bytes ?? 0
+    return this.#estimates.get(topic)?.bytes ?? (likelyBytes > LARGE_READ_BYTES ? likelyBytes : 0)
   }
 
   #noteSize(topic: string, bytes: number): void {
     this.#estimates.delete(topic)
-    if (bytes > limits.FETCH_BYTES_DEFAULT / 2)
-      this.#estimates.set(topic, { bytes, untilMs: performance.now() + ESTIMATE_MS })
+    if (bytes > LARGE_READ_BYTES) this.#estimates.set(topic, { bytes, untilMs: performance.now() + ESTIMATE_MS })
   }
 }

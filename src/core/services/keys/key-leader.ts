@@ -103,7 +103,7 @@ export class KeyLeader {
       await this.#context.yieldToEventLoop()
       return serve()
     }
-    const likelyBytes = this.#estimateResultBytes(request)
+    const likelyBytes = this.estimateResultBytes(request)
     const serving = likelyBytes > limits.PLACE_CREDIT_BYTES_MAX ? serveInTurn(likelyBytes) : serve()
     serving.catch(onFailure).finally(() => {
       running.delete(id)
@@ -113,7 +113,7 @@ export class KeyLeader {
   }
 
   /** Estimates the size of a record that a request would return at once. It is 0 for a write or a long poll. */
-  #estimateResultBytes({ topicId, partition, operation }: KeyRequest): number {
+  estimateResultBytes({ topicId, partition, operation }: Omit<KeyRequest, 'timeoutMs' | 'keyBytes'>): number {
     const returnsRecords = operation.kind === 'read' ? operation.wait === null : operation.kind === 'state'
     const replica = returnsRecords ? this.#context.routes.route(topicId)?.replica(partition) : null
     if (!replica) return 0

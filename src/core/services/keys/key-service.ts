@@ -78,6 +78,15 @@ export class KeyService {
     return result as KeyReadResult | ProduceRefusal
   }
 
+  /** Estimates the size of a key's record from the local replica. Without one, it returns 0. */
+  estimateReadBytes(topic: string, key: Uint8Array): number {
+    const route = this.#routeOf(topic)
+    if (route === null) return 0
+    const partition = route.slots.partitionOfKey(key, 0, key.length)
+    const operation = { kind: 'read', wait: null } as const
+    return Math.ceil(this.leader.estimateResultBytes({ topicId: route.topic.id, partition, operation }))
+  }
+
   /** Returns the next page of the newest records of one partition's keys. */
   async readState(
     request: KeyStateRange & { readonly topic: string; readonly partition: number },

@@ -6,6 +6,7 @@
 
 import type { MemoryReservation } from '../../../core/foundation/base/index.ts'
 import { JOB_COPIES, type QueueReceiveRequest, type QueueService } from '../../../core/services/queues/index.ts'
+import { PARSE_TURN_BYTES_MIN, waitForParseTurn } from '../../wire/index.ts'
 
 type Reply = Awaited<ReturnType<QueueService['settleAndReceive']>>
 
@@ -51,7 +52,11 @@ export async function receiveWithinMemory(
     const result = await receive({ ...request, bytesMax, deadlineMs, onPark, reserve }, settled === null)
     asked.isOpen = false
     const reply: Reply = settled === null ? result : { ...result, ...settled }
-    if (reply.kind !== 'delivery' || reply.parts.length > 0) return { reply, lacksMemory: false }
+    if (reply.kind !== 'delivery' || reply.parts.length > 0) {
+      // One commit can complete many large deliveries, which must not all be encoded in one tick.
+      if (memory.bytes >= JOB_COPIES * PARSE_TURN_BYTES_MIN) await waitForParseTurn()
+      return { reply, lacksMemory: false }
+    }
     settled = { lost: reply.lost, cancelled: reply.cancelled } as Pick<Reply, 'lost' | 'cancelled'>
     memory.release()
     hasTurn = asked.lackingBytes > 0

@@ -39,7 +39,7 @@ export async function readRecordKey(
       waitMs = 0
       return reading
     },
-    ms > 0,
+    ms > 0 ? 'long-poll' : path.broker.keys.estimateReadBytes(topic, parsed.key),
   )
 }
 
