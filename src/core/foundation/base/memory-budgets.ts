@@ -153,9 +153,10 @@ export type MemoryBudgets = Readonly<Record<keyof typeof MEMORY_BUDGETS, number>
 /** Returns the size of each budget. `requestBytesMax` is the size of the largest request body. */
 export function memoryBudgetsFor(memoryBytes: number, requestBytesMax = 0): MemoryBudgets {
   const toWholeMib = (bytes: number): number => Math.ceil(bytes / MIB) * MIB
-  const sizes = { ...limits }
+  // The simulation replaces the limits while it runs, so the table holds only their names.
+  const sizes = new Map(Object.entries(limits))
   const budgets = Object.entries(MEMORY_BUDGETS).map(([name, { limit, share }]) => {
-    const max = sizes[limit]
+    const max = sizes.get(limit)!
     const bytesMin = name === 'produceBytesMax' ? requestBytesMax * BODY_BUDGET_PER_REQUEST : 0
     const fitting = share === null ? max : Math.max(bytesMin, fitToMemory(memoryBytes, share, max))
     return [name, Math.min(max, toWholeMib(fitting))]
