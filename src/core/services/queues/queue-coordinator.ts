@@ -426,13 +426,17 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     }
   }
 
-  /** Reads unacknowledged records without changing their state, lowest offsets first within each partition. */
+  /**
+   * Reads unacknowledged records without changing their state, lowest offsets first within each partition. Returns null
+   * if there are such records but none can be read now.
+   */
   async peek(
     route: TopicRoutingTable,
     name: QueueId,
     request: Omit<QueuePeekRequest, keyof QualifiedQueueName>,
-  ): Promise<UnacknowledgedPartitionRecords[]> {
+  ): Promise<UnacknowledgedPartitionRecords[] | null> {
     const { fetchPath } = this.#context
+    let hasUnreadable = false
     const parts: UnacknowledgedPartitionRecords[] = []
     let { recordsMax } = request
     // Always allow at least one record.
@@ -445,6 +449,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       while (offsets.length > 0 && recordsMax > 0 && bytesMax > 0) {
         const bounds = { recordsMax, bytesMax, takesExpired: true }
         const slicer = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
+        hasUnreadable ||= slicer === null
         if (slicer === null) break
         recordsMax -= slicer.offsets.length
         bytesMax -= slicer.bytes
@@ -458,7 +463,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
         parts.push({ partition, held: unacknowledged, batches: slicer.batches })
       }
     }
-    return parts
+    return hasUnreadable && recordsMax === request.recordsMax ? null : parts
   }
 
   /**

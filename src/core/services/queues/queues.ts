@@ -604,7 +604,9 @@ export class QueueService implements CoordinatorServiceLifecycle {
     request: QueuePeekRequest,
   ): Promise<{ readonly parts: readonly UnacknowledgedPartitionRecords[] } | QueueServiceRefusal> {
     const found = await this.#locate(request)
-    return 'kind' in found ? found : { parts: await found.coordinator.peek(found.route, found.view, request) }
+    if ('kind' in found) return found
+    const parts = await found.coordinator.peek(found.route, found.view, request)
+    return parts === null ? { kind: 'unreadable', refusal: { kind: 'loading' } } : { parts }
   }
 
   /** Lists or searches the jobs in one state, without leasing them. */
