@@ -2,6 +2,7 @@
 // tests the positions across retries.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
 import { expectProblem, JSON_CONTENT_TYPE, sendPost, uniqueTopicName } from '../client.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 import { forEachTarget } from '../target.ts'
@@ -52,4 +53,12 @@ test("a ticket cannot use up another writer's sendId", async () => {
   const path = '/v1/topics/chat/records?sendId=one'
   expect((await keyed.as(null, 'POST', `${path}&ticket=${ticket}`, [{ key: 'ann', value: 1 }])).status).toBe(200)
   expect((await keyed.as(ADMIN_API_KEY, 'POST', path, [{ key: 'bob', value: 2 }])).status).toBe(200)
+})
+
+test('rejects a sendId below feature level 12, where a retry could reach an older broker', async () => {
+  await using cleanup = new AsyncDisposableStack()
+  const { folder } = cleanup.adopt(createScratchFolder('send-id'), ({ remove }) => remove())
+  const starting = BrokerProcess.start({ data: folder, flags: ['--feature-level', 'hold'] })
+  const broker = cleanup.adopt(await starting, (started) => started.kill())
+  await expect(broker.call('POST', '/v1/topics/t/records?sendId=one', [])).rejects.toThrow('feature level 12')
 })
