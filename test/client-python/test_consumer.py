@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from urllib.request import urlopen
 
 import pytest
-from naru_client import Admin, AsyncConsumer, KeyStore, NaruError
+from naru_client import Admin, AsyncConsumer, KeyStore, NaruError, _group_feed
 from naru_client._runtime import get_runtime
 from stage import WAIT_S, in_thread, until
 
@@ -314,3 +314,25 @@ def test_a_member_leaves_although_its_close_is_cancelled(stage):
         asyncio.run(consume())
     resume.set()
     until(lambda: not stage.members())
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_member_checks_its_membership_before_it_delivers_a_late_response(stage, monkeypatch, is_removed):
+    async def suspend_once(response):
+        if not response["records"]:
+            return await read_page(response)
+        monkeypatch.setattr(_group_feed, "read_page", read_page)
+        monkeypatch.setattr(_group_feed, "monotonic", time.monotonic)
+        if is_removed:
+            path = f"/v1/groups/{stage.group}/members/{consumer._feed._member}"
+            await asyncio.to_thread(owner.request, "DELETE", path)
+        page = await read_page(response)
+        page.records[0]["value"] = "late"
+        return page
+
+    stage.create_topic(1)
+    consumer, owner, read_page = stage.member(), Admin(key=stage.key("consume")), _group_feed.read_page
+    monkeypatch.setattr(_group_feed, "read_page", suspend_once)
+    monkeypatch.setattr(_group_feed, "monotonic", lambda: time.monotonic() - 60)
+    with consumer:
+        assert (next(iter(consumer)).value, len(stage.warnings("fenced"))) == ((0, 1) if is_removed else ("late", 0))

@@ -53,8 +53,12 @@ class GroupFeed:
             cursor = self.page.cursor if self.page.is_finished else None
             query = {"commit": cursor, "limit": self._limit, "wait": f"{wait_ms}ms"}
             poll = Request("POST", f"{self._member_path}/poll", query=query, wait_ms=wait_ms, may_read_archive=True)
+            sent_at = monotonic()
             page = await read_page(await self._brokers.call(poll))
-            page.owned_until = monotonic() + self._session_s
+            # The response may be as old as the request, for example if the process was suspended.
+            page.owned_until = sent_at + self._session_s
+            if page.records and monotonic() - sent_at > self._session_s / 2:
+                await self._send_heartbeat(page)
             self._heartbeats = spawn(self._send_heartbeats(page))
         except NaruError as error:
             if error.code != "fenced":
@@ -88,15 +92,18 @@ class GroupFeed:
             )
         self._committed = processed
 
+    async def _send_heartbeat(self, page: Page) -> None:
+        sent_at = monotonic()
+        status = await self._brokers.call(Request("POST", f"{self._member_path}/heartbeat", {}))
+        page.owned_until = 0 if status.get("revoke") else sent_at + self._session_s
+
     async def _send_heartbeats(self, page: Page) -> None:
         try:
             while True:
                 await asyncio.sleep(HEARTBEAT_INTERVAL_S)
                 async with self._committing:
                     await self._commit()
-                sent_at = monotonic()
-                status = await self._brokers.call(Request("POST", f"{self._member_path}/heartbeat", {}))
-                page.owned_until = 0 if status.get("revoke") else sent_at + self._session_s
+                await self._send_heartbeat(page)
         except NaruError:
             page.owned_until = 0  # The next commit or poll meets the same error, and reports it.
 
