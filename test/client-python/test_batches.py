@@ -109,3 +109,20 @@ def test_a_batch_that_got_idempotency_keys_keeps_them_and_the_next_one_asks_agai
     assert_stored_once(stage, producer.send_batch(stage.topic, create_records()))
     producer.send_batch(stage.topic, create_records() * 2)
     assert ["sendId" in path for path in proxy.paths] == [True, False, False, True, True, True]
+
+
+def test_a_batch_keeps_its_id_when_a_send_behind_it_times_out(stage, proxy):
+    producer = start_producer(stage, proxy)
+    arrived, resume = proxy.hold("/records")
+    in_thread(producer.send, stage.topic)
+    arrived.wait(WAIT_S)
+    waiting = next(iter(producer._writes.queues.values()))._waiting
+    batch = in_thread(producer.send_batch, stage.topic, create_records())
+    until(lambda: len(waiting) == 1)
+    producer._timeout_s = 0
+    behind = in_thread(producer.send_batch, stage.topic, create_records())
+    until(lambda: len(waiting) == 2)
+    proxy.once("/records", lambda: "lose")
+    resume.set()
+    assert behind.exception(WAIT_S).code == "delivery-timeout"
+    assert (len(batch.result(WAIT_S)), len(stage.stored())) == (COUNT, COUNT + 1)

@@ -271,13 +271,19 @@ def test_a_root_log_handler_can_send_records_at_level_debug_and_through_an_outag
     assert stage.stored() == ["first", "unreachable"]
 
 
-def test_a_warning_is_logged_before_its_call_returns(stage):
-    child = stage.spawn("""
+@pytest.mark.parametrize(
+    "program",
+    [
+        "Consumer(topic, group=group).__enter__(); os._exit(0)",
+        "asyncio.run(AsyncConsumer(topic, group=group).__aenter__())",
+    ],
+)
+def test_a_warning_is_logged_before_a_blocking_call_returns_or_the_program_exits(stage, program):
+    child = stage.spawn(f"""
         import logging, naru_client._runtime
         naru_client._runtime.LOG_WAIT_S = 120
         logging.getLogger("naru_client").addFilter(lambda record: time.sleep(0.3) or print(record.code))
-        Consumer(topic, group=group).__enter__()
-        os._exit(0)
+        {program}
     """)
     assert output_of(child) == "unknown-topic\n"
 

@@ -2,8 +2,9 @@
 // tests the positions across retries.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
-import { expectProblem, JSON_CONTENT_TYPE, sendPost, uniqueTopicName } from '../client.ts'
+import type { RecordPlacement } from '../../../src/core/data/produce/request.ts'
+import { BrokerProcess, createScratchFolder, type StoredRecord } from '../../support/broker-process.ts'
+import { createTopic, expectProblem, JSON_CONTENT_TYPE, sendJson, sendPost, uniqueTopicName } from '../client.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 import { forEachTarget } from '../target.ts'
 
@@ -22,6 +23,23 @@ forEachTarget((target) => {
     expect(retry.json['placement']).toEqual(first.json['placement'])
     expect(first.json['placement']).toEqual({ batches, records: [0, 0] })
     expectProblem(await post(topic, [{ value: 3 }, { value: 2 }]), 422, 'key-conflict')
+  })
+
+  test('reports the position of each record across partitions and batches, also to a retry', async () => {
+    const topic = uniqueTopicName()
+    await createTopic(target(), topic, 3)
+    const body = Array.from({ length: 600 }, (_, value) => ({ value, tags: [`t${value}`] }))
+    const [first, retry] = [await post(topic, body), await post(topic, body)]
+    expect(retry.json['placement']).toEqual(first.json['placement'])
+    const { batches, records } = first.json['placement'] as RecordPlacement
+    expect([new Set(batches.map(({ partition }) => partition)).size, batches.length > 3]).toEqual([3, true])
+    const placed = records.map((index, value) => [value, batches[index].partition, batches[index].baseOffset++])
+    const stored = (await sendJson(target(), 'GET', `/v1/topics/${topic}/records?limit=1000`, undefined)).json[
+      'records'
+    ] as StoredRecord<number>[]
+    expect(
+      stored.map(({ value, partition, offset }) => [value, partition, offset]).sort((a, b) => a[0] - b[0]),
+    ).toEqual(placed)
   })
 
   test('reports no placement if a record has its own idempotency key', async () => {
