@@ -8,6 +8,7 @@ const WITHHELD_BYTES = 100
 const STALLING_WRITER_BYTES_PER_S = 20_000_000
 /** The runtime copies what a socket does not take at once. */
 const PIECE_BYTES = 256 * 1024
+const TAIL_BYTES = 512
 const EMPTY_KAFKA_BYTES_MAX = 1_000
 
 export class SlowClient {
@@ -24,6 +25,7 @@ export class SlowClient {
   #unsent: Buffer[] = []
   /** The bytes that the client may move now. */
   #allowedBytes = 0
+  #tail = ''
 
   /** With a rate of 0, a reader reads nothing but a handshake, and a writer sends all but the end of its request. */
   constructor(port: number, row: Row, seat: Seat, bytesPerS: number) {
@@ -39,7 +41,7 @@ export class SlowClient {
   }
 
   toString(): string {
-    return `${this.#row.name}: status ${this.status}, ${this.receivedBytes} bytes`
+    return `${this.#row.name}: status ${this.status}, ${this.receivedBytes} bytes, ending in ${this.#tail}`
   }
 
   get hasRecord(): boolean {
@@ -70,6 +72,7 @@ export class SlowClient {
   #onData(bytes: Buffer): void {
     const isFirst = this.receivedBytes === 0
     this.receivedBytes += bytes.length
+    this.#tail = (this.#tail + bytes.subarray(-TAIL_BYTES).toString('latin1')).slice(-TAIL_BYTES)
     if (isFirst && this.#row.port === 'http') this.status = Number(bytes.toString('latin1', 9, 12))
     if (isFirst)
       this.#isEmpty =
