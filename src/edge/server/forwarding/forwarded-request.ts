@@ -83,7 +83,9 @@ const WRITE_TIMEOUT_MS = 15_000
 /** Interval between checks that the target broker is still the leader. */
 const LEADER_CHECK_INTERVAL_MS = 500
 /** How long a request in flight may continue during shutdown. The outcome of a write is then unknown. */
-const SHUTDOWN_GRACE_MS = 1_000
+const SHUTDOWN_GRACE_MS = 5_000
+/** Applies if the drain time is shorter, and to a long poll that the other broker cannot be asked to end. */
+const SHUTDOWN_GRACE_MS_MIN = 1_000
 /** Idle timeout of a streaming response. A healthy stream sends a heartbeat at least every 15 s. */
 const STREAM_IDLE_TIMEOUT_MS = 40_000
 
@@ -162,7 +164,9 @@ export class ForwardedRequest extends Deadline {
   stop(drainMs: number): void {
     this.#endWait?.abort()
     if (this.#relay !== null) this.#relay.stop(drainMs)
-    else if (this.#isWrite || !this.#isLongPoll || this.#endWait !== undefined) this.#arm(SHUTDOWN_GRACE_MS)
+    else if (!this.#isLongPoll || this.#endWait !== undefined)
+      this.#arm(Math.min(SHUTDOWN_GRACE_MS, Math.max(drainMs, SHUTDOWN_GRACE_MS_MIN)))
+    else if (this.#isWrite) this.#arm(SHUTDOWN_GRACE_MS_MIN)
     else
       this.#abandon(
         new Problem(
