@@ -51,6 +51,8 @@ export class Stage extends AsyncDisposableStack {
   #cluster!: ClusterProcesses
   readonly #ports = new Map(BROKER_IDS.map((id) => [id, findFreePort()]))
   #standalone!: BrokerProcess
+  /** Every process of the cluster, including those that have exited. */
+  readonly #brokers: BrokerProcess[] = []
 
   async startStandalone(): Promise<void> {
     this.defer(() => this.#standalone.kill())
@@ -93,9 +95,11 @@ export class Stage extends AsyncDisposableStack {
       if ((log += Buffer.from(chunk).toString()).includes('broker-4 is DOWN')) break
   }
 
-  #startBroker(id: number, flags: string[] = []): Promise<BrokerProcess> {
+  async #startBroker(id: number, flags: string[] = []): Promise<BrokerProcess> {
     const ports = ['--port', `${this.#ports.get(id)}`, '--kafka-port', `${this.kafkaPorts.get(id)}`]
-    return this.#cluster.startBroker(id, [...ports, ...flags])
+    const broker = await this.#cluster.startBroker(id, [...ports, ...flags])
+    this.#brokers.push(broker)
+    return broker
   }
 
   /** Restarts a broker, and waits for the readiness probe of a rolling restart. */
@@ -145,7 +149,9 @@ export class Stage extends AsyncDisposableStack {
   }
 
   tally(name: string): Tally {
-    const notice = (problem: unknown): void => void (this.isEnded || this.problems.push(`${name}: ${String(problem)}`))
+    const notice = (problem: unknown): void => {
+      if (!this.isEnded) this.problems.push(`${new Date().toISOString()} ${name}: ${String(problem)}`)
+    }
     return this.tallies.getOrInsertComputed(name, () => new Tally(notice))
   }
 
@@ -223,7 +229,10 @@ export class Stage extends AsyncDisposableStack {
       }).catch(() => this.problems.push(`${name}: the queue ends with ${JSON.stringify(counts)}`))
     }
     this.isEnded = true
-    return [...this.problems, ...missing()]
+    const problems = [...this.problems, ...missing()]
+    // The logs show whether the cluster was healthy, as the promise requires.
+    if (problems.length > 0) for (const broker of this.#brokers) console.error(broker.output)
+    return problems
   }
 
   override disposeAsync(): Promise<void> {
