@@ -20,9 +20,10 @@ function feedWithProducer(stage: Stage, name: string): void {
   stage.feed(name, (value) => producer.send(name, { key: `k${value % 50}`, value }))
 }
 
-/** A client that cannot reach a broker for a while warns of that, and continues. */
-function noticeWarnings({ notice }: Tally) {
-  return (warning: { code: string }): void => void (warning.code === 'unreachable' || notice(warning))
+/** A client warns if it cannot reach a broker, or if the only broker is stopping or starting. It then continues. */
+function noticeWarnings({ isStandalone }: Stage, { notice }: Tally) {
+  const expected = isStandalone ? ['unreachable', 'shutting-down', 'loading'] : ['unreachable']
+  return (warning: { code: string }): void => void (expected.includes(warning.code) || notice(`warning: ${warning}`))
 }
 
 function consume(stage: Stage, name: string, options: Partial<ConsumerOptions>, handleMs = 0): void {
@@ -31,7 +32,7 @@ function consume(stage: Stage, name: string, options: Partial<ConsumerOptions>, 
     brokers: stage.url,
     topics: name,
     from: 'earliest',
-    onWarning: noticeWarnings(tally),
+    onWarning: noticeWarnings(stage, tally),
     ...options,
   })
   stage.defer(() => consumer.close())
@@ -92,7 +93,7 @@ export const SHIPPED_APPLICATIONS: Record<string, Application> = {
       queue: 'q',
       concurrency: 20,
       onFailed: tally.notice,
-      onWarning: noticeWarnings(tally),
+      onWarning: noticeWarnings(stage, tally),
     }
     const worker = new Worker({ brokers: stage.url, ...options })
     stage.defer(() => worker.close({ timeoutMs: 0 }))

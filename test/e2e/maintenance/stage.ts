@@ -45,6 +45,7 @@ export class Stage extends AsyncDisposableStack {
   readonly problems: string[] = []
   /** The duration of every twentieth job. */
   slowJobMs = 0
+  isStandalone = false
   isSending = true
   isEnded = false
   #sendsInFlight = 0
@@ -55,6 +56,7 @@ export class Stage extends AsyncDisposableStack {
   readonly #brokers: BrokerProcess[] = []
 
   async startStandalone(): Promise<void> {
+    this.isStandalone = true
     this.defer(() => this.#standalone.kill())
     await this.#startAlone()
     this.url = this.#standalone.url
