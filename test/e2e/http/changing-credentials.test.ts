@@ -181,7 +181,7 @@ async function setUpRotation(topic: string) {
         `/topics/${topic}/records`,
         values.map((value) => ({ value })),
       ),
-    async rotate(overlapMs: number): Promise<void> {
+    rotate: async (overlapMs: number): Promise<void> => {
       writeFileSync(keyFile, (await callWith(admin, 'POST', `/keys/${id}/rotate`, { overlapMs })).key)
     },
     whenOldSecretEnds: () => waitUntil(async () => (await statusWith(key)) === 401),

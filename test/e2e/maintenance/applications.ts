@@ -23,7 +23,8 @@ function feedWithProducer(stage: Stage, name: string): void {
 /** A client warns if it cannot reach a broker, or if the only broker is stopping or starting. It then continues. */
 function noticeWarnings({ isStandalone }: Stage, { notice }: Tally) {
   const expected = isStandalone ? ['unreachable', 'shutting-down', 'loading'] : ['unreachable']
-  return (warning: { code: string }): void => void (expected.includes(warning.code) || notice(`warning: ${warning}`))
+  return (warning: Error & { code: string }): void =>
+    void (expected.includes(warning.code) || notice(`warning: ${warning}`))
 }
 
 function consume(stage: Stage, name: string, options: Partial<ConsumerOptions>, handleMs = 0): void {

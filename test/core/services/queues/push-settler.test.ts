@@ -17,3 +17,20 @@ test.each(['not-coordinator', 'unknown-outcome', 'coordinator-loading', 'results
     expect(forward.mock.calls).toEqual([[QUEUE, RECEIPTS, { kind: 'ack' }]])
   },
 )
+
+test.each([
+  [['disk-low', 'settled'], 0],
+  [['disk-low', 'not-coordinator'], 1],
+])(
+  'a coordinator that still has the queue and replies %j causes %d forwarded acknowledgements',
+  async (kinds, count) => {
+    const [forward, onIdle] = [mock(), mock()]
+    const submit = mock(async () => ({ kind: kinds[submit.mock.calls.length - 1], count: 1 }))
+    const context = { random: new SimRandom(1, 'leases'), forwarder: { forward }, timers: { sleep: async () => {} } }
+    const settler = new PushSettler(QUEUE, { submit, queue: () => ({}) } as never, context as never, onIdle)
+    const settling = settler.settle(RECEIPTS, { kind: 'ack' })
+    expect(settler.isIdle).toBe(false)
+    await settling
+    expect([submit, forward, onIdle].map(({ mock }) => mock.calls.length)).toEqual([2, count, 1])
+  },
+)
