@@ -11,7 +11,7 @@ export type Part = (typeof PARTS)[number]
 /** The unit tests that every tier runs, by purpose. The patterns are relative to `test`, and omit `.test.ts`. */
 export const ESSENTIAL_TESTS: Readonly<Record<string, readonly string[]>> = {
   'guards against losing data': ['**/guards/*', '**/*guards', 'core/services/backup/**/*', 'edge/operations/changes'],
-  'access control': ['edge/auth/**/*', 'edge/**/{auth*,access,address-policy,encryption,*signatures,ticket-*}'],
+  'access control': ['edge/auth/**/*', 'edge/**/{auth*,access,address-policy,encryption,permits,*signatures,ticket-*}'],
   'settling jobs': ['core/services/queues/{queues,redelivery,dead-letters,returning-jobs,settle-*,*cancel*,*lease*}'],
   'storing and replicating records': [
     'core/storage/**/*',
