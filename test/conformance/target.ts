@@ -37,9 +37,9 @@ import { PushServer, type PushServerOptions } from '../../src/edge/frontends/sub
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 
-export const BODY_TIMEOUT_MS = 500
-/** The default idle timeout of a streaming upload. It is long, so that uploads survive a pause on a busy host. */
-const UPLOAD_IDLE_MS = 60_000
+/** The timeouts for request bodies. They are long, so that a request survives a pause on a busy host. */
+const BODY_TIMEOUTS = { bodyMs: 60_000, uploadIdleMs: 60_000 }
+type BodyTimeouts = typeof BODY_TIMEOUTS
 export const ALLOWED_ORIGIN = 'https://pages.example'
 /** Host names that the broker is configured to accept. Handwritten raw requests use the Host `a`. */
 const TEST_HOSTS = ['a', 'naru.example', '*.naru.example', 'naru.*']
@@ -62,12 +62,12 @@ interface InProcessTarget extends RunningTarget {
 
 const quiet = { info: () => {}, warn: () => {}, error: () => {} }
 
-function config(folder: string, uploadIdleMs = UPLOAD_IDLE_MS): Config {
+function config(folder: string, timeouts = BODY_TIMEOUTS): Config {
   const flags = {
     data: folder,
     port: '0',
-    bodyMs: String(BODY_TIMEOUT_MS),
-    uploadIdleMs: String(uploadIdleMs),
+    bodyMs: String(timeouts.bodyMs),
+    uploadIdleMs: String(timeouts.uploadIdleMs),
     allowOrigins: ALLOWED_ORIGIN,
     hosts: TEST_HOSTS.join(','),
   }
@@ -133,9 +133,9 @@ export function createTestApp(
   broker: Broker,
   gate: RequestAuthenticator,
   options: Partial<Parameters<typeof createHttpApp>[1] & { push: ReturnType<typeof createPush> }>,
-  uploadIdleMs = UPLOAD_IDLE_MS,
+  timeouts = BODY_TIMEOUTS,
 ) {
-  const { requestBytesMax, bodyMs, allowOrigins } = config('data')
+  const { requestBytesMax, allowOrigins } = config('data')
   const monitor = startMonitoring(
     broker,
     new MetricsRegistry(),
@@ -153,7 +153,7 @@ export function createTestApp(
       scheme: 'http',
     }),
     gate,
-    uploads: { requestBytesMax, bodyMs, bodyBytesPerS: 64 * 1024, uploadIdleMs },
+    uploads: { requestBytesMax, bodyBytesPerS: 64 * 1024, ...timeouts },
     lingerMs: 200,
     heartbeatMs: 15_000,
     push,
@@ -176,7 +176,7 @@ export function createTestApp(
  */
 export async function startInProcessTarget(
   adminKey: ParsedApiKey | null = null,
-  uploadIdleMs = UPLOAD_IDLE_MS,
+  timeouts = BODY_TIMEOUTS,
   {
     data,
     settings,
@@ -186,7 +186,7 @@ export async function startInProcessTarget(
   const scratch = createScratchFolder('conformance')
   const broker = await startBroker(data ?? scratch.folder, settings)
   const gate = new RequestAuthenticator(broker, systemClock, adminKey)
-  const { app, monitor } = createTestApp(broker, gate, { ...(quotas && { quotas }) }, uploadIdleMs)
+  const { app, monitor } = createTestApp(broker, gate, { ...(quotas && { quotas }) }, timeouts)
   return {
     name: 'in process',
     port: 0,
@@ -212,16 +212,16 @@ export function withContentLength(init: RequestInit = {}): RequestInit {
   return { ...init, headers }
 }
 
-const standalone = (uploadIdleMs: number): Promise<RunningTarget> => startInProcessTarget(null, uploadIdleMs)
+const standalone = (timeouts: BodyTimeouts): Promise<RunningTarget> => startInProcessTarget(null, timeouts)
 
-async function onPort(uploadIdleMs: number): Promise<RunningTarget> {
+async function onPort(timeouts: BodyTimeouts): Promise<RunningTarget> {
   const scratch = createScratchFolder('conformance')
   const broker = await startBroker(scratch.folder)
   const gate = new RequestAuthenticator(broker, systemClock, null)
   const metrics = new MetricsRegistry()
   const events = { ...quiet, error: (event: string, fields?: unknown) => fail([event, fields]) }
   const push = createPush(broker, gate)
-  const server = startHttpServer(config(scratch.folder, uploadIdleMs), {
+  const server = startHttpServer(config(scratch.folder, timeouts), {
     websocket: push.websocket as Bun.WebSocketHandler<unknown>,
     peerPath: '/v1/peer',
     upgradePeer: () => null,
@@ -263,20 +263,20 @@ async function onPort(uploadIdleMs: number): Promise<RunningTarget> {
   }
 }
 
-const brokerFlags = (uploadIdleMs: number): string[] => [
+const brokerFlags = (timeouts: BodyTimeouts): string[] => [
   '--body-ms',
-  String(BODY_TIMEOUT_MS),
+  String(timeouts.bodyMs),
   '--upload-idle-ms',
-  String(uploadIdleMs),
+  String(timeouts.uploadIdleMs),
   '--allow-origins',
   ALLOWED_ORIGIN,
   '--hosts',
   TEST_HOSTS.join(','),
 ]
 
-async function executable(uploadIdleMs: number): Promise<RunningTarget> {
+async function executable(timeouts: BodyTimeouts): Promise<RunningTarget> {
   const scratch = createScratchFolder('conformance')
-  const broker = await BrokerProcess.start({ data: scratch.folder, flags: brokerFlags(uploadIdleMs) })
+  const broker = await BrokerProcess.start({ data: scratch.folder, flags: brokerFlags(timeouts) })
   return {
     name: 'executable',
     port: broker.port,
@@ -293,8 +293,8 @@ const LOADING_MS_MAX = 20_000
 /**
  * Starts three brokers and rotates requests and sockets over them, so that most reach a broker that is not the leader.
  */
-async function cluster(uploadIdleMs: number): Promise<RunningTarget> {
-  const brokers = await ClusterProcesses.start(3, brokerFlags(uploadIdleMs))
+async function cluster(timeouts: BodyTimeouts): Promise<RunningTarget> {
+  const brokers = await ClusterProcesses.start(3, brokerFlags(timeouts))
   let turn = 0
   const next = (): number => (turn++ % 3) + 1
   return {
@@ -335,26 +335,27 @@ const targetFactories = isClusterOnly ? [cluster] : standaloneTargets
 
 /** Declares `tests` for a three-broker cluster if the executable has been built. */
 export function describeOnCluster(tests: (target: () => ConformanceTarget) => void): void {
-  if (existsSync(binary)) declare(cluster, tests, UPLOAD_IDLE_MS)
+  if (existsSync(binary)) declare(cluster, tests, BODY_TIMEOUTS)
 }
 
 /** Declares `tests` once for each target. */
 export function forEachTarget(
   tests: (target: () => ConformanceTarget) => void,
-  { needsPort = false, uploadIdleMs = UPLOAD_IDLE_MS } = {},
+  { needsPort = false, ...shorter }: Partial<BodyTimeouts> & { needsPort?: boolean } = {},
 ): void {
-  for (const start of targetFactories) if (!needsPort || start !== standalone) declare(start, tests, uploadIdleMs)
+  const timeouts = { ...BODY_TIMEOUTS, ...shorter }
+  for (const start of targetFactories) if (!needsPort || start !== standalone) declare(start, tests, timeouts)
 }
 
 function declare(
-  start: (uploadIdleMs: number) => Promise<RunningTarget>,
+  start: (timeouts: BodyTimeouts) => Promise<RunningTarget>,
   tests: (target: () => ConformanceTarget) => void,
-  uploadIdleMs: number,
+  timeouts: BodyTimeouts,
 ): void {
   describe(start.name, () => {
     let target: RunningTarget
     beforeAll(async () => {
-      target = await start(uploadIdleMs)
+      target = await start(timeouts)
     })
     afterAll(() => target.stop())
     tests(() => target)

@@ -4,9 +4,10 @@
 import { expect, test } from 'bun:test'
 import { uniqueTopicName, sendGet, sendPost, fetchRecords } from '../client.ts'
 import { hasCompleteBody, RawSocket, parseResponseStatus } from '../raw-socket.ts'
-import { BODY_TIMEOUT_MS, forEachTarget } from '../target.ts'
+import { forEachTarget } from '../target.ts'
 import { untilWaiting } from '../waiting-requests.ts'
 
+const BODY_TIMEOUT_MS = 500
 const CHUNKED = 'Transfer-Encoding: chunked\r\n'
 
 /**
@@ -95,23 +96,6 @@ forEachTarget(
       expect((await fetchRecords(target(), path)).map(({ value }) => value)).toEqual(['abc', 'def'])
     })
 
-    test('responds to a stalled body with 408, closes the connection and stores nothing', async () => {
-      const topic = uniqueTopicName()
-      const lengths = ['Content-Length: 100\r\n\r\nhalf of', `${CHUNKED}\r\n7\r\nhalf of\r\n`]
-      await Promise.all(
-        lengths.map(async (rest) => {
-          const socket = await open()
-          const startMs = performance.now()
-          socket.send(`POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: a\r\n${rest}`)
-          const received = await socket.closed()
-          expect(parseResponseStatus(received)).toBe(408)
-          expect(received).toContain('"code":"upload-stalled","outcome":"none"')
-          expect(performance.now() - startMs).toBeGreaterThanOrEqual(BODY_TIMEOUT_MS - 50)
-        }),
-      )
-      expect((await sendGet(target(), `/v1/topics/${topic}/records`)).status).toBe(404)
-    })
-
     test('responds with 413 to an oversized upload without waiting for its body', async () => {
       const socket = await open()
       socket.send('POST /v1/topics/big/records HTTP/1.1\r\nHost: a\r\nContent-Length: 400000000\r\n\r\nabc')
@@ -153,4 +137,26 @@ forEachTarget(
     })
   },
   { needsPort: true },
+)
+
+forEachTarget(
+  (target) => {
+    test('responds to a stalled body with 408, closes the connection and stores nothing', async () => {
+      const topic = uniqueTopicName()
+      const lengths = ['Content-Length: 100\r\n\r\nhalf of', `${CHUNKED}\r\n7\r\nhalf of\r\n`]
+      await Promise.all(
+        lengths.map(async (rest) => {
+          const socket = await RawSocket.open(target().port)
+          const startMs = performance.now()
+          socket.send(`POST /v1/topics/${topic}/records HTTP/1.1\r\nHost: a\r\n${rest}`)
+          const received = await socket.closed()
+          expect(parseResponseStatus(received)).toBe(408)
+          expect(received).toContain('"code":"upload-stalled","outcome":"none"')
+          expect(performance.now() - startMs).toBeGreaterThanOrEqual(BODY_TIMEOUT_MS - 50)
+        }),
+      )
+      expect((await sendGet(target(), `/v1/topics/${topic}/records`)).status).toBe(404)
+    })
+  },
+  { needsPort: true, bodyMs: BODY_TIMEOUT_MS },
 )
