@@ -376,7 +376,7 @@ test('requests on behalf of a group member are accepted only with the API key th
 
 test('changing a schedule requires write permission on its topic, and viewing it requires read permission', async () => {
   await as(ADMIN_API_KEY, 'PUT', '/v1/topics/orders', {})
-  const rule = { every: '1h', record: { value: 1 } }
+  const rule = { cron: '0 0 29 2 *', record: { value: 1 } }
   const path = '/v1/schedules/hourly'
   const reader = await keyFor([{ actions: ['read'], topics: ['orders'] }])
   const other = await keyFor(grantAllActions('mine'))
@@ -464,7 +464,7 @@ test('no route returns a stored record to a key that has every topic and group a
     ['PUT', `${topic}/queues/vault`, {}],
     ['POST', `${topic}/records`, { records: [record] }],
     ['POST', `${topic}/records`, { records: [{ ...record, scheduleId: 'k', delayMs: 3_600_000 }] }],
-    ['PUT', '/v1/schedules/k', { topic: 'vault', every: '1h', record }],
+    ['PUT', '/v1/schedules/k', { topic: 'vault', cron: '0 0 29 2 *', record }],
   ] as const) {
     expect((await as(ADMIN_API_KEY, method, path, body)).json).not.toHaveProperty('code')
   }

@@ -55,7 +55,7 @@ forEachTarget(
 
     const result = { receipts: ['r'], values: [LARGE] }
     const schedule = (value: string) =>
-      send('PUT', '/v1/schedules/s', { topic: 'large', every: '1d', record: { value } })
+      send('PUT', '/v1/schedules/s', { topic: 'large', cron: '0 0 29 2 *', record: { value } })
     test.each([
       ['an SQS message', 'POST /v1/topics/{topic}/records', () => sqs('SendMessage', { MessageBody: text(1.1) })],
       [

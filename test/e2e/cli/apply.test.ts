@@ -93,7 +93,9 @@ test('applies a file once, exports it for another broker, and resets the setting
 })
 
 test('deletes a queue only with --prune and --yes, and leaves undeclared topics alone', async () => {
-  await apply('topics: {a: {queues: {q: {}}}, b: {queues: {q: {}}, schedules: {b: {every: 1d, record: {value: 1}}}}}')
+  await apply(
+    'topics: {a: {queues: {q: {}}}, b: {queues: {q: {}}, schedules: {b: {cron: 0 0 29 2 *, record: {value: 1}}}}}',
+  )
   expect(await apply('topics: {a: {}}')).toMatchObject({ code: 0, out: '' })
   expect(await apply('topics: {a: {}, c: {}}', ['--prune'])).toMatchObject({
     code: 1,

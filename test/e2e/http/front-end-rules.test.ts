@@ -58,7 +58,7 @@ async function prepare(actions = ALL, quota?: object): Promise<Use> {
   await sqsOf(admin).createQueue({ QueueName: topic })
   await call('POST', `/topics/${topic}/records`, [{ value: 'first' }])
   webhookUrl = (await call('PUT', `/topics/${topic}/webhooks/w`, {})).url
-  await call('PUT', `/schedules/${topic}`, { topic, every: '30d', record: { value: LARGE } })
+  await call('PUT', `/schedules/${topic}`, { topic, cron: '0 0 29 2 *', record: { value: LARGE } })
   const grants = [
     { actions, topics: [topic] },
     { actions: ['consume'], groups: [topic] },
@@ -351,7 +351,7 @@ test('naru topic alter accepts units', async () => {
 
 test('revoking a key lists the schedules that it has defined', async () => {
   const use = await prepare(['write'])
-  await request(use, 'PUT', '/v1/schedules/left', { topic: use.topic, every: '30d', record: { value: 1 } })
+  await request(use, 'PUT', '/v1/schedules/left', { topic: use.topic, cron: '0 0 29 2 *', record: { value: 1 } })
   const { out, err } = await admin.broker.cli('key', 'revoke', use.key.split('_')[1], '--key-file', keyFile)
   expect(out + err).toContain('naru schedule delete left')
 })
