@@ -3,9 +3,10 @@
 
 import { Glob } from 'bun'
 import { Command, Option } from 'commander'
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
+import { BROKER_LOGS_VARIABLE, describeBrokerLogs } from '../../test/support/broker-logs.ts'
 import { isAvailable, MISSING_REQUIREMENT_PREFIX } from '../../test/support/host.ts'
 import { SKIPS_REPETITIONS } from '../../test/support/repetitions.ts'
 import { TEST_TIMEOUT_MS } from '../../test/support/test-timeout.ts'
@@ -31,7 +32,8 @@ const BUSY_LANES = Math.min(availableParallelism(), 8)
 /** The number of contract test files that run at once. These tests wait most of the time. */
 const WAITING_LANES = BUSY_LANES + 1
 
-const SHOWN_CHARS_MAX = 20_000
+/** The number of failures in a step that are printed with their brokers' logs. */
+const LOGGED_FAILURES_MAX = 20
 const SLOWEST_SHOWN = 8
 const SKIPPED_FILES_SHOWN = 3
 
@@ -253,9 +255,10 @@ async function run({
   const times = join(tmpdir(), `naru-tests-${crypto.randomUUID()}.xml`)
   const paths = files.map((file) => `./${file}`)
   const timed = isTests ? [...command, ...paths, '--reporter=junit', `--reporter-outfile=${times}`] : command
+  const logs = mkdtempSync(join(tmpdir(), 'naru-logs-'))
   const child = Bun.spawn(isLowPriority ? ['nice', '-n', '3', ...timed] : timed, {
     cwd: ROOT,
-    env: { ...process.env, ...env },
+    env: { ...process.env, ...env, ...(isTests && { [BROKER_LOGS_VARIABLE]: logs }) },
     stdin: 'ignore',
     stdout: 'pipe',
     stderr: 'pipe',
@@ -273,7 +276,8 @@ async function run({
     .map(([file, ms]) => `${shortenTestPath(file)} ${(ms / 1000).toFixed(0)} s`)
   if (slowest.length > 0) console.log(`      slowest: ${slowest.join(', ')}`)
   skips.push(...listSkippedTests(report, out + err))
-  if (!ok) console.log(summarizeFailure(`${out}${err}`))
+  if (!ok) console.log(describeFailure(out + err, report, logs))
+  rmSync(logs, { recursive: true })
   if (counted === null) return ok ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 }
   return { passed: counted.passed, failed: Math.max(counted.failed, ok ? 0 : 1) }
 }
@@ -311,10 +315,21 @@ function parseFileDurations(report: string): [file: string, ms: number][] {
     .toSorted((a, b) => b[1] - a[1])
 }
 
-/** Returns the end of the output, and then the name of every failed test, since the end may omit some of them. */
-function summarizeFailure(output: string): string {
-  const tail = output.length <= SHOWN_CHARS_MAX ? output : `…${output.slice(-SHOWN_CHARS_MAX)}`
-  return [tail.trimEnd(), ...new Set(Bun.stripANSI(output).match(/^\(fail\) .*/gm))].join('\n')
+/** Returns the whole output of a step, then the logs of each failed test's brokers, and then the list of failures. */
+function describeFailure(output: string, report: string, logs: string): string {
+  const failures = [...report.matchAll(/<testcase name="([^"]*)"[^>]* file="([^"]+)"[^>]*>\s*<failure/g)].map(
+    ([, name, file]) => ({ name: unescapeXml(name), file }),
+  )
+  const evidence = failures.slice(0, LOGGED_FAILURES_MAX).flatMap(({ name, file }) => {
+    const text = describeBrokerLogs(logs, join(ROOT, file), name)
+    return text === '' ? [] : [`\nBroker logs of ${file}: ${name}`, text]
+  })
+  return [output.trimEnd(), ...evidence, ...failures.map(({ name, file }) => `(fail) ${file}: ${name}`)].join('\n')
+}
+
+function unescapeXml(text: string): string {
+  const entities: Record<string, string> = { lt: '<', gt: '>', quot: '"', apos: "'", amp: '&' }
+  return text.replaceAll(/&(lt|gt|quot|apos|amp);/g, (_, name: string) => entities[name])
 }
 
 /** Parses Bun's summary lines, such as ` 12 pass` and ` 0 fail`. */

@@ -5,8 +5,9 @@ import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'n
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BrokerHost } from './broker-host.ts'
+import { openBrokerLog } from './broker-logs.ts'
 import type { DelayingProxy } from './delaying-proxy.ts'
-import { findFreePort } from './free-port.ts'
+import { findFreePort, reservePort } from './free-port.ts'
 
 const REPOSITORY = join(import.meta.dir, '../..')
 const READY_TIMEOUT_MS = 60_000
@@ -14,6 +15,7 @@ const POLL_INTERVAL_MS_MIN = 10
 const POLL_INTERVAL_MS_MAX = 100
 /** Slightly shorter than the runner's timeout, so that a failure names its condition. */
 const CONDITION_TIMEOUT_MS = 110_000
+const SAFE_TO_RETRY_PATTERN = /: 503 (?=.*"outcome":"none")(?=.*"retryable":true)/
 const CAPTURED_OUTPUT_CHARS_MAX = 20_000
 
 export interface BrokerProcessOptions {
@@ -63,6 +65,7 @@ export class BrokerProcess {
   /** Resolves when stdout and stderr have both been read to the end. */
   readonly #heard: Promise<unknown>
   readonly #proxy: DelayingProxy | null
+  readonly #saveOutput: (text: string) => void
   #output = ''
   #port = 0
   #portKnown: () => void = () => {}
@@ -79,6 +82,9 @@ export class BrokerProcess {
     this.#outputFile = outputFile
     const env = { ...process.env, ...environment }
     this.#child = Bun.spawn([...command], { env, stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
+    this.#saveOutput = openBrokerLog(`broker on ${command[command.indexOf('--data') + 1]}, process ${this.#child.pid}`)
+    // A test may restart the broker on the same port.
+    void this.#child.exited.then(() => this.#port > 0 && reservePort(this.#port))
     this.#heard = Promise.all([this.#keep(this.#child.stdout), this.#keep(this.#child.stderr)])
   }
 
@@ -200,23 +206,27 @@ export class BrokerProcess {
   }
 
   /**
-   * Appends records to a topic, or to one of its partitions, in one request. `query` holds further parameters. Waits for
-   * a leader, because a broker that stalls on a busy host loses its lease.
+   * Like `call`, for a request that prepares a test. It retries an error that is retryable and changed nothing, because
+   * a broker that stalls on a busy host loses its lease or its controller.
    */
-  async produce(
+  async setUp<Answer = unknown>(method: string, path: string, body?: unknown): Promise<Answer> {
+    for (const deadline = Date.now() + READY_TIMEOUT_MS; ; await Bun.sleep(100)) {
+      try {
+        return await this.call<Answer>(method, path, body)
+      } catch (error) {
+        if (!SAFE_TO_RETRY_PATTERN.test(String(error)) || Date.now() > deadline) throw error
+      }
+    }
+  }
+
+  /** Appends records to a topic, or to one of its partitions, with `setUp`. `query` holds further parameters. */
+  produce(
     topic: string,
     records: readonly object[],
     { partition, query }: { partition?: number; query?: string } = {},
   ): Promise<unknown> {
     const target = partition === undefined ? topic : `${topic}/partitions/${partition}`
-    const path = `/v1/topics/${target}/records${query === undefined ? '' : `?${query}`}`
-    for (const deadline = Date.now() + READY_TIMEOUT_MS; ; await Bun.sleep(100)) {
-      try {
-        return await this.call('POST', path, { records })
-      } catch (error) {
-        if (!String(error).includes('"code":"no-leader","outcome":"none"') || Date.now() > deadline) throw error
-      }
-    }
+    return this.setUp('POST', `/v1/topics/${target}/records${query === undefined ? '' : `?${query}`}`, { records })
   }
 
   /** Appends one text record to a topic. Returns the response, whatever its status. */
@@ -253,7 +263,9 @@ export class BrokerProcess {
     const decoder = new TextDecoder()
     for await (const chunk of stream) {
       if (this.#outputFile !== null) appendFileSync(this.#outputFile, chunk)
-      this.#output = (this.#output + decoder.decode(chunk, { stream: true })).slice(-CAPTURED_OUTPUT_CHARS_MAX)
+      const text = decoder.decode(chunk, { stream: true })
+      this.#saveOutput(text)
+      this.#output = (this.#output + text).slice(-CAPTURED_OUTPUT_CHARS_MAX)
       if (this.#port === 0) this.#findPort()
     }
   }
@@ -298,8 +310,8 @@ export function createScratchFolder(name: string): { folder: string; remove: () 
 }
 
 /**
- * Polls `probe` until it returns true, and throws once `deadline` has passed. An error from `probe` counts as false.
- * Without `everyMs`, the interval grows with the time waited, so that a long wait uses little CPU.
+ * Polls `probe` until it returns true, and throws once `deadline` has passed. An error from `probe` counts as false,
+ * and the last one is reported. Without `everyMs`, the interval grows with the time waited, so that a long wait uses little CPU.
  */
 export async function pollUntilTrue(
   deadline: number,
@@ -307,9 +319,14 @@ export async function pollUntilTrue(
   everyMs?: number,
 ): Promise<void> {
   const startMs = performance.now()
+  let lastError = ''
   for (;;) {
-    if (await Promise.try(probe).catch(() => false)) return
-    if (Date.now() > deadline) throw new Error(`not so before the deadline: ${probe.toString()}`)
+    try {
+      if (await probe()) return
+    } catch (error) {
+      lastError = `\nIts last error was: ${String(error)}`
+    }
+    if (Date.now() > deadline) throw new Error(`not so before the deadline: ${probe.toString()}${lastError}`)
     const tenthOfWaitMs = (performance.now() - startMs) / 10
     await Bun.sleep(everyMs ?? Math.min(Math.max(tenthOfWaitMs, POLL_INTERVAL_MS_MIN), POLL_INTERVAL_MS_MAX))
   }
