@@ -26,7 +26,7 @@ test.each(repetitions([['websocket'], ['poll']] as [Transport][]))(
   'a group of three consumers over %s receives every record across a coordinator failover',
   (transport) =>
     ClusterProcesses.run(3, async (cluster) => {
-      await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
+      await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: PARTITIONS })
       await waitForReplication(cluster, 't')
       const urls = [1, 2, 3].map((id) => cluster.urlOf(id))
       const producer = new Producer({ brokers: urls, lingerMs: 1 })
@@ -85,7 +85,7 @@ test.each(repetitions([['websocket'], ['poll']] as [Transport][]))(
 
 test('a producer sends batches directly to the leader of each partition', () =>
   ClusterProcesses.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: PARTITIONS })
     await waitForReplication(cluster, 't')
     // Once all replicas are in sync, leadership moves to the first replica of each partition and stays there.
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {

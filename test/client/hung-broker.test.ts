@@ -47,7 +47,7 @@ async function whileHanging(cluster: FailoverCluster, id: number, run: () => Pro
 /** Creates topic `t` with a queue `q` that dead-letters a record after one failed attempt. */
 async function createQueue(cluster: FailoverCluster): Promise<{ queue: string; coordinator: number; other: number }> {
   const queue = '/v1/topics/t/queues/q'
-  await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
+  await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 1 })
   await cluster.broker(1).call('PUT', queue, { attemptsMax: 1 })
   await waitForReplication(cluster, 't', '__queues')
   const coordinator = await findCoordinator(cluster, queue)
@@ -112,7 +112,7 @@ const READERS: Readonly<Record<string, Partial<ConsumerOptions>>> = {
 
 test('consumers on every transport, group members and producers fail over if their broker hangs', () =>
   FailoverCluster.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 1 })
     const brokers = cluster.up.map((id) => cluster.urlOf(id))
     const seen: string[] = []
     const consumers = Object.entries(READERS).map(([name, options]) => {

@@ -74,7 +74,7 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
     await Promise.all([2, 3].map((id) => cluster.startBroker(id, [], released)))
     await cluster.settled(3)
     for (const topic of [...TOPICS, KAFKA_TOPIC])
-      await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
+      await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
     const queue = { from: 'earliest', attemptsMax: 100, backoffMs: [0] }
     await pollUntilTrue(Date.now() + WITHIN_MS, () =>
       cluster

@@ -22,7 +22,7 @@ test('a new cluster restores topics, topic ids, records and group offsets from t
   mkdirSync(archive)
   let cluster = await ClusterProcesses.start(3, ['--archive', `file://${archive}`])
   try {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1, config: { segmentBytes: 64 * 1024 } })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 1, config: { segmentBytes: 64 * 1024 } })
     const count = await produceNumberedRecords(cluster.broker(1), 't', 0, 2_000)
     for (const [group, nextOffset] of Object.entries({ behind: 400, ahead: count })) {
       const offsets = [{ topic: 't', partition: 0, nextOffset }]

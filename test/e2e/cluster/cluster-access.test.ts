@@ -71,7 +71,7 @@ test('every broker enforces API keys and rejects a key after it is revoked', asy
     }
     // A ticket reveals no schedule, which holds a record that is not due, regardless of which broker coordinates it.
     await ask(1, admin, 'PUT', '/v1/topics/secret', {})
-    const schedule = (topic: string) => ({ every: '1h', topic, record: { value: 'later' } })
+    const schedule = (topic: string) => ({ cron: '0 0 29 2 *', topic, record: { value: 'later' } })
     for (const topic of ['secret', 'orders']) await ask(1, admin, 'PUT', `/v1/schedules/${topic}`, schedule(topic))
     const { ticket } = (await ask(1, admin, 'POST', '/v1/tickets', { topics: ['orders'] })).json
     for (const id of IDS) {

@@ -18,7 +18,7 @@ test('an empty broker that joins the cluster catches up from a metadata snapshot
   await ClusterProcesses.run(
     3,
     async (cluster) => {
-      await cluster.broker(1).call('PUT', '/v1/topics/changing')
+      await cluster.broker(1).setUp('PUT', '/v1/topics/changing')
       let next = 0
       const change = async (): Promise<void> => {
         while (next < CONFIG_CHANGE_COUNT) {

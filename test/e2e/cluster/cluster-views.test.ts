@@ -14,7 +14,7 @@ const WAIT_TIMEOUT_MS = 90_000
  */
 async function withSpreadTopic(use: (cluster: ClusterProcesses) => Promise<void>): Promise<void> {
   await ClusterProcesses.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/spread', { partitions: 3, replicationFactor: 3 })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/spread', { partitions: 3, replicationFactor: 3 })
     const { partitions } = await cluster
       .broker(1)
       .call<{ partitions: { leader: number }[] }>('GET', '/v1/topics/spread')

@@ -114,7 +114,7 @@ test('brokers connect to each other directly if proxy environment variables are 
     2,
     async (cluster) => {
       for (const topic of ['a', 'b']) {
-        await cluster.broker(1).call('PUT', `/v1/topics/${topic}`)
+        await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`)
         const view = await cluster.broker(1).call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
         const other = view.partitions[0].leader === 1 ? 2 : 1
         const records = `${cluster.urlOf(other)}/v1/topics/${topic}/records`

@@ -48,7 +48,7 @@ async function followCursors(broker: number, topic: string, isOver: () => boolea
 
 test('cursors stay valid while a partition leader is paused and replaced', async () => {
   const topic = 'held-up'
-  await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS, replicationFactor: 3 })
+  await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS, replicationFactor: 3 })
   const partitions = async (broker: number): Promise<PartitionView[]> =>
     (await cluster.broker(broker).call<{ partitions: PartitionView[] }>('GET', `/v1/topics/${topic}`)).partitions
   const whole = (broker: number): Promise<void> =>

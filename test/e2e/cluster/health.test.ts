@@ -33,7 +33,7 @@ test('health reports a killed broker and its affected partitions, and returns to
   await FailoverCluster.run(3, async (cluster) => {
     // On a loaded host the metadata change can time out, so retry it.
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-      await cluster.broker(1).call('PUT', '/v1/topics/orders', { partitions: 1, replicationFactor: 3 })
+      await cluster.broker(1).setUp('PUT', '/v1/topics/orders', { partitions: 1, replicationFactor: 3 })
       return true
     })
     const lone = await cluster.broker(1).call<{ partitions: { leader: number }[] }>('PUT', '/v1/topics/lone', {

@@ -24,7 +24,7 @@ test('every broker can sort topics by name or size and groups by lag, using clus
       ['small', 3],
     ])
     for (const [topic, count] of counts) {
-      await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: 3, replicationFactor: 1 })
+      await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`, { partitions: 3, replicationFactor: 1 })
       for (let i = 0; i < count; i++) {
         const path = `/v1/topics/${topic}/partitions/${i % 3}/records`
         await cluster.broker((i % 3) + 1).call('POST', path, { records: [{ value: 'x'.repeat(500) }] })

@@ -27,7 +27,7 @@ beforeAll(async () => {
   await Promise.all([2, 3].map((id) => cluster.startBroker(id, ['--rack', 'b'])))
   await cluster.settled(3)
   await cluster.broker(1).call('POST', '/v1/cluster/upgrade', {})
-  await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 3 })
+  await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 3 })
   await cluster.broker(1).call('POST', '/v1/topics/t/records', { records: createRecords(60) })
 })
 

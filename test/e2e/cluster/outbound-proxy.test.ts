@@ -40,7 +40,7 @@ test('S3, JWKS and OTLP requests use the proxy, broker-to-broker traffic bypasse
   }
   try {
     for (const id of [1, 2]) await cluster.startBroker(id, flags, undefined, { NARU_ARCHIVE_VIRTUAL_HOST: 'true' })
-    await cluster.broker(1).call('PUT', '/v1/topics/orders', { config: { archive: 'copy' } })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/orders', { config: { archive: 'copy' } })
     // One of the two brokers forwards the request to the group's coordinator.
     for (const id of [1, 2]) await cluster.broker(id).call('PUT', '/v1/groups/g/members/m', { topics: ['orders'] })
     const parts = [{ alg: 'ES256' }, { iss: 'i', aud: 'a' }, {}]

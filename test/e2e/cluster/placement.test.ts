@@ -26,7 +26,7 @@ test('a new topic gets three replicas even if leadership has been drained from t
 test('after the entire cluster restarts, leaders are balanced within 30 s once the replicas are in sync', async () => {
   const share = repetitionCount(110, 20)
   await ClusterProcesses.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 3 * share })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 3 * share })
     for (const id of [3, 2, 1]) await cluster.stop(id)
     await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
     const partitions = async (): Promise<TopicView['partitions']> =>

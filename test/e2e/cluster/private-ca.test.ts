@@ -39,7 +39,7 @@ test('brokers form a cluster once they trust the CA through --tls-ca or NODE_EXT
     await Bun.write(trusted, Bun.file(root.path))
     process.kill(first.pid, 'SIGHUP')
     await second
-    await cluster.broker(1).call('PUT', '/v1/topics/orders', {})
+    await cluster.broker(1).setUp('PUT', '/v1/topics/orders', {})
     // One of the two brokers forwards the request to the group's coordinator over HTTPS.
     for (const id of [1, 2]) await cluster.broker(id).call('PUT', '/v1/groups/g/members/m', { topics: ['orders'] })
   } finally {

@@ -65,7 +65,7 @@ test('after recover-quorum, former members are rejected even if they form a majo
     await cluster.stop(3)
     expect((await recover(cluster, 3, '--accept-data-loss')).code).toBe(0)
     // Brokers 1 and 2 keep running, and broker 3 still names broker 1 in --join.
-    await cluster.broker(1).call('PUT', '/v1/topics/old-cluster', {})
+    await cluster.broker(1).setUp('PUT', '/v1/topics/old-cluster', {})
     await cluster.startBroker(3)
     const rejection = 'broker 1 was removed by naru cluster recover-quorum'
     await waitUntil(async () => cluster.broker(1).output.includes(rejection))

@@ -91,7 +91,7 @@ test('a standalone broker refuses to start if its metadata directory was deleted
 
 test('a voter that lost its metadata refuses to start, and the cluster keeps its topics when it rejoins with a new id', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/kept', {})
+    await cluster.broker(1).setUp('PUT', '/v1/topics/kept', {})
     await cluster.kill(3)
     for (const gone of ['metadata/vote', 'metadata']) {
       rmSync(join(cluster.folder, '3', gone), { recursive: true })

@@ -29,7 +29,7 @@ afterAll(() => cluster.end())
 
 async function freshTopic(replicationFactor: number): Promise<string> {
   const topic = `t${topics++}`
-  await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS, replicationFactor })
+  await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS, replicationFactor })
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
     const views = await partitionsOf(topic, 1)
     return views.length === PARTITIONS && new Set(views.map(({ leader }) => leader)).size === 3

@@ -20,7 +20,7 @@ interface ProblemBody {
 async function createTopicLedByBroker2(cluster: FailoverCluster): Promise<string> {
   for (let i = 0; ; i++) {
     const topic = `t${i}`
-    await cluster.broker(1).call('PUT', `/v1/topics/${topic}`)
+    await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`)
     const view = await cluster.broker(1).call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
     if (view.partitions[0].leader !== 2) continue
     await cluster.broker(1).call('POST', `/v1/topics/${topic}/records`, { value: 'first' })
@@ -139,7 +139,7 @@ test('every broker accepts a write from an allowed origin, whichever broker coor
   const cluster = new FailoverCluster(['--allow-origins', origin])
   try {
     for (const id of [1, 2]) await cluster.startBroker(id)
-    await cluster.broker(1).call('PUT', '/v1/topics/jobs')
+    await cluster.broker(1).setUp('PUT', '/v1/topics/jobs')
     for (const id of [1, 2]) {
       let status = 0
       await pollUntilTrue(Date.now() + 60_000, async () => {

@@ -48,7 +48,7 @@ test.each(repetitions<Backup>(['block snapshot', 'file copy']))(
       await cluster.stop(3)
       const restore = backUp(cluster, 3, kind)
       await cluster.startBroker(3)
-      await cluster.broker(3).call('PUT', '/v1/topics/later', {})
+      await cluster.broker(3).setUp('PUT', '/v1/topics/later', {})
       await cluster.kill(3)
       restore()
       await cluster.startBroker(3)
@@ -56,7 +56,7 @@ test.each(repetitions<Backup>(['block snapshot', 'file copy']))(
       expect(await topicNames(cluster, 3)).toEqual(['later'])
       await cluster.stop(1)
       await cluster.controller()
-      await cluster.broker(3).call('PUT', '/v1/topics/without-1', {})
+      await cluster.broker(3).setUp('PUT', '/v1/topics/without-1', {})
     }),
 )
 
@@ -65,7 +65,7 @@ test('a voter restored from backup and a lagging voter elect no controller until
     await cluster.kill(2)
     await cluster.controller()
     const restore = backUp(cluster, 3, 'file copy')
-    await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
+    await cluster.broker(1).setUp('PUT', '/v1/topics/only-on-1', {})
     await Promise.all([cluster.kill(1), cluster.kill(3)])
     restore()
     await startStaleMajorityFirst(cluster)
@@ -78,9 +78,9 @@ test.skipIf(SKIPS_REPETITIONS)(
   () =>
     ClusterProcesses.run(3, async (cluster) => {
       const restore = backUp(cluster, 3, 'block snapshot')
-      await cluster.broker(3).call('PUT', '/v1/topics/everywhere', {})
+      await cluster.broker(3).setUp('PUT', '/v1/topics/everywhere', {})
       await cluster.stop(2)
-      await cluster.broker(1).call('PUT', '/v1/topics/only-on-1', {})
+      await cluster.broker(1).setUp('PUT', '/v1/topics/only-on-1', {})
       await Promise.all([cluster.kill(1), cluster.kill(3)])
       restore()
       await startStaleMajorityFirst(cluster)
@@ -91,7 +91,7 @@ test.skipIf(SKIPS_REPETITIONS)(
 
 test('a cluster starts from copies of all its data folders, and can later restart with two of its three voters', () =>
   ClusterProcesses.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/moved', {})
+    await cluster.broker(1).setUp('PUT', '/v1/topics/moved', {})
     await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
     for (const id of [1, 2, 3]) backUp(cluster, id, 'file copy')()
     await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))

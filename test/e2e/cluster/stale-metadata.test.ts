@@ -44,7 +44,7 @@ async function findNonController(cluster: FailoverCluster): Promise<number> {
 
 test('a broker isolated from the quorum responds with 503 or 504 instead of reporting a topic as missing', async () => {
   await FailoverCluster.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/before')
+    await cluster.broker(1).setUp('PUT', '/v1/topics/before')
     const alone = await findNonController(cluster)
     expect((await sendRequest(cluster, alone, 'GET', '/v1/topics')).body.topics).toMatchObject([{ topic: 'before' }])
     await cluster.broker(1).call('POST', '/v1/topics/before/partitions/0/leader', { broker: alone })
@@ -255,7 +255,7 @@ test.each([
       await cluster.startBroker(1, ['--join', address])
       await cluster.settled(3)
       expect(await cluster.controller()).toBe(3)
-      await cluster.broker(1).call('PUT', '/v1/topics/before')
+      await cluster.broker(1).setUp('PUT', '/v1/topics/before')
       // A broker reads the metadata before it sends a change, and would not send it without a controller.
       proxy.gagsAt = command
       const path = `/v1/topics/${topic}`

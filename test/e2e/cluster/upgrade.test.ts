@@ -51,7 +51,7 @@ test.skipIf(SKIPS_REPETITIONS)(
       await cluster.startBroker(1, [], olderBinary)
       await Promise.all([cluster.startBroker(2, [], olderBinary), cluster.startBroker(3, [], olderBinary)])
       await cluster.settled(3)
-      await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 2 })
+      await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 2 })
       const produce = async (): Promise<void> => {
         for (const id of cluster.up) {
           const value = `${kept.length} through ${id}`

@@ -28,7 +28,7 @@ test('a cluster of four brokers in three racks accepts writes after it loses the
   try {
     for (const [i, rack] of ['a', 'a', 'b'].entries()) await cluster.startBroker(i + 1, ['--rack', rack])
     await cluster.settled(3)
-    await cluster.broker(1).call('PUT', '/v1/topics/early', { partitions: 1 })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/early', { partitions: 1 })
     const ofTopic = 'Losing rack a would stop writes with acks=all to partition 0 of topic early'
     const warnings = async (): Promise<string[]> => (await findings(cluster, 1)).map(({ what }) => what).sort()
     expect(await warnings()).toEqual(['Losing rack a would stop all writes, because it has 2 of 3 voters', ofTopic])
@@ -36,7 +36,7 @@ test('a cluster of four brokers in three racks accepts writes after it loses the
     await cluster.startBroker(4, ['--rack', 'c'])
     await waitForVoters(cluster, 4, '1,3,4')
     await cluster.settled(3)
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 4 })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 4 })
     expect(await warnings()).toEqual([ofTopic])
 
     await Promise.all([cluster.kill(1), cluster.kill(2)])

@@ -82,7 +82,7 @@ test('the console shows a stopped broker as one warning that lists the affected 
   await ClusterProcesses.run(3, async (cluster) => {
     for (const topic of ['orders', 'mail']) {
       await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-        await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { replicationFactor: 3 })
+        await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`, { replicationFactor: 3 })
         return true
       })
     }

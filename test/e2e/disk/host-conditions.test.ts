@@ -16,7 +16,7 @@ const setAll = (conditions: HostConditions) => cluster.up.forEach((id) => cluste
 
 beforeAll(async () => {
   cluster = await ClusterProcesses.startUnder({ peerRoundTripMs: 0, readMs: 0 }, 2)
-  await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
+  await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 1 })
   await produce()
 })
 afterAll(() => cluster.end())

@@ -71,7 +71,7 @@ const fetchCommittedOffsets = async (cluster: FailoverCluster, id: number, group
 
 test('offsets committed through one broker are readable through every broker, also after the coordinator is killed', () =>
   withThreeBrokers(async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 1 })
     await waitForFullIsr(cluster, 't')
     await cluster.broker(1).call(
       'POST',
@@ -128,7 +128,7 @@ test.skipIf(SKIPS_REPETITIONS)(
   () =>
     withThreeBrokers(async (cluster) => {
       const partitions = 6
-      await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions })
+      await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions })
       await waitForFullIsr(cluster, 't')
       const produce = async (from: number, to: number): Promise<void> => {
         for (let partition = 0; partition < partitions; partition++) {
@@ -196,7 +196,7 @@ test.skipIf(SKIPS_REPETITIONS)(
 
 test('from=latest and an offset reset apply to all partitions, including those led by other brokers', () =>
   withThreeBrokers(async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 6 })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 6 })
     await waitForFullIsr(cluster, 't')
     const values = Array.from({ length: 4 }, (_, value) => ({ value }))
     for (let partition = 0; partition < 6; partition++) {
@@ -214,7 +214,7 @@ test('from=latest and an offset reset apply to all partitions, including those l
 
 test('a coordinator that was paused during a failover does not respond from stale group state when it resumes', () =>
   withThreeBrokers(async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1 })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 1 })
     await requestWithRetry(cluster, 1, 'PUT', '/v1/groups/g00/offsets', { offsets: [] })
     await waitForFullIsr(cluster, '__groups')
     const controller = await cluster.controller()

@@ -153,7 +153,7 @@ test('a forwarded request produces one trace with a span on each broker', async 
     await ClusterProcesses.run(
       2,
       async (cluster) => {
-        await cluster.broker(1).call('PUT', '/v1/topics/jobs', { partitions: 1 })
+        await cluster.broker(1).setUp('PUT', '/v1/topics/jobs', { partitions: 1 })
         const path = '/v1/groups/workers/offsets'
         await cluster.broker(1).call('PUT', path, { offsets: [{ topic: 'jobs', partition: 0, nextOffset: 0 }] })
         for (const id of [1, 2]) await (await fetch(`${cluster.broker(id).url}${path}`)).text()

@@ -49,7 +49,7 @@ test('a dead broker leads nothing, but stays in the list of brokers for a while'
   const cluster = cleanup.adopt(new ClusterProcesses(), (one) => one.end())
   for (const id of [1, 2, 3]) await cluster.startBroker(id, ['--kafka-port', '0'])
   await cluster.settled(3)
-  await cluster.broker(1).call('PUT', '/v1/topics/spread', { partitions: 3, replicationFactor: 1 })
+  await cluster.broker(1).setUp('PUT', '/v1/topics/spread', { partitions: 3, replicationFactor: 1 })
   const describe = async () => {
     using client = WireClient.connect(kafkaPortOf(cluster.broker(1)))
     return await client.send('Metadata', { topics: [{ name: 'spread' }] }).catch(() => null)

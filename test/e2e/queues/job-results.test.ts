@@ -389,8 +389,8 @@ test.skipIf(SKIPS_REPETITIONS)(
       const brokers = cluster.up.map((id) => cluster.urlOf(id))
       const store = new KeyStore({ brokers, topic: 'out', timeoutMs: 90_000 })
       for (const topic of ['socket', 'jobs'])
-        await cluster.broker(1).call('PUT', `/v1/topics/${topic}/queues/q`, { results: 'out', attemptsMax: 0 })
-      await cluster.broker(1).call('PUT', '/v1/topics/socket.q.dead', { partitions: 1 })
+        await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}/queues/q`, { results: 'out', attemptsMax: 0 })
+      await cluster.broker(1).setUp('PUT', '/v1/topics/socket.q.dead', { partitions: 1 })
       for (const url of brokers) {
         await cluster.broker(1).call('POST', '/v1/topics/socket/records', { value: [url], headers: { 'job-id': url } })
         expect(await acknowledgeOnSocket(url, 'socket')).toBe('ok')

@@ -22,7 +22,7 @@ interface QueueCounts {
 async function expectRetryThroughEveryBroker(cluster: ClusterProcesses): Promise<void> {
   const member = '/v1/groups/g/members/m'
   const records = [0, 1, 2].map((partition) => ({ topic: 'tries', partition, offset: 0 }))
-  await cluster.broker(1).call('PUT', '/v1/topics/tries', { partitions: records.length })
+  await cluster.broker(1).setUp('PUT', '/v1/topics/tries', { partitions: records.length })
   for (const { partition } of records) {
     await cluster.broker(1).call('POST', `/v1/topics/tries/partitions/${partition}/records`, { value: partition })
   }
@@ -117,7 +117,7 @@ async function probeWebSocketReceive(url: string): Promise<unknown> {
 test('queues are usable through any broker, and all jobs complete if the queue coordinator is killed', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const brokers = cluster.up.map((id) => cluster.urlOf(id))
-    await cluster.broker(1).call('PUT', '/v1/topics/jobs', { partitions: 3 })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/jobs', { partitions: 3 })
     // Several queues are created so that their coordinators are spread over the brokers.
     for (const queue of QUEUES) await cluster.broker(2).call('PUT', `/v1/topics/jobs/queues/${queue}`)
     const producer = new Producer({ brokers })

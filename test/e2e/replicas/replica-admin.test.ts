@@ -113,7 +113,7 @@ test('an operator can move leaders, reassign replicas, and drain and remove a br
 
 test('invalid replica operations are rejected with a reason and leave the partition unchanged', () =>
   ClusterProcesses.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 3 })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 3 })
     const before = await partition(cluster)
     const on = '/v1/topics/t/partitions/0'
     const twoInSync = { config: { minInSyncReplicas: 2 } }

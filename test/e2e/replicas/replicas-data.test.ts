@@ -152,8 +152,8 @@ test.skipIf(SKIPS_REPETITIONS)(
 test('a leader does not serve uncommitted records while the ISR is smaller than minInSyncReplicas', () =>
   ClusterProcesses.run(3, async (cluster) => {
     await cluster.broker(3).call('POST', '/v1/cluster/upgrade', {})
-    await cluster.broker(3).call('PUT', '/v1/topics/t', { replicationFactor: 2, config: { minInSyncReplicas: 2 } })
-    await cluster.broker(3).call('PUT', '/v1/topics/t/partitions/0/replicas', { replicas: [1, 2] })
+    await cluster.broker(3).setUp('PUT', '/v1/topics/t', { replicationFactor: 2, config: { minInSyncReplicas: 2 } })
+    await cluster.broker(3).setUp('PUT', '/v1/topics/t/partitions/0/replicas', { replicas: [1, 2] })
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
       const { replicas, isr } = await partitionOf(cluster)
       return replicas.join() === '1,2' && isr.length === 2

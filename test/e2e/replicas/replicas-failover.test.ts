@@ -32,7 +32,7 @@ async function withReplicatedTopic(
   use: (cluster: FailoverCluster, controller: number) => Promise<void>,
 ): Promise<void> {
   await FailoverCluster.run(3, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: 3, replicationFactor: 3 })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 3, replicationFactor: 3 })
     const partitions = await partitionsOf(cluster, 1)
     for (const { isr, elr, health } of partitions) {
       expect({ isr: new Set(isr), elr, health }).toEqual({ isr: new Set([1, 2, 3]), elr: [], health: 'ok' })

@@ -56,7 +56,7 @@ test.skipIf(SKIPS_REPETITIONS)(
   'an in-sync replica takes over and serves every acknowledged record if the leader is killed',
   () =>
     ClusterProcesses.run(3, async (cluster) => {
-      await cluster.broker(1).call('PUT', '/v1/topics/t')
+      await cluster.broker(1).setUp('PUT', '/v1/topics/t')
       await waitForIsr(cluster, 't', 3)
       const acked: string[] = []
       let isOver = false
@@ -122,7 +122,7 @@ test('an existing topic gains replicas after the upgrade to feature level 2, and
     3,
     async (cluster) => {
       await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 1 })
-      await cluster.broker(1).call('PUT', '/v1/topics/old', { config: { minInSyncReplicas: 1 } })
+      await cluster.broker(1).setUp('PUT', '/v1/topics/old', { config: { minInSyncReplicas: 1 } })
       const produce = async (value: string): Promise<number> => {
         const init = { method: 'POST', body: value, signal: AbortSignal.timeout(10_000) }
         return (await fetch(`${cluster.urlOf(cluster.up[0])}/v1/topics/old/records`, init)).status

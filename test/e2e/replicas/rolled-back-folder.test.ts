@@ -34,7 +34,7 @@ function waitForIsr(cluster: ClusterProcesses, size: number): Promise<void> {
 }
 
 async function createTopic(cluster: ClusterProcesses, config: object = {}): Promise<void> {
-  await cluster.broker(1).call('PUT', '/v1/topics/t', { replicationFactor: cluster.up.length, config })
+  await cluster.broker(1).setUp('PUT', '/v1/topics/t', { replicationFactor: cluster.up.length, config })
   await waitForIsr(cluster, cluster.up.length)
 }
 
@@ -99,7 +99,7 @@ test.each(repetitions(['kill', 'stop'] as const))(
 /** Leaves broker 3 with 5 of 10 committed records and elected, while broker 2, which has all of them, is stopped. */
 async function electStaleReplica(cluster: ClusterProcesses): Promise<void> {
   await createTopic(cluster)
-  await cluster.broker(1).call('PUT', '/v1/topics/t/partitions/0/replicas', { replicas: [2, 3] })
+  await cluster.broker(1).setUp('PUT', '/v1/topics/t/partitions/0/replicas', { replicas: [2, 3] })
   await waitForIsr(cluster, 2)
   await cluster.broker(1).call('POST', '/v1/topics/t/partitions/0/leader', { broker: 2 })
   await produce(cluster, valuesBetween(0, 5))

@@ -15,7 +15,7 @@ const TTL_MS = 4_000
 test('every broker lists schedules and returns their record values byte for byte', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const value = '{"2": 12345678901234567890, "1": 2.50}'
-    await cluster.broker(1).call('PUT', '/v1/topics/a')
+    await cluster.broker(1).setUp('PUT', '/v1/topics/a')
     // Coordinators are assigned per schedule, so several names give every broker some remote ones.
     const names = ['a', 'b', 'c', 'd', 'e', 'f']
     for (const name of names) {

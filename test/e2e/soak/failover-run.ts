@@ -52,7 +52,7 @@ export async function runFailoverSoak(options: FailoverOptions): Promise<Map<Fai
   const faults = options.faults ?? (Object.keys(FAILOVER_LATENCY_TARGETS) as FailoverScenario[])
   const figures = new Map<FailoverScenario, FailoverLatencies>()
   await FailoverCluster.run(NODES.length, async (cluster) => {
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: PARTITIONS })
     await waitUntilHealthy(cluster)
     const acknowledged: string[] = []
     for (const fault of faults) {
@@ -129,7 +129,7 @@ async function measureRollingUpgrade(older: string, name: string): Promise<numbe
     await cluster.settled(NODES.length)
     const { featureLevel } = await cluster.broker(1).call<{ featureLevel?: number }>('GET', '/v1/cluster')
     const inSync = (featureLevel ?? 0) < 2 ? 1 : NODES.length
-    await cluster.broker(1).call('PUT', '/v1/topics/t', { partitions: PARTITIONS })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: PARTITIONS })
     await waitUntilHealthy(cluster, inSync)
     const longestMs = await measureUnderLoad(cluster, acknowledged, name, async () => {
       for (const id of NODES) {

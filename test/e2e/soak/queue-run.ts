@@ -54,7 +54,7 @@ export async function runQueueSoak(run: QueueSoakOptions): Promise<QueueSoakResu
   let dead = 0
   await FailoverCluster.run(NODES.length, async (cluster) => {
     const settings = { attemptsMax: ATTEMPTS_MAX, backoffMs: [100, 500], deleteDone: true }
-    await cluster.broker(1).call('PUT', `/v1/topics/${TOPIC}`, { partitions: PARTITIONS })
+    await cluster.broker(1).setUp('PUT', `/v1/topics/${TOPIC}`, { partitions: PARTITIONS })
     // A request fails with a retryable error while the queue's coordinator moves.
     const insist = (method: string, path: string, body?: object): Promise<void> =>
       pollUntilTrue(Date.now() + COMPLETION_TIMEOUT_MS, () => cluster.broker(1).call(method, path, body).then(Boolean))

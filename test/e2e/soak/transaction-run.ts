@@ -57,7 +57,7 @@ export async function runTransactionSoak(run: TransactionSoakOptions): Promise<T
   const seen = new OutputChecker(records)
   await FailoverCluster.run(NODES.length, async (cluster) => {
     for (const topic of [INPUT, OUTPUT])
-      await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
+      await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
     await produceInputs(cluster, records)
     const url = (): string => cluster.urlOf(random.pick(NODES))
     const urls = NODES.map((id) => cluster.urlOf(id))

@@ -97,7 +97,7 @@ const range = (from: number, until: number): number[] => Array.from({ length: un
 const sortedValues = ({ records }: Client): number[] => records.map(({ value }) => Number(value)).sort((a, b) => a - b)
 
 test('members on different brokers share partitions, and a member that joins under an existing member name fences the previous member', async () => {
-  await cluster.broker(1).call('PUT', '/v1/topics/shared', { partitions: 3 })
+  await cluster.broker(1).setUp('PUT', '/v1/topics/shared', { partitions: 3 })
   const join = { op: 'subscribe', id: 's', topics: ['shared'], group: 'sharing', delivery: 'at-most-once' }
   const members = BROKER_IDS.map((id) => new Client(id))
   for (const [i, member] of members.entries()) await member.request({ ...join, member: `m${i}` })
@@ -119,8 +119,8 @@ test('a queue receiver gets several large records in a row, regardless of which 
   const values = range(0, 3).map((i) => String(i).repeat(900_000))
   for (const entry of BROKER_IDS) {
     const topic = `large${entry}`
-    await cluster.broker(1).call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
-    await cluster.broker(1).call('PUT', `/v1/topics/${topic}/queues/work`, { leaseMs: 600_000 })
+    await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+    await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}/queues/work`, { leaseMs: 600_000 })
     const receiver = new Client(entry)
     await receiver.request({ op: 'receive', id: 's', topic, queue: 'work', credit: 10 })
     await produce(entry, topic, values)
@@ -137,7 +137,7 @@ test('a queue receiver gets several large records in a row, regardless of which 
 
 test('a queue receiver keeps its leases and its credit limit when the coordinator stops', async () => {
   const path = '/v1/topics/jobs/queues/work'
-  await cluster.broker(1).call('PUT', '/v1/topics/jobs', { partitions: 1 })
+  await cluster.broker(1).setUp('PUT', '/v1/topics/jobs', { partitions: 1 })
   await cluster.broker(1).call('PUT', path, { leaseMs: 600_000 })
   const [coordinator, entry] = await coordinatorFirst(path)
   const receiver = new Client(entry)
@@ -166,7 +166,7 @@ test('a queue receiver keeps its leases and its credit limit when the coordinato
 })
 
 test('a group member and a waiting queue receiver continue without errors or duplicates if a coordinator is killed', async () => {
-  await cluster.broker(1).call('PUT', '/v1/topics/events', { partitions: 3 })
+  await cluster.broker(1).setUp('PUT', '/v1/topics/events', { partitions: 3 })
   await cluster.broker(1).call('PUT', '/v1/groups/readers/offsets', { offsets: [] })
   const [coordinator, entry] = await coordinatorFirst('/v1/groups/readers')
   const member = new Client(entry)
@@ -174,7 +174,7 @@ test('a group member and a waiting queue receiver continue without errors or dup
   // Several queues are used, so that the killed broker is likely to coordinate some of them.
   const receivers = range(0, 6).map(() => new Client(entry))
   for (const [i, receiver] of receivers.entries()) {
-    await cluster.broker(1).call('PUT', `/v1/topics/events/queues/q${i}`, { leaseMs: 600_000 })
+    await cluster.broker(1).setUp('PUT', `/v1/topics/events/queues/q${i}`, { leaseMs: 600_000 })
     await receiver.request({ op: 'receive', id: 's', topic: 'events', queue: `q${i}`, credit: 100 })
   }
   const readers = [member, ...receivers]

@@ -70,7 +70,7 @@ test('a restarted broker aborts its interrupted single-request transactions and 
 test('the remaining brokers abort the single-request transactions of a killed broker', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const partitions = PARTITIONS
-    await cluster.broker(1).call('PUT', '/v1/topics/bills', { partitions })
+    await cluster.broker(1).setUp('PUT', '/v1/topics/bills', { partitions })
     const deadline = Date.now() + 60_000
     for (let orphans = 0; orphans === 0;) {
       broker = cluster.broker(3)
