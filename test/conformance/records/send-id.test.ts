@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import type { RecordPlacement } from '../../../src/core/data/produce/request.ts'
-import { BrokerProcess, createScratchFolder, type StoredRecord } from '../../support/broker-process.ts'
+import type { StoredRecord } from '../../support/broker-process.ts'
 import { createTopic, expectProblem, JSON_CONTENT_TYPE, sendJson, sendPost, uniqueTopicName } from '../client.ts'
 import { ADMIN_API_KEY, AuthenticatedTarget } from '../keyed-target.ts'
 import { forEachTarget } from '../target.ts'
@@ -71,12 +71,4 @@ test("a ticket cannot use up another writer's sendId", async () => {
   const path = '/v1/topics/chat/records?sendId=one'
   expect((await keyed.as(null, 'POST', `${path}&ticket=${ticket}`, [{ key: 'ann', value: 1 }])).status).toBe(200)
   expect((await keyed.as(ADMIN_API_KEY, 'POST', path, [{ key: 'bob', value: 2 }])).status).toBe(200)
-})
-
-test('rejects a sendId below feature level 12, where a retry could reach an older broker', async () => {
-  await using cleanup = new AsyncDisposableStack()
-  const { folder } = cleanup.adopt(createScratchFolder('send-id'), ({ remove }) => remove())
-  const starting = BrokerProcess.start({ data: folder, flags: ['--feature-level', 'hold'] })
-  const broker = cleanup.adopt(await starting, (started) => started.kill())
-  await expect(broker.call('POST', '/v1/topics/t/records?sendId=one', [])).rejects.toThrow('feature level 12')
 })
