@@ -1,9 +1,14 @@
 // Checks the links and redirects of the documentation pages under /docs.
 
 import { expect, test } from 'bun:test'
-import { basename } from 'node:path'
+import { basename, join } from 'node:path'
 import { DOCUMENTATION_PAGES } from '../../support/doc-examples.ts'
+import { RELEASES } from '../../support/releases.ts'
+import { testRequiring } from '../../support/requirements.ts'
 import { forEachTarget } from '../target.ts'
+
+const REPOSITORY = join(import.meta.dir, '../../..')
+const LATEST = RELEASES.at(-1)!
 
 forEachTarget((target) => {
   test('every link in the manual and the runbooks resolves to an existing page and anchor', async () => {
@@ -31,6 +36,16 @@ forEachTarget((target) => {
     const listed = [...DOCUMENTATION_PAGES.keys()].filter((page) => !page.endsWith('README.md'))
     expect(listed.filter((page) => !pages.has(`/docs/manual/${basename(page, '.md')}`))).toEqual([])
   })
+
+  testRequiring('git history')(
+    'every address under /docs that the latest release names in its source is still served',
+    async () => {
+      const grep = ['git', 'grep', '-ohE', '/docs/(manual|runbooks)/[a-z-]+', LATEST.commit, '--', 'src', 'scripts']
+      const paths = new Set(Bun.spawnSync(grep, { cwd: REPOSITORY }).stdout.toString().trim().split('\n'))
+      expect(paths.size).toBeGreaterThan(50)
+      for (const path of paths) expect([path, (await target().fetch(path)).status]).toEqual([path, 200])
+    },
+  )
 
   test('a guide shows the contents of the example files that it links to', async () => {
     expect(await (await target().fetch('/docs/manual/python')).text()).toContain('def ship(job):')
