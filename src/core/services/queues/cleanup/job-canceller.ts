@@ -6,6 +6,7 @@ import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
 import { readRecordsFrom } from '../../redelivery/index.ts'
 import { cancellationTest, type DelayedJob } from '../../schedules/index.ts'
+import { hashJobId, recallDeletedJob } from '../cancelled-ids.ts'
 import { hasRun, JobFinder, type JobFinderContext, type JobRecord, SEARCH_RETRY_MS } from '../inspection/job-finder.ts'
 import { checkCancellable } from '../machine/cancelling.ts'
 import type { CancelJobCommand, QueueId } from '../machine/commands.ts'
@@ -22,7 +23,7 @@ import type {
   RecordLocation,
 } from '../requests.ts'
 import type { JobResultWriter } from '../results/job-result-writer.ts'
-import { candidateOf, chooseJob, outranksAllDelayed, recallDeletedJob, type SentJob } from '../inspection/job-choice.ts'
+import { candidateOf, chooseJob, outranksAllDelayed, type SentJob } from '../inspection/job-choice.ts'
 
 type FoundJob = RecordLocation & Pick<JobRecord, 'keyHash'> & Partial<Pick<JobRecord, 'batch' | 'isCancelled'>>
 /** `moved` means that the job has changed its place since it was found, so the request must start again. */
@@ -172,7 +173,7 @@ export class JobCanceller {
   }
 
   #hashId({ id }: Search): number {
-    return this.#context.fetchPath.codec.crc32(new TextEncoder().encode(id))
+    return hashJobId(this.#context.fetchPath.codec, id)
   }
 
   async #cancelAll(search: Search): Promise<Outcome> {

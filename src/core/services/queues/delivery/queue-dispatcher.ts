@@ -18,6 +18,7 @@ import type {
   QueueReceiveRequest,
   RecordLocation,
 } from '../requests.ts'
+import { findSupersededJobs } from '../cancelled-ids.ts'
 import { generateLeaseId } from '../lease-name.ts'
 import {
   type LeaseCandidates,
@@ -431,7 +432,11 @@ export class QueueDispatcher {
     const lease = buildLeaseId(queue, partition, generateLeaseId(this.#context.random))
     const leasedUntil = this.#context.clock.now() + leaseMs
     const isCompacted = take.gone.length > 0 && isTopicCompacted(this.#context.fetchPath, this.#name.topicId)
-    const terms = { lease, leaseMs, isDone, perKeyMax, expired, isCompacted, ...leaseOptionsOf(ask) }
+    const superseded =
+      next !== null && queue.cancelledIds.size > 0
+        ? findSupersededJobs(queue, this.#context.fetchPath.codec, partition, batches)
+        : undefined
+    const terms = { lease, leaseMs, isDone, perKeyMax, expired, isCompacted, superseded, ...leaseOptionsOf(ask) }
     const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...take, ...terms })
     // The prefetcher's position no longer matches the state machine, so it must be reopened.
     if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()

@@ -44,27 +44,6 @@ export function outranksAllDelayed(inTopic: Candidate): boolean {
   return chooseJob(inTopic, { scheduledAt: Infinity, isCancelled: false }) === 'in-topic'
 }
 
-/**
- * Returns the job of the latest cancellation with an id, if the queue remembers it and cleanup has deleted its record.
- * `found` is the newest record that still has the id.
- */
-export function recallDeletedJob(
-  { cancellations }: QueueState,
-  idHash: number,
-  found: (RecordLocation & { readonly appendedAt: number }) | null,
-): (SentJob & { readonly appendedAt: number }) | null {
-  const [position, entry] = [...cancellations].findLast(([, { cancelled }]) => cancelled?.idHash === idHash) ?? []
-  if (position === undefined || entry?.cancelled === undefined) return null
-  const [partition, offset] = position.split('/').map(Number)
-  const { sentAt, appendedAt } = entry.cancelled
-  // The time also counts within a partition, because a truncation can give a newer record a lower offset.
-  const isNewest =
-    found === null || (found.appendedAt <= appendedAt && (found.partition !== partition || found.offset < offset))
-  // A job that is marked as cancelled outranks the delayed jobs up to its `sentAt`.
-  const rank = Math.max(sentAt, entry.until)
-  return isNewest ? { partition, offset, appendedAt, keyHash: null, isCancelled: true, sentAt: rank } : null
-}
-
 /** A cancellation whose order is not stored counts as having seen every job. */
 export function candidateOf(queue: QueueState, job: SentJob): Candidate {
   const { partition, offset, sentAt } = job

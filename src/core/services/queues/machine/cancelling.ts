@@ -9,7 +9,7 @@ import { NO_KEY_HASH } from './key-index.ts'
 import { bitmapPageOf } from './offset-bitmap.ts'
 import type { QueuePartition } from './queue-partition.ts'
 import { isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
-import { queuePositionRecord, type QueueRecord } from './records.ts'
+import { queuePositionRecord, type QueueRecord, type SeenJobsRecord } from './records.ts'
 import { CANCELLED_REASON, type UnacknowledgedRecord } from './unacknowledged-record.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 
@@ -77,6 +77,30 @@ export function forgetCancellations({ name, cancellations }: QueueState, count: 
     job,
     until: null,
   }))
+}
+
+/** Returns the records that remove the ids from the given entries of `queue.cancellations`. */
+export function forgetCancelledIds({ name, cancellations }: QueueState, jobs: readonly string[]): QueueRecord[] {
+  return jobs.flatMap((job) => {
+    const entry = cancellations.get(job)
+    return entry?.cancelled === undefined ? [] : { kind: 'seen', ...name, job, until: entry.until }
+  })
+}
+
+export function applySeenJobs(
+  { cancellations, cancelledIds }: QueueState,
+  { job, until, cancelled }: SeenJobsRecord,
+): void {
+  const before = cancellations.get(job)?.cancelled
+  if (before !== undefined) {
+    const jobs = cancelledIds.get(before.idHash)!
+    jobs.delete(job)
+    if (jobs.size === 0) cancelledIds.delete(before.idHash)
+  }
+  cancellations.delete(job)
+  if (until === null) return
+  cancellations.set(job, { until, cancelled })
+  if (cancelled !== undefined) cancelledIds.getOrInsert(cancelled.idHash, new Set()).add(job)
 }
 
 function limitsItsKey({ record }: QueueState, { state, keyHash = NO_KEY_HASH }: UnacknowledgedRecord): boolean {

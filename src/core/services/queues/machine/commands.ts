@@ -123,6 +123,8 @@ export interface LeaseRecordsCommand extends QueueId, LeaseOptions, Absence {
   readonly expired: readonly number[]
   /** The next unread records of the partition, or null if there are none. */
   readonly next: NextDeliverableRecords | null
+  /** The keys in `QueueState.cancellations` of the cancelled jobs whose id a newer record in `next` uses again. */
+  readonly superseded?: readonly string[] | undefined
 }
 
 export interface NextDeliverableRecords {

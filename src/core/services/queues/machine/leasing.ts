@@ -4,6 +4,7 @@
 // crash loses these recent leases, and their records become ready as if they had not been delivered.
 
 import { isBugInjected, limits, isPartitionRemoved } from '../../../foundation/base/index.ts'
+import { forgetCancelledIds } from './cancelling.ts'
 import type { NextDeliverableRecords, LeaseRecordsCommand, LeasedRecord, QueueRefusal } from './commands.ts'
 import type { DecisionContext, QueueDecision } from './decision.ts'
 import { isUnexplainedFailure, TTL_EXPIRED_REASON } from './failure-reasons.ts'
@@ -42,6 +43,7 @@ export function decideLeaseRecords(
   const capacity = queue.roomFor('delivery', take.partition)
   const nextOffset = take.next === null ? from : taking.leaseUnread(take.next, capacity)
   const records = taking.draft.records()
+  if (take.superseded !== undefined) records.push(...forgetCancelledIds(queue, take.superseded))
   const { removals } = taking
   if (nextOffset !== from) {
     const epoch =

@@ -40,7 +40,7 @@ import { decideSetKeys } from './late-keys.ts'
 import { listUnfinished } from './unfinished.ts'
 import { summarizeLosses, withOutcomes } from './outcomes.ts'
 import type { Removal } from './removals.ts'
-import { decideCancelJob } from './cancelling.ts'
+import { applySeenJobs, decideCancelJob } from './cancelling.ts'
 import { decideEndReordering, decideSetOrder } from './reordering.ts'
 import { Reservations } from './reservations.ts'
 import { maskHas } from './block-patches.ts'
@@ -311,9 +311,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         queue.history = record.history
         return NO_TIMERS
       case 'seen':
-        queue.cancellations.delete(record.job)
-        if (record.until !== null)
-          queue.cancellations.set(record.job, { until: record.until, cancelled: record.cancelled })
+        applySeenJobs(queue, record)
         return NO_TIMERS
       case 'served':
         queue.servedAt.delete(record.keyHash)

@@ -62,6 +62,8 @@ export class QueueState {
   readonly servedAt = new Map<number, number>()
   /** The `seenUntil` of the latest cancellations by `partition/offset`, oldest first (see job-choice.ts). */
   readonly cancellations = new Map<string, { readonly until: number; readonly cancelled?: CancelledJob | undefined }>()
+  /** The keys of the entries in `cancellations` that have an id, by the hash of that id, oldest first. No set is empty. */
+  readonly cancelledIds = new Map<number, Set<string>>()
   /**
    * Maps each timer to a set of offset blocks. When the timer fires, a lease or a retry backoff ends for some records
    * in those blocks.

@@ -160,7 +160,7 @@ const CANCELLED_JOB_SCHEMA = { idHash: isCount, sentAt: isCount, appendedAt: isC
 export type CancelledJob = Infer<typeof CANCELLED_JOB_SCHEMA>
 
 /** An entry of `QueueState.cancellations`, or its tombstone if `until` is null. Stored from feature level 11. */
-interface SeenJobsRecord extends QueueId {
+export interface SeenJobsRecord extends QueueId {
   readonly kind: 'seen'
   readonly job: string
   readonly until: number | null

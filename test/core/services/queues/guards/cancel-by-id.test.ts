@@ -162,7 +162,8 @@ test('an id does not select the delayed job of another topic', () => {
   expect(sequence.cancel()).toEqual({ job: null, isCancelled: false })
 })
 
-const cleaningRig = () => new QueueRig().start().create('jobs', 1, { keep: 'unfinished', segmentMs: 1_000 }).put({})
+const cleaningRig = (settings = {}) =>
+  new QueueRig().start().create('jobs', 1, { keep: 'unfinished', segmentMs: 1_000 }).put(settings)
 
 /** Lets cleanup delete the cancelled job, and restarts the broker. */
 function cleanUp({ rig, jobs }: Sequence, index: number): void {
@@ -202,4 +203,24 @@ test('a cancelled job that cleanup has deleted is not found if no other job has 
   sequence.cancel()
   cleanUp(sequence, 0)
   expect(sequence.cancel()).toEqual({ job: null, isCancelled: false })
+})
+
+test.each([{}, { order: 'key' }, { fair: true }] as const)(
+  'a cancellation selects the delayed job after cleanup has deleted a later job that ran, with %j',
+  (settings) => {
+    const sequence = new Sequence(cleaningRig(settings)).send(86_400_000)
+    for (let count = 0; count < 2; count++) sequence.send(0).cancel()
+    sequence.send(0).run(1)
+    cleanUp(sequence, 3)
+    expect(sequence.cancel()).toMatchObject({ isCancelled: true, delayed: { deliverAt: sequence.jobs[0].deliverAt } })
+  },
+)
+
+test('a repeated cancellation spares a delayed job after an older job and a job with another id have run', () => {
+  const sequence = new Sequence(cleaningRig()).send(86_400_000).send(0).send(0)
+  sequence.cancel()
+  new Sequence(sequence.rig).send(0)
+  sequence.rig.settle(sequence.rig.receive(5))
+  cleanUp(sequence, 2)
+  expect(sequence.cancel()).toMatchObject({ job: { offset: 1 }, leavesDelayed: true })
 })

@@ -1,7 +1,7 @@
 // Tests when a cancelled job whose record is gone outranks the newest record that still has its id.
 
 import { expect, test } from 'bun:test'
-import { recallDeletedJob } from '../../../../../src/core/services/queues/inspection/job-choice.ts'
+import { recallDeletedJob } from '../../../../../src/core/services/queues/cancelled-ids.ts'
 
 const ID_HASH = 7
 const queue = {
@@ -10,6 +10,10 @@ const queue = {
     ['0/5', { until: 80, cancelled: { idHash: ID_HASH, sentAt: 40, appendedAt: 50 } }],
     ['0/6', { until: 90, cancelled: { idHash: 8, sentAt: 60, appendedAt: 60 } }],
     ['0/7', { until: 95 }],
+  ]),
+  cancelledIds: new Map([
+    [ID_HASH, new Set(['0/1', '0/5'])],
+    [8, new Set(['0/6'])],
   ]),
 }
 
