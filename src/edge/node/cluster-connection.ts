@@ -33,6 +33,7 @@ import {
   type PeerAcceptor,
   type PeerIdentity,
   PeerTransport,
+  SeedWait,
   type PeerTransportOptions,
   ForwardedRequestChannel,
   PeerCloseCode,
@@ -120,6 +121,8 @@ export async function connectToCluster(
   // A broker with seeds or known peers normally joins an existing cluster. The exception is the broker that founded the
   // cluster, if its first start has not finished.
   const joins = !folder.isFounder && (seeds.length > 0 || hasKnownPeers)
+  // `--join` names the broker through which this one once joined, which may have been retired since.
+  const otherSeeds = config.seeds.length > 0 ? seeds.filter((seed) => seed !== address) : []
   const { directoryOf, acceptsLegacyHandshake } = hooks
   const transport = new PeerTransport({
     ...world,
@@ -128,6 +131,7 @@ export async function connectToCluster(
     processId,
     book,
     seeds,
+    seedWait: new SeedWait(otherSeeds, events, (explanation) => hooks.setStartBlocker(explanation)),
     events,
     directoryOf,
     acceptsLegacyHandshake,

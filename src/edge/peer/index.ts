@@ -19,3 +19,4 @@ export {
   needsBrokerReplacement,
   PeerCloseCode,
 } from './close-reason.ts'
+export { SeedWait } from './seed-wait.ts'

@@ -15,6 +15,7 @@ import {
   type PeerNetwork,
   type PeerMessageSubject,
 } from '../../core/foundation/ports/index.ts'
+import type { SeedWait } from './seed-wait.ts'
 import type { PeerAddressBook } from './address-book.ts'
 import { PeerRetryScheduler } from './retry-scheduler.ts'
 import {
@@ -46,6 +47,7 @@ export interface PeerTransportOptions extends PeerDialDeps {
   readonly book: PeerAddressBook
   /** Seed addresses, whose node ids are not yet known. */
   readonly seeds: readonly string[]
+  readonly seedWait?: SeedWait
   readonly events: EventLogger
   /** Returns the data directory id that the metadata has registered for a node id, or null if there is none. */
   directoryOf(nodeId: number): string | null
@@ -93,15 +95,12 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   /** Number of invalid peer messages received since startup. */
   #refusedMessages = 0
   #cancelLivenessCheck: (() => void) | null = null
-  /** The seeds that may be other brokers. The set is emptied when any broker answers. */
-  readonly #silentSeeds: Set<string>
   #isClosed = false
 
   constructor(options: PeerTransportOptions) {
     const { clusterId, nodeId, directoryId, address, processId, clock, random } = options
     this.#options = options
     this.#self = { clusterId, nodeId, directoryId, address, processId }
-    this.#silentSeeds = new Set(options.seeds.filter((seed) => seed !== address))
     this.#retries = new PeerRetryScheduler(clock, random)
     this.#handshakeFailures = new HandshakeFailureReporter(clock, options.events, options.meter)
   }
@@ -113,8 +112,8 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     this.#scheduleLivenessCheck()
   }
 
-  get awaitsSeeds(): boolean {
-    return this.#silentSeeds.size > 0
+  awaitSeeds(): boolean {
+    return this.#options.seedWait?.check() === true
   }
 
   isUp(nodeId: number): boolean {
@@ -372,7 +371,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
   }
 
   #onUp({ peer }: PeerLink): void {
-    this.#silentSeeds.clear()
+    this.#options.seedWait?.noteAnswer()
     this.#retries.reset(retryKey(peer.nodeId))
     this.#lastLoggedFailures.delete(`node ${peer.nodeId}`)
     this.#options.events.info('peer-up', { nodeId: peer.nodeId })
@@ -431,13 +430,13 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
       if (introduction.kind === 'refused') {
         // The seed list may include this broker, so that all brokers can use the same list.
         const { code, isOtherCluster = false } = introduction.refused
-        if (code === PeerCloseCode.self) return void this.#silentSeeds.delete(address)
-        if (code === PeerCloseCode.empty || isOtherCluster) this.#silentSeeds.clear()
+        if (code === PeerCloseCode.self) return this.#options.seedWait?.noteSelf(address)
+        if (code === PeerCloseCode.empty || isOtherCluster) this.#options.seedWait?.noteAnswer()
         this.#logConnectionFailure(who, introduction.refused)
         void this.#adjustHandshakeTimeout(address, introduction.refused, timeoutMs)
         return onRefused?.()
       }
-      this.#silentSeeds.clear()
+      this.#options.seedWait?.noteAnswer()
       const { peer, peers } = introduction
       for (const { nodeId, address: at } of [...peers, peer]) this.know(nodeId, at)
     })

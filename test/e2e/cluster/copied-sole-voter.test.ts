@@ -14,19 +14,10 @@ class Site extends AsyncDisposableStack {
   readonly folder = this.adopt(createScratchFolder('sole-voter'), ({ remove }) => remove()).folder
   readonly ports = [findFreePort(), findFreePort(), findFreePort()]
 
-  spawn(id: number, seeds = this.ports.map((port) => `127.0.0.1:${port}`)): BrokerProcess {
+  spawn(id: number, seeds = this.ports.map((port) => `127.0.0.1:${port}`), flag = '--seeds'): BrokerProcess {
     const secret = join(this.folder, 'secret')
     writeFileSync(secret, 'the secret of a cluster that has grown\n', { mode: 0o600 })
-    const flags = [
-      '--node-id',
-      id,
-      '--port',
-      this.ports[id - 1],
-      '--cluster-secret-file',
-      secret,
-      '--seeds',
-      seeds.join(),
-    ]
+    const flags = ['--node-id', id, '--port', this.ports[id - 1], '--cluster-secret-file', secret, flag, seeds.join()]
     const broker = BrokerProcess.spawn({ data: join(this.folder, String(id)), flags: flags.map(String) })
     return this.adopt(broker, () => broker.kill())
   }
@@ -59,6 +50,8 @@ test.concurrent('a copy from before the cluster grew waits for the others, and t
   await waitUntil(async () => copy.output.includes('metadata-rolled-back'))
   const ready = copy.ready()
   expect(await Promise.race([ready, Bun.sleep(OBSERVATION_MS).then(() => 'waiting')])).toBe('waiting')
+  expect(copy.output).toMatch(/copy-waiting.*remove them from --seeds/)
+  expect(await (await fetch(`http://127.0.0.1:${site.ports[0]}/readyz`)).text()).toContain('remove them from --seeds')
   await Promise.all([ready, site.spawn(2).ready(), site.spawn(3).ready()])
   await waitUntil(async () => (await fetch(`${copy.url}/v1/topics/late`)).ok)
 })
@@ -77,4 +70,13 @@ test.concurrent('a moved data directory starts if its only seed is another name 
   const broker = site.spawn(1, [`localhost:${site.ports[0]}`])
   await broker.ready()
   expect(await broker.readAll('early')).toHaveLength(1)
+})
+
+test.concurrent('a moved data directory starts although the broker in --join does not answer', async () => {
+  await using site = new Site()
+  ;(await site.copyLoneBroker())()
+  const broker = site.spawn(1, [`127.0.0.1:${site.ports[1]}`], '--join')
+  await broker.ready()
+  expect(await broker.readAll('early')).toHaveLength(1)
+  expect(broker.output).not.toContain('copy-waiting')
 })

@@ -439,7 +439,8 @@ export class RaftDriver implements RaftStoreListener {
         if (this.msSincePause === 0) this.#resumedAtMs = clock.monotonic()
         this.#cancelTick = null
         this.#tickCount++
-        if (this.#dependencies.peers.awaitsSeeds === true) this.#raft?.awaitOtherVoters()
+        const isCopiedSoleVoter = this.#isSoleVoter && this.#raft?.rollbackEvidence === 'copied-folder'
+        if (isCopiedSoleVoter && this.#dependencies.peers.awaitSeeds?.() === true) this.#raft?.awaitOtherVoters()
         if (this.#tickCount % CONGESTED_TIMEOUT_FACTOR === 0 || !this.#isCongestedFollower) this.#raft?.tick()
         this.#pump()
       }),

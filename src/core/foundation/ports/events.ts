@@ -281,6 +281,12 @@ export const LOG_EVENT_CATALOGUE = {
       'stop it, delete the file `metadata/origin`, and start it again.',
     'evidence lastIndex',
   ),
+  'copy-waiting': warn(
+    'The data directory was copied or moved, and lists this broker as the only voter. The cluster may have grown ' +
+      'since, so the broker does not start until another broker in `--seeds` answers. Start one of them, even with an ' +
+      'empty data directory. If they no longer exist, remove them from `--seeds` and restart this broker.',
+    'seeds remedy',
+  ),
   'metadata-caught-up': info(
     'This broker, which started from a copied or restored data directory, has caught up with the cluster ' +
       'metadata. It can vote in Raft elections again.',
