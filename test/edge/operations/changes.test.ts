@@ -420,6 +420,8 @@ test.each(['recent', 'both'])(
   },
 )
 
+const EVENTS = { cloudEvents: { origins: ['*'] } }
+
 test.each([
   [{ tagPointer: '/a' }, { tagPointer: null }, { tags: ['a'] }, ['stops webhook-tags-removed']],
   [{ tagHeader: 'x-a' }, { tagHeader: null }, { tags: ['a'] }, ['stops webhook-tags-removed']],
@@ -428,6 +430,14 @@ test.each([
   [{ keyPointer: '/a' }, { keyPointer: null }, { order: 'key' }, ['reorders webhook-key-removed']],
   [{ keyPointer: '/a' }, { keyPointer: null }, { tags: ['a'] }, []],
   [{ keyPointer: '/a', tagPointer: '/a' }, { ratePerS: 5 }, { tags: ['a'], order: 'key' }, []],
+  [EVENTS, { cloudEvents: null }, { order: 'key' }, ['reorders webhook-key-removed']],
+  [{ ...EVENTS, keyPointer: '/a' }, { cloudEvents: null }, { order: 'key' }, ['reorders webhook-key-removed']],
+  [{ ...EVENTS, keyPointer: '/a' }, { cloudEvents: null, keyPointer: '/data/a' }, { order: 'key' }, []],
+  [EVENTS, { cloudEvents: null, keyPointer: '/partitionkey' }, { order: 'key' }, []],
+  [{ ...EVENTS, tagPointer: '/a' }, { cloudEvents: null }, { tags: ['a'] }, ['stops webhook-tags-removed']],
+  [{ ...EVENTS, tagPointer: '/a' }, { cloudEvents: null, tagPointer: '/data/a' }, { tags: ['a'] }, []],
+  [{ ...EVENTS, tagHeader: 'x-a' }, { cloudEvents: null }, { tags: ['a'] }, []],
+  [{ ...EVENTS, keyPointer: '/a', tagPointer: '/a' }, { ratePerS: 5 }, { tags: ['a'], order: 'key' }, []],
   [{}, { ratePerS: 5 }, { tags: ['a'], order: 'key' }, []],
 ])('changing a webhook with %j by %j beside a queue with %j has the harms %j', (before, change, queue, harms) => {
   rig.http('PUT', 'topics/t/queues/fed', queue)
