@@ -326,6 +326,20 @@ test.each([
   await callSqs('CreateQueue', { QueueName: 'single.fifo', Attributes: { FifoQueue: 'true' } })
   const manifest = `topics: {earlier: {}, single.fifo: ${settings}}`
   for (const options of [['--dry-run'], ['--yes']])
-    expect(await apply(manifest, options)).toMatchObject({ code: 78, err: expect.stringContaining(why) })
+    expect(await apply(manifest, options)).toMatchObject({ code: 1, err: expect.stringContaining(why) })
   expect((await fetch(`${broker.url}/v1/topics/earlier`)).status).toBe(404)
+})
+
+test('the dry run and the real run refuse fewer partitions before any change, unless kafkaProducers is turned off', async () => {
+  const topic = (partitions: number, state: string) =>
+    `wide: {partitions: ${partitions}, config: {kafkaProducers: '${state}'}}`
+  for (const partitions of [2, 3])
+    expect(await apply(`topics: {${topic(partitions, 'on')}}`, ['--yes'])).toMatchObject({ code: 0 })
+  for (const options of [['--dry-run'], ['--yes']])
+    expect(await apply(`topics: {earlier: {}, ${topic(2, 'on')}}`, options)).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('kafkaProducers'),
+    })
+  expect((await fetch(`${broker.url}/v1/topics/earlier`)).status).toBe(404)
+  expect(await apply(`topics: {${topic(2, 'off')}}`, ['--yes'])).toMatchObject({ code: 0 })
 })

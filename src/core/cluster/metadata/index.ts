@@ -138,7 +138,7 @@ export {
   TIMESTAMP_TYPE_SETTING,
   usesAppendTime,
 } from './kafka-topic-fields.ts'
-export { isReservedName, validateKafkaFieldsLevel } from './topics/kafka-topics.ts'
+export { isReservedName, KAFKA_PARTITIONS_MESSAGE, validateKafkaFieldsLevel } from './topics/kafka-topics.ts'
 export { type PreviewableTopicCommand, previewTopicCommand } from './topics/preview.ts'
 export { hasMark } from './topics/setting-marks.ts'
 export { largestRecordBytes } from './topics/record-size.ts'

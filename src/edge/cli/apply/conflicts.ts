@@ -19,7 +19,6 @@ export function findConflicts(declared: readonly Resource[], existing: ReadonlyM
     if (current !== undefined && configOf(current.topic) === null)
       messages.push(`the name is in use for topic ${current.topic}, which the file does not declare`)
     if (kind === 'topic') messages.push(...topicConflicts(settings, current?.settings))
-    if (kind === 'topic' && current?.isSqsQueue === true) messages.push(...sqsConflicts(resource, current.settings))
     if (kind === 'queue') messages.push(...queueConflicts(settings), ...targetConflicts(resource, configOf))
     const record = groupOf(settings, 'record')
     if (
@@ -34,23 +33,12 @@ export function findConflicts(declared: readonly Resource[], existing: ReadonlyM
 
 function* topicConflicts(settings: Settings, current: Settings | undefined): Generator<string> {
   const config = groupOf(settings, 'config')!
-  const replicationFactor = Number(settings['replicationFactor'] ?? current?.['replicationFactor'])
-  const isKept = config['minInSyncReplicas'] === groupOf(current ?? null, 'config')?.['minInSyncReplicas']
-  if (!isKept && Number(config['minInSyncReplicas']) > replicationFactor)
-    yield `minInSyncReplicas must not exceed the replication factor of ${replicationFactor}`
   if (!isKeyed(config)) return
   if (config['keep'] === 'unfinished')
     yield 'a compacted or indexed topic cannot have keep: unfinished. Use keep: both.'
   if (config['archive'] === 'copy') yield 'a compacted or indexed topic cannot be archived'
   if (current !== undefined && (settings['partitions'] ?? current['partitions']) !== current['partitions'])
     yield `a compacted or indexed topic cannot be resized. Set partitions to ${Number(current['partitions'])}.`
-}
-
-function* sqsConflicts({ name, settings }: Resource, current: Settings): Generator<string> {
-  if (name.endsWith('.fifo') && (settings['partitions'] ?? current['partitions']) !== current['partitions'])
-    yield 'partitions must be 1, because the sequence numbers of an SQS FIFO queue are the offsets of one partition'
-  if ((groupOf(settings, 'config')!['keep'] ?? 'recent') !== 'recent')
-    yield 'keep must be "recent" for an SQS queue, whose messages expire with its MessageRetentionPeriod'
 }
 
 function* queueConflicts(settings: Settings): Generator<string> {

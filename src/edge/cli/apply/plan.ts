@@ -5,6 +5,7 @@ import type { Effect } from '../../../core/services/changes/index.ts'
 import { parseDurationMs } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'
 import { findConflicts } from './conflicts.ts'
+import { predictRefusals } from './refusals.ts'
 import {
   defaultsOf,
   filterSettings,
@@ -44,10 +45,12 @@ export function planChanges(
   const existing = new Map(cluster.map((resource) => [labelOf(resource), resource]))
   const declared = manifest.map((resource) => withKeptSettings(resource, existing))
   const conflicts = findConflicts(declared, existing)
-  if (conflicts.length > 0)
+  const errors = [...conflicts, ...predictRefusals(declared, existing)]
+  if (errors.length > 0)
     throw new CommandError(
-      `cannot apply the file; nothing was changed:\n  ${conflicts.join('\n  ')}`,
-      EXIT_CODES.settings,
+      `cannot apply the file; nothing was changed:\n  ${errors.join('\n  ')}`,
+      // A predicted refusal has the exit code of the broker's own refusal.
+      conflicts.length > 0 ? EXIT_CODES.settings : EXIT_CODES.failed,
     )
   const steps = declared.map((resource): Step => {
     const current = existing.get(labelOf(resource))?.settings ?? null
