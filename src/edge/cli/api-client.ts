@@ -26,6 +26,13 @@ const LOADING_RETRY_INTERVAL_MS = 200
 /** The statuses with which a proxy reports that it cannot reach the broker. Cloudflare uses those from 520. */
 const GATEWAY_STATUSES = [502, 503, 504, 520, 521, 522, 523, 524]
 
+let expectsOutages = false
+
+/** Makes a gateway's error count as an unreachable broker. `program.ts` calls this for a command that waits or follows. */
+export function expectOutages(): void {
+  expectsOutages = true
+}
+
 /** Maps an HTTP error status to an exit code. The status alone determines whether a retry is worthwhile. */
 export function exitCodeForStatus(status: number | undefined): number {
   if (status === 401 || status === 403) return EXIT_CODES.notAllowed
@@ -81,7 +88,6 @@ export class ApiClient {
   readonly #fetch: ApiClientOptions['fetch']
   readonly #loadingWaitMs: number
   #chosen: BrokerChoice | null = null
-  #expectsOutages = false
 
   constructor(options: ApiClientOptions) {
     const {
@@ -106,11 +112,6 @@ export class ApiClient {
   /** Base URL of the broker that currently receives requests. */
   get base(): string {
     return this.#chosen?.base ?? this.bases[0]
-  }
-
-  /** From now on, a gateway's error counts as an unreachable broker. A command calls this before it waits or follows. */
-  expectOutages(): void {
-    this.#expectsOutages = true
   }
 
   /**
@@ -159,7 +160,7 @@ export class ApiClient {
       const response = await this.#sendOnce(path, init)
       if (response.ok) return response
       const error = await parseErrorResponse(response)
-      if (this.#expectsOutages && error.code === '' && GATEWAY_STATUSES.includes(response.status)) {
+      if (expectsOutages && error.code === '' && GATEWAY_STATUSES.includes(response.status)) {
         const message = `the proxy at ${this.base} cannot reach a broker: it returned status ${response.status}`
         this.#chosen = null
         throw new CommandError(message, EXIT_CODES.tryAgain)

@@ -9,7 +9,7 @@ import { escapeControlChars, escapeControlCharsPerLine } from '../../core/founda
 import { addTlsOptions, applyTlsFlags, type TlsFlags } from './tls-options.ts'
 import { CommandError, EXIT_CODES, OUTPUT_FORMATS, UsageError, setOutputFormat, setQuiet, warn } from './output.ts'
 import { parseDurationOption } from './duration.ts'
-import { BrokerResponseError, profileOf } from './api-client.ts'
+import { BrokerResponseError, expectOutages, profileOf } from './api-client.ts'
 import { loadCommands } from './command-modules.ts'
 import { explainGuess, explainParentHelp } from './guesses.ts'
 import { groupCommandsInHelp } from './help-groups.ts'
@@ -56,6 +56,7 @@ Exit codes:
     const ca = command.parent?.name() === 'profile' ? undefined : profileOf(server)?.ca
     applyTlsFlags({ ...(ca !== undefined && { ca }), ...tlsFlags })
     if (quiet === true) setQuiet()
+    if (waitsOrFollows(command)) expectOutages()
   })
   warnOfRepeatedOptions(program)
   groupCommandsInHelp(program)
@@ -88,6 +89,12 @@ export async function runProgram(args: readonly string[], version: string): Prom
     printError(error)
     return error instanceof CommandError ? error.exitCode : EXIT_CODES.failed
   }
+}
+
+/** Commands share these option names, so a new command needs no further code. `--wait 0s` does not wait. */
+function waitsOrFollows(command: Command): boolean {
+  const { wait, follow, watch } = command.opts<{ wait?: string | number; follow?: true; watch?: true }>()
+  return follow === true || watch === true || Number.parseFloat(String(wait)) > 0
 }
 
 function hasUnknownSubcommand(program: Command, [name, subcommandName]: readonly string[]): boolean {

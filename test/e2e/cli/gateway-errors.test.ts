@@ -59,9 +59,27 @@ test.each([
   ['ready', 1],
   ['cluster health', 1],
   ['topic create once', 1],
+  ['queue receive t q', 1],
+  ['value get t k', 1],
   ['ready --wait 1ms', 5],
+  ['value get t k --wait 1ms', 5],
+  ['queue receive t q --wait 1ms', 5],
+  ['queue result t q id --wait 1ms', 5],
+  ['cluster drain 1 --replicas --wait 1ms', 5],
+  ['consume t --follow', 5],
 ])('naru %s exits with code %d after status 502', async (command, code) => {
   using proxy = startProxy(/./, PAGE)
   expect(await runCli([...command.split(' '), '--server', proxy.url])).toMatchObject({ code })
   if (code === 1) expect(proxy.failures).toBe(1)
+})
+
+test('naru value get --wait outlasts a long poll that ends early, and the outage after it', async () => {
+  await broker.call('PUT', '/v1/topics/table', { config: { keyIndex: 'on', cleanup: 'compact' } })
+  const early = [Response.json({ code: 'key-not-found' }, { status: 404 })]
+  using proxy = startProxy(/keys/, () => early.pop() ?? PAGE())
+  const running = runCli(['value', 'get', 'table', 'k', '--wait', '2m', '--server', proxy.url])
+  await waitUntil(async () => proxy.failures > 1 || Bun.peek.status(running) !== 'pending')
+  proxy.isHealed = true
+  await broker.call('PUT', '/v1/topics/table/keys/k', 7)
+  expect(await running).toMatchObject({ code: 0, out: '7' })
 })

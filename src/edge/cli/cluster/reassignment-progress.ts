@@ -26,7 +26,6 @@ export async function waitForReassignments(
   { waitMs, isOf, countLeft = async () => 0 }: ReassignmentWaitOptions,
 ): Promise<void> {
   const untilMs = performance.now() + waitMs
-  remote.expectOutages()
   const progress = new ProgressDisplay()
   const pace = new CopyRateEstimator()
   try {

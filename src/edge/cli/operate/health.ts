@@ -38,7 +38,6 @@ export function addHealthCommand(sub: AddRemoteSubcommand): void {
 
 async function health(options: HealthOptions): Promise<void> {
   const remote = new ApiClient(options)
-  if (options.watch === true || options.wait !== undefined) remote.expectOutages()
   if (options.watch === true) return watch(remote, options)
   const untilMs = performance.now() + (options.wait ?? 0)
   let report = await fetchHealthReport(remote, options)

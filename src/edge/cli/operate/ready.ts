@@ -31,7 +31,6 @@ export function addReadyCommand(program: Command): void {
     )
   addConnectionOptions(command).action(async ({ wait, inSync = false, ...options }: ReadyOptions) => {
     const remote = new ApiClient(options)
-    if (wait > 0) remote.expectOutages()
     const untilMs = performance.now() + wait
     for (;;) {
       try {

@@ -102,7 +102,6 @@ class ConsumingMember {
   #printedRecords = 0
 
   constructor(remote: ApiClient, options: GroupConsumeOptions, signal: AbortSignal) {
-    if (options.follow) remote.expectOutages()
     this.#remote = remote
     this.#options = options
     this.#signal = signal

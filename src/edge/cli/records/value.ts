@@ -2,9 +2,11 @@
 
 import type { Command } from 'commander'
 import type { RecordKeyList } from '../../../../openapi/client/index.ts'
+import { parseDurationMs } from '../../wire/index.ts'
 import { isTerminal, print, printJson, printRecords, printTable, UsageError, warn } from '../output.ts'
 import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
+import { pollKey } from './key-polling.ts'
 
 interface ValueOptions extends ApiClientOptions {
   json?: boolean
@@ -24,8 +26,12 @@ export function addValueCommand(program: Command): void {
     .option('--wait <duration>', 'wait up to this long for the key to exist, such as 30s')
     .option('--etag', 'print the ETag on a line before the value')
     .action(async (topic: string, key: string, options: ValueOptions) => {
-      const wait = options.wait === undefined ? '' : `&wait=${encodeURIComponent(options.wait)}`
-      const response = await new ApiClient(options).send(keyPath(topic, key) + wait, { method: 'GET' })
+      const [remote, path] = [new ApiClient(options), keyPath(topic, key)]
+      const read = (wait?: string): Promise<Response> =>
+        remote.send(wait === undefined ? path : `${path}&wait=${encodeURIComponent(wait)}`, { method: 'GET' })
+      const waitMs = parseDurationMs(options.wait ?? '')
+      // The broker explains an invalid duration.
+      const response = await (waitMs === null ? read(options.wait) : pollKey(waitMs, read))
       if (options.etag === true) await print(`${response.headers.get('etag')}\n`)
       await printRecords(await response.bytes())
       if (isTerminal) await print('\n')
