@@ -6,22 +6,16 @@ import { testRequiring } from '../../support/requirements.ts'
 import { PLAIN_APPLICATIONS, SHIPPED_APPLICATIONS, startApplications } from './applications.ts'
 import { Stage } from './stage.ts'
 
-// On an overloaded machine, a leader can exceed its second for a handover, which the promise excludes. The nightly suite
-// and the simulation have no second try.
-testRequiring('haproxy')(
-  'no application notices the restart of the controller behind HAProxy',
-  async () => {
-    await using stage = new Stage()
-    stage.slowJobMs = 2_000
-    await stage.startCluster()
-    await startApplications(stage, { ...SHIPPED_APPLICATIONS, ...PLAIN_APPLICATIONS })
-    await stage.restart(1)
-    await stage.balance()
-    await stage.whenAllProgress()
-    expect(await stage.finish()).toEqual([])
-  },
-  { retry: 2 },
-)
+testRequiring('haproxy')('no application notices the restart of the controller behind HAProxy', async () => {
+  await using stage = new Stage()
+  stage.slowJobMs = 2_000
+  await stage.startCluster()
+  await startApplications(stage, { ...SHIPPED_APPLICATIONS, ...PLAIN_APPLICATIONS })
+  await stage.restart(1)
+  await stage.balance()
+  await stage.whenAllProgress()
+  expect(await stage.finish()).toEqual([])
+})
 
 test('the restart of a standalone broker spends no attempt and repeats nothing', async () => {
   await using stage = new Stage()

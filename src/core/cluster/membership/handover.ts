@@ -2,12 +2,14 @@
 // report that their earlier writes are committed. No request then has an unknown outcome.
 //
 // Only the absence of errors depends on this exchange, and no stored record does. If a leader does not report in time,
-// the move goes ahead like a failover. If no move follows, the leader ends its hold by itself.
+// the move goes ahead like a failover. A hold is a lease. The controller renews it until the move is committed, so a
+// slow leader gets enough time, and a failed controller holds up writes only briefly.
 
 import { PendingRequests, schema } from '../../foundation/base/index.ts'
-import type { PlannedMove } from '../metadata/index.ts'
+import { HANDOVER_WAIT_MS, HOLD_LEASE_MS, HOLD_MS_MAX, type PlannedMove } from '../metadata/index.ts'
 import {
   type Clock,
+  type EventLogger,
   InvalidPeerMessageError,
   type Peer,
   type PeerListener,
@@ -16,8 +18,7 @@ import {
 
 const { isCount, isPartitionNumber, isTopicIdField, listOf, objectWith, optional, parseJson } = schema
 
-/** How long the controller delays one command for its leaders. */
-const HANDOVER_WAIT_MS = 1_000
+const RENEWAL_INTERVAL_MS = 250
 /** Keeps a request small enough for the control channel. */
 const PARTITIONS_PER_REQUEST = 1_000
 
@@ -39,21 +40,38 @@ export interface LeaderHandoverDeps {
   readonly nodeId: number
   readonly peers: PeerNetwork
   readonly clock: Clock
+  readonly events: EventLogger
+  /** Whether a broker is neither down nor impaired. The controller waits for no other. */
+  isHealthy(nodeId: number): boolean
   /** The end offset of the metadata log. */
   endOffset(): number
   /** Holds the writes of local leaders, and resolves when their earlier writes have an outcome. */
   hold(partitions: readonly HeldPartition[], end: number): Promise<void>
 }
 
+interface HoldRequest {
+  readonly to: number
+  readonly message: { readonly id: number; readonly end: number; readonly hold: readonly HeldPartition[] }
+  /** Resolves when the leader has reported or has failed. */
+  readonly ended: Promise<void>
+  readonly resolve: () => void
+}
+
 const encoder = new TextEncoder()
 
 export class LeaderHandover implements PeerListener {
   readonly #deps: LeaderHandoverDeps
-  readonly #pending = new PendingRequests<{ readonly to: number; readonly resolve: () => void }>(0)
+  readonly #pending = new PendingRequests<HoldRequest>(0)
+  #askedAtMs = -Infinity
 
   constructor(deps: LeaderHandoverDeps) {
     this.#deps = deps
     deps.peers.listen('handover', this)
+  }
+
+  /** Whether the controller is moving leaderships of this broker, or has just done so. */
+  get isUnderWay(): boolean {
+    return this.#deps.clock.monotonic() < this.#askedAtMs + HOLD_LEASE_MS
   }
 
   /** Calls `decide` once all leaders that `findMoves` returns have finished, or after `HANDOVER_WAIT_MS`. */
@@ -67,44 +85,76 @@ export class LeaderHandover implements PeerListener {
     findMoves: () => readonly PlannedMove[],
     decide: () => Promise<Result>,
   ): Promise<Result> {
-    const { clock } = this.#deps
+    const { clock, events } = this.#deps
+    const startMs = clock.monotonic()
+    const requests: HoldRequest[] = []
     const late = Promise.withResolvers<'late'>()
-    const cancel = clock.wakeAt(clock.monotonic() + HANDOVER_WAIT_MS, () => late.resolve('late'))
+    const renew = (): void => {
+      const nowMs = clock.monotonic()
+      if (nowMs >= startMs + HANDOVER_WAIT_MS) late.resolve('late')
+      if (nowMs >= startMs + HOLD_MS_MAX) return
+      this.#stopWaitingFor((to) => !this.#deps.isHealthy(to))
+      for (const request of requests) this.#deliver(request)
+      cancelRenewal = clock.wakeAt(nowMs + RENEWAL_INTERVAL_MS, renew)
+    }
+    let cancelRenewal = clock.wakeAt(startMs + RENEWAL_INTERVAL_MS, renew)
     const asked = new Set<string>()
     // The metadata can change during the wait, so that the command would move other leaders.
     for (; moves.length > 0; moves = findMoves().filter((move) => !asked.has(keyOf(move)))) {
       for (const move of moves) asked.add(keyOf(move))
-      const reports = [...Map.groupBy(moves, ({ nodeId }) => nodeId)].flatMap(([nodeId, led]) =>
-        Array.from({ length: Math.ceil(led.length / PARTITIONS_PER_REQUEST) }, (_, i) =>
-          this.#ask(nodeId, led.slice(i * PARTITIONS_PER_REQUEST, (i + 1) * PARTITIONS_PER_REQUEST), late.promise),
-        ),
-      )
-      if ((await Promise.race([late.promise, Promise.all(reports)])) === 'late') break
+      for (const [nodeId, led] of Map.groupBy(moves, (move) => move.nodeId))
+        for (let from = 0; from < led.length; from += PARTITIONS_PER_REQUEST)
+          requests.push(this.#ask(nodeId, led.slice(from, from + PARTITIONS_PER_REQUEST)))
+      if ((await Promise.race([late.promise, Promise.all(requests.map(({ ended }) => ended))])) === 'late') break
     }
-    cancel()
-    return decide()
+    const unanswered = this.#pending.removeLost((_, request) => requests.includes(request))
+    for (const nodeId of new Set(unanswered.map(({ to }) => to)))
+      events.warn('handover-timed-out', { nodeId, waitedMs: Math.round(clock.monotonic() - startMs) })
+    return decide().finally(() => cancelRenewal())
   }
 
-  async #ask(to: number, moves: readonly PlannedMove[], late: Promise<unknown>): Promise<void> {
+  #ask(to: number, moves: readonly PlannedMove[]): HoldRequest {
     const hold = moves.map(({ topicId, partition, leaderEpoch }) => ({ topicId, partition, leaderEpoch }))
-    const end = this.#deps.endOffset()
-    if (to === this.#deps.nodeId) return this.#deps.hold(hold, end)
     const id = this.#pending.allocateId()
-    const reported = new Promise<void>((resolve) => this.#pending.add(id, { to, resolve }))
-    if (this.#send(to, { id, end, hold })) await Promise.race([reported, late])
-    this.#pending.remove(id)
+    const { promise, resolve } = Promise.withResolvers<void>()
+    const request = { to, message: { id, end: this.#deps.endOffset(), hold }, ended: promise, resolve }
+    this.#pending.add(id, request)
+    this.#deliver(request)
+    return request
+  }
+
+  #deliver({ to, message }: HoldRequest): void {
+    const endWait = (): void => this.#endWait(to, message.id)
+    if (to === this.#deps.nodeId) void this.#hold(message.hold, message.end).then(endWait)
+    else if (!this.#send(to, message)) endWait()
   }
 
   onMessage({ nodeId }: Peer, bytes: Uint8Array): void | Promise<void> {
     const message = parseJson(bytes)
     if (!isMessage(message)) throw new InvalidPeerMessageError('a handover message is malformed')
     const { id, end = 0, hold } = message
-    if (hold === undefined) return this.#pending.matchResponse(nodeId, id)?.resolve()
-    return this.#deps.hold(hold, end).then(() => void this.#send(nodeId, { id }))
+    if (hold === undefined) return this.#endWait(nodeId, id)
+    return this.#hold(hold, end).then(() => void this.#send(nodeId, { id }))
   }
 
   onDown({ nodeId }: Peer): void {
-    for (const { resolve } of this.#pending.removeLost((to) => to === nodeId)) resolve()
+    this.#stopWaitingFor((to) => to === nodeId)
+  }
+
+  #endWait(nodeId: number, id: number): void {
+    const request = this.#pending.matchResponse(nodeId, id)
+    if (request === undefined) return
+    this.#pending.remove(id)
+    request.resolve()
+  }
+
+  #stopWaitingFor(isLost: (nodeId: number) => boolean): void {
+    for (const { resolve } of this.#pending.removeLost(isLost)) resolve()
+  }
+
+  #hold(partitions: readonly HeldPartition[], end: number): Promise<void> {
+    this.#askedAtMs = this.#deps.clock.monotonic()
+    return this.#deps.hold(partitions, end)
   }
 
   #send(to: number, message: object): boolean {

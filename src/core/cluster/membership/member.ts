@@ -8,6 +8,7 @@ import {
   type ClusterImage,
   featureLevelOfGrants,
   hasFeature,
+  HOLD_MS_MAX,
   type ImpairmentCause,
   type OperatorCommand,
   type OperatorReply,
@@ -78,8 +79,9 @@ export interface ClusterMemberDeps {
 }
 
 const REGISTER_RETRY_INTERVAL_MS = 200
-/** Maximum time that a shutdown waits for leadership transfers. */
+/** How long a shutdown waits for leadership transfers if the controller is not working on them. */
 const RESIGN_TIMEOUT_MS = 3_000
+const RESIGN_TIMEOUT_MS_MAX = RESIGN_TIMEOUT_MS + HOLD_MS_MAX
 const RESIGN_CHECK_INTERVAL_MS = 250
 /** For this long after a planned move, a broker may not have applied it, or may still be opening its coordinators. */
 const MOVE_SETTLING_MS = 3_000
@@ -307,12 +309,18 @@ export class ClusterMember {
    * after a timeout.
    */
   async resignLeaderships(): Promise<void> {
-    const { cluster, timers } = this.#deps
-    if (cluster === null) return
+    if (this.#deps.cluster === null) return
     let isLate = false
-    const late = timers.sleep(RESIGN_TIMEOUT_MS).then(() => void (isLate = true))
+    const late = this.#awaitResignTimeout().then(() => void (isLate = true))
     await Promise.race([late, this.#resignLeaderships(() => isLate)])
     void this.#keepResigning()
+  }
+
+  async #awaitResignTimeout(): Promise<void> {
+    const { metadata, timers } = this.#deps
+    const deadlineMs = timers.nowMs() + RESIGN_TIMEOUT_MS_MAX
+    await timers.sleep(RESIGN_TIMEOUT_MS)
+    while (metadata.isHandingOver && timers.nowMs() < deadlineMs) await timers.sleep(RESIGN_CHECK_INTERVAL_MS)
   }
 
   /** The controller does not know that this broker is stopping, and may give it leaderships until it has closed. */

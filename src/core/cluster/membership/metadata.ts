@@ -13,6 +13,7 @@ import {
   EMPTY_CLUSTER_IMAGE,
   hasFeature,
   hasPlannedMove,
+  isBrokerHealthy,
   type PlannedMove,
   planReplicaBalance,
   ProducerIdPrefixAllocator,
@@ -116,7 +117,7 @@ export class MetadataService {
     nodeId: number,
     journal: RaftStateLog,
     peers: PeerNetwork,
-    clock: Clock,
+    { clock, events }: LogContext,
     halt: (why: string, error: unknown) => void,
   ) {
     this.#nodeId = nodeId
@@ -127,6 +128,8 @@ export class MetadataService {
       nodeId,
       peers,
       clock,
+      events,
+      isHealthy: (id) => isBrokerHealthy(this.#image, id),
       endOffset: () => journal.endOffset,
       hold: (partitions, end) => this.reached(end, 'routine').then(() => this.onHandover?.(partitions)),
     })
@@ -139,7 +142,7 @@ export class MetadataService {
   static async open(setup: MetadataServiceOptions): Promise<MetadataService> {
     const { world, random, nodeId, defaults, rebuildAfterMs, isTimeKnown, snapshotBytes, halt, ...quorum } = setup
     const journal = await RaftStateLog.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
-    const metadata = new MetadataService(nodeId, journal, setup.peers, world.clock, halt)
+    const metadata = new MetadataService(nodeId, journal, setup.peers, world, halt)
     const idBytes = new Uint8Array(20)
     const producerIdPrefix = new ProducerIdPrefixAllocator(() => random.u32())
     const opening = StateMachineRuntime.open<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>({
@@ -265,6 +268,11 @@ export class MetadataService {
    */
   transferLeadership(): Promise<void> {
     return this.#journal.transferLeadership()
+  }
+
+  /** See `LeaderHandover.isUnderWay`. */
+  get isHandingOver(): boolean {
+    return this.#handover.isUnderWay
   }
 
   /** The Raft driver, which exposes the voters and their replication progress. */

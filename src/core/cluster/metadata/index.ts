@@ -68,7 +68,14 @@ export {
   minInSyncReplicas,
   type PartitionHealth,
 } from './placement/in-sync.ts'
-export { hasPlannedMove, type PlannedMove } from './placement/planned-moves.ts'
+export {
+  HANDOVER_WAIT_MS,
+  hasPlannedMove,
+  HOLD_LEASE_MS,
+  HOLD_MS_MAX,
+  isBrokerHealthy,
+  type PlannedMove,
+} from './placement/planned-moves.ts'
 export { planReplicaBalance } from './placement/replica-balance.ts'
 export { REPLICATION_UPGRADE_REQUIRED_MESSAGE } from './placement/replication-factor.ts'
 export { brokersNotSupportingFeatureLevel } from './feature-level.ts'

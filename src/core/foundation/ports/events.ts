@@ -321,6 +321,11 @@ export const LOG_EVENT_CATALOGUE = {
     'A metadata snapshot received from another broker was corrupt. The broker requests it again.',
     'index term',
   ),
+  'handover-timed-out': warn(
+    'A leader did not finish its commits in time for a planned move. The move went ahead like a failover, so requests ' +
+      "may have failed. Check that broker's disk and load, and those of its followers.",
+    'nodeId waitedMs',
+  ),
   'command-failed': error(
     'A change to metadata or coordinator state failed because of an internal error and was not applied. ' +
       'Include this log line in a bug report.',

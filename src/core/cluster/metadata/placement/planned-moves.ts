@@ -9,6 +9,13 @@ import type { ClusterRecord } from '../records.ts'
 import { transferLeadershipFrom } from './in-sync.ts'
 import { buildElectionContext } from './reassignment.ts'
 
+/** How long the controller delays one command for leaders that are healthy but slow. */
+export const HANDOVER_WAIT_MS = 5_000
+/** How long a leader holds writes after the controller's last request. */
+export const HOLD_LEASE_MS = 2_000
+/** The longest hold, which covers the controller's wait and its commit. */
+export const HOLD_MS_MAX = HANDOVER_WAIT_MS + HOLD_LEASE_MS
+
 /** A leadership that is about to end. */
 export interface PlannedMove {
   readonly nodeId: number
@@ -45,7 +52,8 @@ export function isPlannedCommand(image: ClusterImage, command: ClusterCommand): 
 export function findPlannedMoves(image: ClusterImage, records: readonly ClusterRecord[]): PlannedMove[] {
   const moves: PlannedMove[] = []
   const add = (topicId: TopicId, known: PartitionImage | undefined, next: number | null): void => {
-    if (known === undefined || known.leader === null || known.leader === next || !isHealthy(image, known.leader)) return
+    if (known === undefined || known.leader === null || known.leader === next || !isBrokerHealthy(image, known.leader))
+      return
     moves.push({ nodeId: known.leader, topicId, partition: known.partition, leaderEpoch: known.leaderEpoch })
   }
   for (const record of records) {
@@ -75,12 +83,13 @@ export function hasPlannedMove(before: ClusterImage, after: ClusterImage): boole
       const old = after.broker(was.leader)
       return old?.isFenced === true
         ? old.fenceReason === 'stopped'
-        : isHealthy(after, was.leader) && old!.brokerEpoch <= was.leaderEpoch
+        : isBrokerHealthy(after, was.leader) && old!.brokerEpoch <= was.leaderEpoch
     })
   })
 }
 
-function isHealthy(image: ClusterImage, nodeId: number): boolean {
+/** Whether a broker is neither down nor impaired. */
+export function isBrokerHealthy(image: ClusterImage, nodeId: number): boolean {
   const broker = image.broker(nodeId)
   return broker?.isFenced === false && !isImpaired(broker)
 }
