@@ -437,7 +437,15 @@ export class QueueDispatcher {
         ? findSupersededJobs(queue, this.#context.fetchPath.codec, partition, batches)
         : undefined
     const terms = { lease, leaseMs, isDone, perKeyMax, expired, isCompacted, superseded, ...leaseOptionsOf(ask) }
-    const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...take, ...terms })
+    let leased: readonly { readonly offset: number }[] = []
+    const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...take, ...terms }, (applied) => {
+      if (applied.kind === 'taken' && !isDone) leased = applied.records
+    })
+    // The lease may still be committed, but no receiver will get its jobs.
+    if (reply.kind === 'unknown-outcome' && leased.length > 0) {
+      const receipts = leased.map(({ offset }) => ({ partition, offset, lease }))
+      void this.#context.forwarder.forward(this.#name, receipts, { kind: 'release' })
+    }
     // The prefetcher's position no longer matches the state machine, so it must be reopened.
     if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()
     if (reply.kind !== 'taken') return reply.kind === 'moved' ? null : reply
