@@ -18,8 +18,15 @@ function start(): ServedCluster {
 
 const leaderOf = ({ sim }: ServedCluster): number => sim.image!.topicNamed('t')!.partitions[0].leader!
 
-function moveLeader(cluster: ServedCluster, nodeId: number): Promise<unknown> {
-  return cluster.frontOf(1).broker.member.operate({ kind: 'move-leader', name: 't', partition: 0, nodeId } as never)
+function moveLeader(cluster: ServedCluster, nodeId: number, via = 1, name = 't', partition = 0): Promise<unknown> {
+  return cluster.frontOf(via).broker.member.operate({ kind: 'move-leader', name, partition, nodeId } as never)
+}
+
+function isolate({ sim }: ServedCluster, nodeId: number): void {
+  for (const peer of [1, 2, 3].filter((id) => id !== nodeId)) {
+    sim.links.cut(nodeId, peer)
+    sim.links.cut(peer, nodeId)
+  }
 }
 
 /** Returns the virtual time that an operation takes. */
@@ -91,18 +98,113 @@ test('writes that are in flight during a move succeed, and are stored once', () 
   expect(sim.finish(cluster.call('GET', 'topics/t/records?from=earliest')).records).toHaveLength(writes.length)
 })
 
+/** Moves the leader of `t` to a broker that is not the controller, and names the three brokers. */
+function assignRoles(cluster: ServedCluster) {
+  const controller = cluster.frontOf(1).broker.member.controller!
+  const [leader, other] = [1, 2, 3].filter((nodeId) => nodeId !== controller)
+  cluster.sim.finish(moveLeader(cluster, leader))
+  cluster.sim.pass(3_500)
+  return { controller, leader, other }
+}
+
+/** Slows all disks alike, so that no broker counts as impaired. */
+function slowDisks({ sim }: ServedCluster, syncMs: number): void {
+  for (const broker of sim.brokers) broker.extraSyncMs = syncMs
+}
+
+/** Starts a write whose commit takes `ms`, because all disks but the controller's stall once. */
+function postSlowly(cluster: ServedCluster, leader: number, ms: number): Promise<Json> {
+  const { sim } = cluster
+  const others = sim.brokers.filter(({ nodeId }) => nodeId !== cluster.frontOf(1).broker.member.controller)
+  for (const broker of others) broker.extraSyncMs = ms
+  const write = post(cluster, leader)
+  sim.pass(20)
+  slowDisks(cluster, 0)
+  return write
+}
+
 test.each([
-  ['cannot commit', (cluster: ServedCluster) => void (cluster.sim.brokerOf(2)!.extraSyncMs = 60_000)],
-  ['crashes', (cluster: ServedCluster) => void cluster.sim.sleep(0.01).then(() => cluster.sim.brokerOf(2)!.end(null))],
-])('a move goes ahead within the bound if the old leader %s', (_, fail) => {
+  ['a move', (cluster: ServedCluster, _: number, other: number) => moveLeader(cluster, other)],
+  ['a stop', (cluster: ServedCluster, leader: number) => cluster.stop(leader, 0)],
+])('%s waits for a leader whose commit takes four seconds', (_, maintain) => {
   const cluster = start()
-  cluster.sim.finish(moveLeader(cluster, 2))
-  cluster.sim.pass(500)
-  fail(cluster)
-  post(cluster, 2).catch(() => {})
-  const moved = moveLeader(cluster, 3)
-  cluster.sim.until('the leader moves', 1_200, () => leaderOf(cluster) === 3)
-  cluster.sim.finish(moved)
+  const { sim } = cluster
+  const { leader, other } = assignRoles(cluster)
+  const writes = [postSlowly(cluster, leader, 4_000)]
+  const maintained = maintain(cluster, leader, other)
+  for (let n = 0; n < 7; n++) {
+    sim.pass(500)
+    writes.push(post(cluster, n % 2 === 0 ? leader : other))
+  }
+  expect(leaderOf(cluster)).toBe(leader)
+  sim.finish(Promise.all([maintained, ...writes]))
+  expect(leaderOf(cluster)).not.toBe(leader)
+  expect(sim.finish(cluster.call('GET', 'topics/t/records?from=earliest')).records).toHaveLength(writes.length)
+  expect(cluster.log).not.toContain('handover-timed-out')
+})
+
+test('a move goes ahead after five seconds, with a warning, if the old leader cannot commit', () => {
+  const cluster = start()
+  const { leader, other } = assignRoles(cluster)
+  postSlowly(cluster, leader, 6_000).catch(() => {})
+  void moveLeader(cluster, other)
+  cluster.sim.pass(4_900)
+  expect(cluster.log).not.toContain('handover-timed-out')
+  cluster.sim.pass(200)
+  expect(cluster.log).toMatch(new RegExp(`handover-timed-out.*"nodeId":${leader}`))
+  cluster.sim.until('the leader moves', 2_000, () => leaderOf(cluster) === other)
+})
+
+test.each([
+  ['crashes', 200, ({ sim }: ServedCluster, leader: number) => sim.brokerOf(leader)!.end(null)],
+  ['is cut off', 3_600, (cluster: ServedCluster, leader: number) => isolate(cluster, leader)],
+])('a handover does not delay the failover of a leader that %s', (_, boundMs, fail) => {
+  const cluster = start()
+  const { sim } = cluster
+  const { controller, leader, other } = assignRoles(cluster)
+  const moved = moveLeader(cluster, other, controller)
+  fail(cluster, leader)
+  expect(time(cluster, moved)).toBeLessThan(boundMs)
+  expect(leaderOf(cluster)).toBe(other)
+  sim.finish(post(cluster, other))
+})
+
+test('a leader resumes within two seconds if it loses the controller during a handover', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const { controller, leader, other } = assignRoles(cluster)
+  const slow = postSlowly(cluster, leader, 300)
+  void moveLeader(cluster, other, controller)
+  sim.pass(100)
+  sim.brokerOf(controller)!.end(null)
+  expect(time(cluster, Promise.all([slow, post(cluster, leader)]))).toBeLessThan(2_200)
+})
+
+test('a job whose lease is in doubt after a move spends no attempt', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const { controller, leader, other } = assignRoles(cluster)
+  const queues = sim.image!.topicNamed('__queues')!
+  const moveQueues = (nodeId: number) =>
+    Promise.all(
+      queues.partitions.map(({ partition }) => moveLeader(cluster, nodeId, controller, queues.name, partition)),
+    )
+  sim.finish(moveQueues(leader))
+  sim.finish(post(cluster, leader))
+  sim.pass(3_500)
+  // The next coordinator gets the lease, but the old one never learns that.
+  sim.brokerOf(other)!.extraSyncMs = 300
+  const inDoubt = cluster
+    .call('POST', 'topics/t/queues/q/receive', undefined, {}, cluster.frontOf(leader))
+    .catch(String)
+  sim.pass(100)
+  sim.links.break(controller, leader)
+  const moved = moveQueues(other)
+  expect(sim.finish(inDoubt)).toContain('"outcome":"unknown"')
+  slowDisks(cluster, 0)
+  sim.finish(moved)
+  const { records } = sim.finish(cluster.call('POST', 'topics/t/queues/q/receive?wait=5s'))
+  expect(records).toMatchObject([{ value: 'job', attempt: 1 }])
 })
 
 test('a leader ends its hold if no move follows, and does not hold again at once', () => {

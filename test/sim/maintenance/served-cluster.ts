@@ -55,11 +55,17 @@ class FrontEnds {
 export class ServedCluster {
   readonly sim: ClusterSimulation
   readonly random: SimRandom
+  /** The trace of the simulation, which includes the log events of all brokers. */
+  log = ''
   readonly #fronts = new Map<number, FrontEnds>()
 
   constructor(seed: number, { print, ...options }: ServedClusterOptions = {}) {
     this.random = new SimRandom(seed, 'maintenance')
-    this.sim = startHealthyCluster(seed, { ...options, ...(print && { print }) })
+    const record = (line: string): void => {
+      this.log += `${line}\n`
+      print?.(line)
+    }
+    this.sim = startHealthyCluster(seed, { ...options, print: record })
     for (const broker of this.sim.brokers) this.#serve(broker)
   }
 
