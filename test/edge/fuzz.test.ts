@@ -25,7 +25,7 @@ import { FUZZ_RUNS } from '../fast-check.ts'
 import { SimClock } from '../sim/clock.ts'
 import { TEST_SEED } from '../sim/seeds.ts'
 import { InputMutator } from './input-mutator.ts'
-import { type FakeSocket, PushRig } from './frontends/subscriptions/push-rig.ts'
+import { type FakeSocket, PushRig } from './frontends/subscriptions/subscription-rig.ts'
 
 const SECRET = 'correct horse battery staple'
 const HEAP_GROWTH_BYTES_MAX = 64 * 1024 * 1024

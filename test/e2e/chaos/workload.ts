@@ -18,7 +18,7 @@ import {
 } from '../soak/producers.ts'
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import type { BrokerUrlProvider } from '../soak/restartable-broker.ts'
-import { SsePushReader, WebSocketPushReader } from './push-readers.ts'
+import { SsePushReader, WebSocketPushReader } from './subscription-readers.ts'
 import { type ChaosCluster, CHAOS_TOPIC } from './chaos-cluster.ts'
 import { TopicChurn } from './topic-churn.ts'
 import { startRetries } from '../../support/retry-deadline.ts'

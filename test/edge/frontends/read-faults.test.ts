@@ -9,7 +9,7 @@ import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { createPush, createTestApp } from '../../conformance/target.ts'
 import { SimArchive } from '../../sim/archive.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
-import { ANONYMOUS_CALLER, FakeSocket } from './subscriptions/push-rig.ts'
+import { ANONYMOUS_CALLER, FakeSocket } from './subscriptions/subscription-rig.ts'
 
 const BATCHES = 60
 const BATCH_RECORDS = 4

@@ -15,7 +15,7 @@ import { routes } from '../../../src/edge/server/routes.ts'
 import { createPush, createTestApp, withContentLength } from '../../conformance/target.ts'
 import { fetchRequest, type WireClient } from '../../support/kafka/wire-client.ts'
 import { KafkaRig, override } from '../frontends/kafka/kafka-rig.ts'
-import { FakeSocket } from '../frontends/subscriptions/push-rig.ts'
+import { FakeSocket } from '../frontends/subscriptions/subscription-rig.ts'
 import { RecordFieldSpans } from '../../../src/core/storage/record/index.ts'
 
 const LATE = 'written-after-the-loss'

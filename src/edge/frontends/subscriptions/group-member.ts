@@ -16,7 +16,7 @@ import type {
   Membership,
 } from '../../../core/services/groups/index.ts'
 import type { AuthenticatedCaller } from '../../auth/index.ts'
-import type { ClientOp } from './schemas/push-ops.ts'
+import type { ClientOp } from './schemas/client-ops.ts'
 import { Problem, readCursor, memberRefusalToProblem } from '../../wire/index.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
 import type { SubscriptionSink, ActiveSubscription } from './subscription.ts'

@@ -1,5 +1,5 @@
-export { PushServer, reportPushFailure, type PushServerOptions, type PushSocketData } from './push.ts'
-export { ServerSentEventSchema, ServerMessageSchema } from './schemas/push-messages.ts'
-export { clientOpSchemas, parseClientOp } from './schemas/push-ops.ts'
+export { PushServer, reportPushFailure, type PushServerOptions, type PushSocketData } from './subscription-server.ts'
+export { ServerSentEventSchema, ServerMessageSchema } from './schemas/server-messages.ts'
+export { clientOpSchemas, parseClientOp } from './schemas/client-ops.ts'
 export { createWebSocketSettings } from './socket/socket-settings.ts'
 export { encodeErrorStream } from './messages.ts'

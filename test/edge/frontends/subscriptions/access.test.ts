@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { Grant } from '../../../../src/core/foundation/access/index.ts'
 import { AuthenticatedCaller, parseApiKey, generateApiKey } from '../../../../src/edge/auth/index.ts'
-import { PushRig } from './push-rig.ts'
+import { PushRig } from './subscription-rig.ts'
 
 const notAllowedError = (action: string, resource: object): object => ({
   op: 'error',

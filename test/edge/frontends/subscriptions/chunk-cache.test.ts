@@ -11,7 +11,7 @@ import {
 } from '../../../../src/edge/frontends/subscriptions/feed/chunk-reader.ts'
 import { openPushSession } from '../../../../src/edge/frontends/subscriptions/open-subscription.ts'
 import { RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
-import { PushRig } from './push-rig.ts'
+import { PushRig } from './subscription-rig.ts'
 import { repetitions } from '../../../support/repetitions.ts'
 
 function measureHeap() {

@@ -3,8 +3,8 @@
 import { expect, test } from 'bun:test'
 import type { FetchStart } from '../../../../src/core/data/contracts/index.ts'
 import { Problem } from '../../../../src/edge/wire/index.ts'
-import { ServerSentEventSchema } from '../../../../src/edge/frontends/subscriptions/schemas/push-messages.ts'
-import { ANONYMOUS_CALLER, PushRig, SLOW_READER_TIMEOUT_MS } from './push-rig.ts'
+import { ServerSentEventSchema } from '../../../../src/edge/frontends/subscriptions/schemas/server-messages.ts'
+import { ANONYMOUS_CALLER, PushRig, SLOW_READER_TIMEOUT_MS } from './subscription-rig.ts'
 import { OPERATIONS, Permit } from '../../../../src/edge/operations/index.ts'
 
 interface StreamEvent {

@@ -15,7 +15,7 @@ import {
   ChunkReader,
 } from '../../../../src/edge/frontends/subscriptions/feed/chunk-reader.ts'
 import { Problem, RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
-import { PushRig } from './push-rig.ts'
+import { PushRig } from './subscription-rig.ts'
 
 class FakeFeedMember implements SharedFeedSubscriber {
   taken = 0

@@ -2,7 +2,7 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { RecordExtractor } from '../../../../src/core/services/keys/record-extractor.ts'
-import { type FakeSocket, PushRig } from './push-rig.ts'
+import { type FakeSocket, PushRig } from './subscription-rig.ts'
 
 function produce(rig: PushRig, count: number, keyOf: (i: number) => string): void {
   const records = Array.from({ length: count }, (_, i) => ({ key: keyOf(i), value: i, tags: [`t${i % 100}`] }))

@@ -2,7 +2,7 @@
 // subscribers.
 
 import { expect, test } from 'bun:test'
-import { type FakeSocket, PushRig, SLOW_READER_TIMEOUT_MS } from './push-rig.ts'
+import { type FakeSocket, PushRig, SLOW_READER_TIMEOUT_MS } from './subscription-rig.ts'
 
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
 

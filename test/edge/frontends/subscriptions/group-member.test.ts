@@ -1,7 +1,7 @@
 // Tests WebSockets as group members: partition assignment, handover and offset commits.
 
 import { expect, spyOn, test } from 'bun:test'
-import { type FakeSocket, PushRig } from './push-rig.ts'
+import { type FakeSocket, PushRig } from './subscription-rig.ts'
 
 interface JoinOptions {
   readonly [field: string]: unknown

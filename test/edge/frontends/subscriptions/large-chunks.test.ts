@@ -13,7 +13,7 @@ import type { RecordChunk } from '../../../../src/edge/frontends/subscriptions/f
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { ByteWriter, RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
 import { addRecordsToSession, buildProduceRequest } from '../../../support/broker-rig.ts'
-import { PushRig } from './push-rig.ts'
+import { PushRig } from './subscription-rig.ts'
 
 const LARGE_BYTES = 3 << 20
 

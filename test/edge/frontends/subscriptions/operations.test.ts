@@ -2,7 +2,7 @@
 // subscriptions.
 
 import { expect, test } from 'bun:test'
-import { ANONYMOUS_CALLER, PushRig } from './push-rig.ts'
+import { ANONYMOUS_CALLER, PushRig } from './subscription-rig.ts'
 
 const JOIN_OP = { op: 'subscribe', id: 'x', topics: ['t'], group: 'g', member: 'm' }
 

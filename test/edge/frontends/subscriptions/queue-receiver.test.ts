@@ -3,7 +3,7 @@
 import { withLimits } from '../../../sim/small-limits.ts'
 import { expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../../src/core/foundation/base/index.ts'
-import { type FakeSocket, type ReceivedPushMessage, PushRig } from './push-rig.ts'
+import { type FakeSocket, type ReceivedPushMessage, PushRig } from './subscription-rig.ts'
 
 interface DeliveredRecord {
   readonly value: unknown

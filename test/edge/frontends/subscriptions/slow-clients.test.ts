@@ -1,7 +1,7 @@
 // Tests how slow subscribers and workers share a small memory budget, in virtual time.
 
 import { expect, test } from 'bun:test'
-import { type FakeSocket, PushRig, SLOW_READER_TIMEOUT_MS } from './push-rig.ts'
+import { type FakeSocket, PushRig, SLOW_READER_TIMEOUT_MS } from './subscription-rig.ts'
 
 const BUDGET_BYTES = 2 << 20
 /** A record is too large for the spare share, and only a few fit in the budget. */

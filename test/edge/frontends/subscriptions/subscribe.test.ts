@@ -1,7 +1,7 @@
 // Tests WebSocket subscriptions: which records are delivered, in which order, and how cursors resume.
 
 import { expect, test } from 'bun:test'
-import { PushRig } from './push-rig.ts'
+import { PushRig } from './subscription-rig.ts'
 
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
 

@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
 import { repetitionCount } from '../../../support/repetitions.ts'
-import { type FakeSocket, type PushedRecord, PushRig } from './push-rig.ts'
+import { type FakeSocket, type PushedRecord, PushRig } from './subscription-rig.ts'
 
 type Step =
   | { kind: 'produce'; partition: number; count: number; bytes: number }

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { AuthenticatedCaller } from '../../../../src/edge/auth/index.ts'
-import { PushRig } from './push-rig.ts'
+import { PushRig } from './subscription-rig.ts'
 
 test.each([
   [{}, { op: 'produced' }],

@@ -7,7 +7,7 @@ import {
   parseClientOp,
   parseUsualProduce,
   parseWithSchemas,
-} from '../../../../src/edge/frontends/subscriptions/schemas/push-ops.ts'
+} from '../../../../src/edge/frontends/subscriptions/schemas/client-ops.ts'
 import { fc } from '../../../fast-check.ts'
 
 const plainText = (maxLength: number) =>

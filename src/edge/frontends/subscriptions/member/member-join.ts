@@ -1,7 +1,7 @@
 // Builds a join command from a `subscribe` operation that specifies a consumer group.
 
 import type { CallerIdentity, JoinCommand, GroupStartPolicy } from '../../../../core/services/groups/index.ts'
-import type { SubscribeOp } from '../schemas/push-ops.ts'
+import type { SubscribeOp } from '../schemas/client-ops.ts'
 
 /** Builds the join command. `callerIdentity` identifies the principal that will own the member. */
 export function buildJoinCommand(

@@ -9,7 +9,7 @@ import {
   type Permit,
   authorizePart,
 } from '../../../operations/index.ts'
-import type { ClientOp, InvalidClientOp } from '../schemas/push-ops.ts'
+import type { ClientOp, InvalidClientOp } from '../schemas/client-ops.ts'
 import { Problem } from '../../../wire/index.ts'
 import { resolveSubscriptionFilter } from './socket-ops.ts'
 

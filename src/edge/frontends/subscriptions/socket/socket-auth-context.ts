@@ -6,7 +6,7 @@ import { type AuthenticatedCaller, describePresentedKey } from '../../../auth/in
 import type { JoinCommand } from '../../../../core/services/groups/index.ts'
 import { Problem } from '../../../wire/index.ts'
 import { isDenial } from '../../../operations/index.ts'
-import type { SubscribeOp, ClientOp, InvalidClientOp } from '../schemas/push-ops.ts'
+import type { SubscribeOp, ClientOp, InvalidClientOp } from '../schemas/client-ops.ts'
 import type { PushContext } from '../context.ts'
 import { encodeWelcomeMessage } from '../messages.ts'
 import { buildJoinCommand } from '../member/member-join.ts'

@@ -25,7 +25,7 @@ import {
   type Broker,
 } from '../../../operations/index.ts'
 import type { PushContext } from '../context.ts'
-import type { ProduceOp } from '../schemas/push-ops.ts'
+import type { ProduceOp } from '../schemas/client-ops.ts'
 
 /**
  * Body parameters for the idempotency fingerprint. They match the HTTP defaults for JSON, so that a request can be

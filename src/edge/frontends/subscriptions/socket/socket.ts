@@ -17,7 +17,7 @@ import {
   type QueueSettleOp,
   type SubscribeOp,
   type ProduceOp,
-} from '../schemas/push-ops.ts'
+} from '../schemas/client-ops.ts'
 import { fetchSessionCursor, Problem, refusalToProblem, servingBrokerIds } from '../../../wire/index.ts'
 import { openPushSession, type PushSubscriptionRequest, createSubscription } from '../open-subscription.ts'
 import type { ActiveSubscription } from '../subscription.ts'

@@ -10,7 +10,7 @@ import { AuthenticatedCaller, RequestAuthenticator } from '../../../../src/edge/
 import { NO_PEER_NETWORK } from '../../../../src/core/foundation/ports/index.ts'
 import { createCoordinatorClients } from '../../../../src/edge/operations/index.ts'
 import { PushServer, reportPushFailure } from '../../../../src/edge/frontends/subscriptions/index.ts'
-import { ServerMessageSchema } from '../../../../src/edge/frontends/subscriptions/schemas/push-messages.ts'
+import { ServerMessageSchema } from '../../../../src/edge/frontends/subscriptions/schemas/server-messages.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { SimDisk } from '../../../sim/disk.ts'
 import { SimRandom } from '../../../sim/random.ts'

@@ -35,7 +35,7 @@ import {
   groupSubscribeFields,
   documentedGroupSubscribeFields,
   validateSubscribeOp,
-} from './push-group-ops.ts'
+} from './group-ops.ts'
 import { splitAckValues, VALUES_FIELD } from '../../../operations/index.ts'
 
 /**

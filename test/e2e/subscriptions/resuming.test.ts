@@ -11,7 +11,7 @@ import {
   type WebSocketFactory,
   loadWebSocketClients,
   WebSocketSubscriber,
-} from './push-clients.ts'
+} from './subscription-clients.ts'
 
 const PARTITIONS = 3
 const WAIT_TIMEOUT_MS = 20_000
