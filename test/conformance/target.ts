@@ -33,7 +33,7 @@ import {
 } from '../../src/edge/metrics/index.ts'
 import type { ServerConnectionControls } from '../../src/edge/http/index.ts'
 import { startMonitoring } from '../../src/edge/node/monitoring.ts'
-import { PushServer, type PushServerOptions } from '../../src/edge/frontends/subscriptions/index.ts'
+import { SubscriptionServer, type SubscriptionServerOptions } from '../../src/edge/frontends/subscriptions/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 
@@ -101,13 +101,13 @@ function startBroker(folder: string, settings: Partial<BrokerSettings> = {}): Pr
 }
 
 /** Creates the WebSocket front end, and the coordinator clients that it shares with the HTTP API. */
-export function createPush(
+export function createSubscriptions(
   broker: Broker,
   gate: RequestAuthenticator,
-  { peers = NO_PEER_NETWORK, ...options }: Partial<PushServerOptions> & { peers?: PeerNetwork } = {},
+  { peers = NO_PEER_NETWORK, ...options }: Partial<SubscriptionServerOptions> & { peers?: PeerNetwork } = {},
 ) {
   const coordinators = createCoordinatorClients(broker, peers, options.clock ?? systemClock, fail)
-  const push = new PushServer({
+  const subscriptions = new SubscriptionServer({
     broker,
     coordinators,
     gate,
@@ -121,7 +121,7 @@ export function createPush(
     heartbeatMs: 15_000,
     ...options,
   })
-  return Object.assign(push, { coordinators })
+  return Object.assign(subscriptions, { coordinators })
 }
 
 const fail = (error: unknown): never => {
@@ -132,7 +132,7 @@ const fail = (error: unknown): never => {
 export function createTestApp(
   broker: Broker,
   gate: RequestAuthenticator,
-  options: Partial<Parameters<typeof createHttpApp>[1] & { push: ReturnType<typeof createPush> }>,
+  options: Partial<Parameters<typeof createHttpApp>[1] & { subscriptions: ReturnType<typeof createSubscriptions> }>,
   timeouts = BODY_TIMEOUTS,
 ) {
   const { requestBytesMax, allowOrigins } = config('data')
@@ -142,7 +142,7 @@ export function createTestApp(
     new EventLog(new MetricsRegistry(), () => {}),
     config('data'),
   )
-  const push = options.push ?? createPush(broker, gate)
+  const subscriptions = options.subscriptions ?? createSubscriptions(broker, gate)
   const app = createHttpApp(broker, {
     clusterId: broker.identity.clusterId,
     nodeId: broker.identity.nodeId,
@@ -156,8 +156,8 @@ export function createTestApp(
     uploads: { requestBytesMax, bodyBytesPerS: 64 * 1024, ...timeouts },
     lingerMs: 200,
     heartbeatMs: 15_000,
-    push,
-    coordinators: push.coordinators,
+    subscriptions,
+    coordinators: subscriptions.coordinators,
     counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
     meter: new MetricsRegistry(),
     events: quiet,
@@ -220,9 +220,9 @@ async function onPort(timeouts: BodyTimeouts): Promise<RunningTarget> {
   const gate = new RequestAuthenticator(broker, systemClock, null)
   const metrics = new MetricsRegistry()
   const events = { ...quiet, error: (event: string, fields?: unknown) => fail([event, fields]) }
-  const push = createPush(broker, gate)
+  const subscriptions = createSubscriptions(broker, gate)
   const server = startHttpServer(config(scratch.folder, timeouts), {
-    websocket: push.websocket as Bun.WebSocketHandler<unknown>,
+    websocket: subscriptions.websocket as Bun.WebSocketHandler<unknown>,
     peerPath: '/v1/peer',
     upgradePeer: () => null,
     checkConnection: () => null,
@@ -241,8 +241,8 @@ async function onPort(timeouts: BodyTimeouts): Promise<RunningTarget> {
   server.open(broker, {
     gate,
     events,
-    push,
-    coordinators: push.coordinators,
+    subscriptions,
+    coordinators: subscriptions.coordinators,
     limits: {},
     counts: new HttpRequestMetrics(metrics, new EventLoopMonitor(metrics)),
     meter: metrics,

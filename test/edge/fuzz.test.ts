@@ -25,7 +25,7 @@ import { FUZZ_RUNS } from '../fast-check.ts'
 import { SimClock } from '../sim/clock.ts'
 import { TEST_SEED } from '../sim/seeds.ts'
 import { InputMutator } from './input-mutator.ts'
-import { type FakeSocket, PushRig } from './frontends/subscriptions/subscription-rig.ts'
+import { type FakeSocket, SubscriptionRig } from './frontends/subscriptions/subscription-rig.ts'
 
 const SECRET = 'correct horse battery staple'
 const HEAP_GROWTH_BYTES_MAX = 64 * 1024 * 1024
@@ -151,7 +151,7 @@ const OPS = [
 const OPS_PER_SOCKET = 1_000
 
 test('mutated WebSocket ops never crash the broker or let a read-only key produce', async () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('orders')
   const reader = AuthenticatedCaller.fixed('key:abcdefghijkl', [{ actions: ['read'], topics: ['orders'] }], false)
   let socket: FakeSocket | null = null

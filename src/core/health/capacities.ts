@@ -26,7 +26,7 @@ export interface EdgeCounts {
   readonly requests: number
   readonly calls: number
   readonly searches?: number
-  readonly pushConnections?: CapacityUse
+  readonly subscriptionConnections?: CapacityUse
 }
 
 export type Capacity = {
@@ -405,7 +405,8 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     per: 'broker',
     atLimit: 'Further ones are rejected.',
     remedy: 'Raise `--push-connections-max`, or spread the clients over more brokers.',
-    measure: (_, { pushConnections }) => (pushConnections === undefined ? [] : [pushConnections]),
+    measure: (_, { subscriptionConnections }) =>
+      subscriptionConnections === undefined ? [] : [subscriptionConnections],
   },
   searchesMax: {
     counts: 'running searches',

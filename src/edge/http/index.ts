@@ -35,7 +35,7 @@ export type {
   ServerConnectionControls,
   DataPathDeps,
   RequestHeaderMap,
-  PushUpgradeHandler,
+  SubscriptionUpgradeHandler,
   EventStreamRequest,
 } from './call.ts'
 export { CONNECTION_IDLE_TIMEOUT_S, disableIdleTimeout, extendIdleTimeout, restoreIdleTimeout } from './idle-timeout.ts'

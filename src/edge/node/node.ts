@@ -49,7 +49,11 @@ import {
 } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
 import { createNetworkPushSender } from '../outbound/index.ts'
-import { PushServer, type PushServerOptions, reportPushFailure } from '../frontends/subscriptions/index.ts'
+import {
+  SubscriptionServer,
+  type SubscriptionServerOptions,
+  reportSubscriptionFailure,
+} from '../frontends/subscriptions/index.ts'
 import { createCoordinatorClients } from '../operations/index.ts'
 import { type ClusterConnection, type ClusterConnectionHooks, connectToCluster } from './cluster-connection.ts'
 import {
@@ -87,8 +91,8 @@ import { shutDown } from './shutdown.ts'
 import { watchShutdown } from './shutdown-watchdog.ts'
 import { limits, WeightedSemaphore } from '../../core/foundation/base/index.ts'
 
-/** Interval between heartbeats on push connections. It is shorter than the idle timeout of common proxies. */
-const PUSH_HEARTBEAT_INTERVAL_MS = 15_000
+/** Interval between heartbeats on subscription connections. It is shorter than the idle timeout of common proxies. */
+const SUBSCRIPTION_HEARTBEAT_INTERVAL_MS = 15_000
 /** A socket is closed if it receives nothing, not even a pong, for this many seconds. */
 const SOCKET_IDLE_TIMEOUT_S = 60
 /** The errors of `listen` while the host does not have the address yet, or cannot resolve its name yet. */
@@ -231,9 +235,9 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   const proxies = config.trustedProxies.length === 0 ? null : new TrustedProxies(config.trustedProxies)
   const quotas = createQuotas(config, systemClock)
   const coordinators = createCoordinatorClients(broker, link?.transport ?? NO_PEER_NETWORK, clock, (error) =>
-    reportPushFailure(events, error),
+    reportSubscriptionFailure(events, error),
   )
-  const push = startPush(
+  const subscriptions = startSubscriptions(
     {
       broker,
       gate,
@@ -247,9 +251,9 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     },
     config,
   )
-  sockets.openToClients(push)
+  sockets.openToClients(subscriptions)
   broker.member.onWithdrawal((isWithdrawn) => {
-    if (isWithdrawn) push.dismissClients()
+    if (isWithdrawn) subscriptions.dismissClients()
   })
   registerAllMetrics(metrics, broker, disk, link, config)
   metrics.gauge('naru_http_connections', () => connections.count)
@@ -262,7 +266,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     requests: link?.requests.servedCount ?? 0,
     calls: coordinators.router.servedCount,
     searches: searches.used,
-    pushConnections: { used: push.connectionCount, max: config.pushConnectionsMax },
+    subscriptionConnections: { used: subscriptions.connectionCount, max: config.pushConnectionsMax },
   }))
   const spans = createSpanExporter(config, broker, events, metrics)
   const { bodyMemory } = server.open(broker, {
@@ -273,7 +277,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     proxies,
     ...quotas,
     events,
-    push,
+    subscriptions,
     coordinators,
     limits: {
       ...broker.budgets,
@@ -336,7 +340,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   const drainClients = (close: () => Promise<void>): Promise<void> => {
     const deadlineMs = performance.now() + drainMs
     connections.drain()
-    const disconnected = Promise.all([kafka?.stop(drainMs), push.drain(drainMs)])
+    const disconnected = Promise.all([kafka?.stop(drainMs), subscriptions.drain(drainMs)])
     return server.stop(drainMs, async () => {
       await disconnected
       await link?.requests.drain(deadlineMs)
@@ -505,19 +509,19 @@ async function startBroker(
   )
 }
 
-function startPush(
+function startSubscriptions(
   parts: Pick<
-    PushServerOptions,
+    SubscriptionServerOptions,
     'broker' | 'gate' | 'quotas' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'coordinators'
   >,
   config: Config,
-): PushServer {
-  return new PushServer({
+): SubscriptionServer {
+  return new SubscriptionServer({
     ...parts,
     nodeId: parts.broker.identity.nodeId,
     connectionsMax: config.pushConnectionsMax,
     slowMs: config.slowMs,
-    heartbeatMs: PUSH_HEARTBEAT_INTERVAL_MS,
+    heartbeatMs: SUBSCRIPTION_HEARTBEAT_INTERVAL_MS,
     idleS: SOCKET_IDLE_TIMEOUT_S,
   })
 }

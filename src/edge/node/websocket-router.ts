@@ -10,24 +10,28 @@ import {
   type PeerUpgradeServer,
   upgradePeerRequest,
 } from '../peer/index.ts'
-import { type PushServer, type PushSocketData, createWebSocketSettings } from '../frontends/subscriptions/index.ts'
+import {
+  type SubscriptionServer,
+  type SubscriptionSocketData,
+  createWebSocketSettings,
+} from '../frontends/subscriptions/index.ts'
 import { Problem } from '../wire/index.ts'
 
-type RawSocket = Bun.ServerWebSocket<PushSocketData | PeerSocketData>
+type RawSocket = Bun.ServerWebSocket<SubscriptionSocketData | PeerSocketData>
 type Handler = Pick<Bun.WebSocketHandler<unknown>, 'open' | 'message' | 'drain' | 'ping' | 'close'>
 
 export class WebSocketRouter {
   readonly websocket: Bun.WebSocketHandler<unknown>
-  #push: Handler | null = null
+  #subscriptions: Handler | null = null
   #peers: Handler | null = null
 
   constructor(idleS: number, loop: EventLoopMonitor) {
     const handlerFor = ({ data }: RawSocket): Handler => {
       const isPeer = 'peer' in data
       loop.beginTask(isPeer ? 'peer' : 'socket')
-      return isPeer ? this.#peers! : this.#push!
+      return isPeer ? this.#peers! : this.#subscriptions!
     }
-    const handler: Bun.WebSocketHandler<PushSocketData | PeerSocketData> = {
+    const handler: Bun.WebSocketHandler<SubscriptionSocketData | PeerSocketData> = {
       ...createWebSocketSettings(idleS),
       open: (raw) => handlerFor(raw).open!(raw),
       message: (raw, message) => handlerFor(raw).message!(raw, message),
@@ -38,8 +42,8 @@ export class WebSocketRouter {
     this.websocket = handler as Bun.WebSocketHandler<unknown>
   }
 
-  openToClients(push: PushServer): void {
-    this.#push = push.websocket as Handler
+  openToClients(subscriptions: SubscriptionServer): void {
+    this.#subscriptions = subscriptions.websocket as Handler
   }
 
   openToPeers(acceptor: PeerAcceptor, clock: Clock): void {

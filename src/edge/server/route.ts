@@ -10,7 +10,7 @@ import type {
   ControlOperation,
   HttpRequestContext,
   DataPathDeps,
-  PushUpgradeHandler,
+  SubscriptionUpgradeHandler,
 } from '../http/index.ts'
 import type { SqsApi } from '../frontends/sqs/index.ts'
 import type { Problem } from '../wire/index.ts'
@@ -21,7 +21,7 @@ import type { DataEndpoint } from './data-endpoints.ts'
 export interface RouteContext {
   readonly data: DataPathDeps
   readonly control: ControlPathDeps
-  readonly push: PushUpgradeHandler
+  readonly subscriptions: SubscriptionUpgradeHandler
   readonly sqs: SqsApi
 }
 

@@ -225,19 +225,19 @@ function recordsOrEvents(edge: RouteContext, address: RouteParams, call: HttpReq
 }
 
 async function handleEventStream(
-  { data, push }: RouteContext,
+  { data, subscriptions }: RouteContext,
   address: RouteParams,
   call: HttpRequestContext,
 ): Promise<Response> {
   const streamRequest = parseEventStreamRequest(address, call, data.broker.nowMs())
   if (streamRequest instanceof Problem) return problemResponse(streamRequest)
   disableIdleTimeout(call)
-  const response = await push.stream(streamRequest, call.permit, () => restoreIdleTimeout(call))
+  const response = await subscriptions.stream(streamRequest, call.permit, () => restoreIdleTimeout(call))
   return response instanceof Problem ? problemResponse(response) : response
 }
 
 function handleWebSocket(
-  { push }: RouteContext,
+  { subscriptions }: RouteContext,
   _address: RouteParams,
   { request, caller, headers, queryText, connection }: HttpRequestContext,
 ): Response {
@@ -247,7 +247,7 @@ function handleWebSocket(
     return problemResponse(
       new Problem('unsupported', 'Cannot upgrade to a WebSocket: the request has no network socket'),
     )
-  const refusal = push.upgrade(request, caller, headers['sec-websocket-protocol'], connection)
+  const refusal = subscriptions.upgrade(request, caller, headers['sec-websocket-protocol'], connection)
   // After an upgrade Bun ignores the returned Response.
   return refusal === null ? new Response(null) : problemResponse(refusal)
 }

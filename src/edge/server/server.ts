@@ -39,7 +39,7 @@ export interface HttpServerDeps extends AdmissionDeps, Pick<HttpAppOptions, 'sea
   readonly monitor: ProcessMonitor
   /** Renders the metrics in the format that the Accept header requests. */
   metrics(accept: string | undefined): Promise<{ readonly contentType: string; readonly text: string }>
-  readonly push: HttpAppOptions['push']
+  readonly subscriptions: HttpAppOptions['subscriptions']
   /** Limits derived from the resources that the operating system grants this process. */
   readonly limits: LimitsView
   readonly sendPeerRequest?: PeerRequestSender | undefined
@@ -96,7 +96,7 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
     },
     lingerMs: LINGER_MS,
     heartbeatMs: HEARTBEAT_MS,
-    push: deps.push,
+    subscriptions: deps.subscriptions,
     coordinators: deps.coordinators,
     limits: deps.limits,
     counts: deps.counts,

@@ -5,7 +5,7 @@ import type { LogView } from '../soak/ledger.ts'
 import { parseSoakRecordId } from '../soak/record-value.ts'
 import type { BrokerUrlProvider } from '../soak/restartable-broker.ts'
 
-interface PushMessage {
+interface SubscriptionMessage {
   op?: string
   type?: string
   cursor?: string
@@ -17,7 +17,7 @@ interface PushMessage {
 const IDLE_TIMEOUT_MS = 20_000
 const RECONNECT_DELAY_MS = 50
 
-abstract class PushReader {
+abstract class SubscriptionReader {
   failure: Error | null = null
   protected cursor: string | null = null
   protected readonly topic: string
@@ -44,8 +44,12 @@ abstract class PushReader {
     if (this.failure !== null) throw this.failure
   }
 
-  /** Passes each received message to `onPushed` until the connection closes or `signal` is aborted. */
-  protected abstract follow(url: string, signal: AbortSignal, onPushed: (pushed: PushMessage) => void): Promise<void>
+  /** Passes each received message to `onMessage` until the connection closes or `signal` is aborted. */
+  protected abstract follow(
+    url: string,
+    signal: AbortSignal,
+    onMessage: (message: SubscriptionMessage) => void,
+  ): Promise<void>
 
   async #run(): Promise<void> {
     while (!this.#isOver && this.failure === null) {
@@ -53,12 +57,12 @@ abstract class PushReader {
       this.#ending = ending
       const silent = (): void => ending.abort()
       let timer = setTimeout(silent, IDLE_TIMEOUT_MS)
-      await this.follow(await this.#site.urlToRead(), ending.signal, (pushed) => {
+      await this.follow(await this.#site.urlToRead(), ending.signal, (message) => {
         if (ending.signal.aborted) return
         clearTimeout(timer)
         timer = setTimeout(silent, IDLE_TIMEOUT_MS)
         try {
-          this.#take(pushed)
+          this.#take(message)
         } catch (error) {
           this.failure = error as Error
           ending.abort()
@@ -69,10 +73,10 @@ abstract class PushReader {
     }
   }
 
-  #take(pushed: PushMessage): void {
-    const { op, type, cursor, records, problem } = pushed
+  #take(message: SubscriptionMessage): void {
+    const { op, type, cursor, records, problem } = message
     if (op === 'reset' || type === 'reset' || problem?.retryable === false) {
-      throw new Error(`a reader received an unexpected data loss notice: ${JSON.stringify(pushed)}`)
+      throw new Error(`a reader received an unexpected data loss notice: ${JSON.stringify(message)}`)
     }
     for (const { partition, offset, value } of records ?? []) {
       const { producer, counter } = parseSoakRecordId(value)
@@ -82,8 +86,12 @@ abstract class PushReader {
   }
 }
 
-export class WebSocketPushReader extends PushReader {
-  protected override follow(url: string, signal: AbortSignal, onPushed: (pushed: PushMessage) => void): Promise<void> {
+export class WebSocketSubscriptionReader extends SubscriptionReader {
+  protected override follow(
+    url: string,
+    signal: AbortSignal,
+    onMessage: (message: SubscriptionMessage) => void,
+  ): Promise<void> {
     const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
     const place = this.cursor === null ? { from: 'earliest' } : { cursor: this.cursor }
     return new Promise((resolve) => {
@@ -92,18 +100,18 @@ export class WebSocketPushReader extends PushReader {
         resolve()
       })
       socket.onopen = () => socket.send(JSON.stringify({ op: 'subscribe', id: 's', topics: [this.topic], ...place }))
-      socket.onmessage = ({ data }) => onPushed(JSON.parse(data as string) as PushMessage)
+      socket.onmessage = ({ data }) => onMessage(JSON.parse(data as string) as SubscriptionMessage)
       socket.onclose = () => resolve()
       socket.onerror = () => resolve()
     })
   }
 }
 
-export class SsePushReader extends PushReader {
+export class SseSubscriptionReader extends SubscriptionReader {
   protected override async follow(
     url: string,
     signal: AbortSignal,
-    onPushed: (pushed: PushMessage) => void,
+    onMessage: (message: SubscriptionMessage) => void,
   ): Promise<void> {
     const headers = this.cursor === null ? {} : { 'last-event-id': this.cursor }
     const response = await fetch(`${url}/v1/topics/${this.topic}/records/stream?from=earliest`, { headers, signal })
@@ -117,7 +125,7 @@ export class SsePushReader extends PushReader {
         const data = /^data: ?(.*)$/m.exec(event)?.[1]
         const id = /^id: ?(.*)$/m.exec(event)?.[1]
         if (data !== undefined)
-          onPushed({ ...(JSON.parse(data) as PushMessage), ...(id === undefined ? null : { cursor: id }) })
+          onMessage({ ...(JSON.parse(data) as SubscriptionMessage), ...(id === undefined ? null : { cursor: id }) })
       }
     }
   }

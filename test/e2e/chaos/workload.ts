@@ -18,7 +18,7 @@ import {
 } from '../soak/producers.ts'
 import type { SeededRandom } from '../soak/seeded-random.ts'
 import type { BrokerUrlProvider } from '../soak/restartable-broker.ts'
-import { SsePushReader, WebSocketPushReader } from './subscription-readers.ts'
+import { SseSubscriptionReader, WebSocketSubscriptionReader } from './subscription-readers.ts'
 import { type ChaosCluster, CHAOS_TOPIC } from './chaos-cluster.ts'
 import { TopicChurn } from './topic-churn.ts'
 import { startRetries } from '../../support/retry-deadline.ts'
@@ -114,8 +114,8 @@ export class ChaosWorkload {
     )
     this.#readers = [
       new LiveConsumer(site, CHAOS_TOPIC, this.views.get('long polls')!),
-      new WebSocketPushReader(site, CHAOS_TOPIC, this.views.get('a WebSocket')!),
-      new SsePushReader(site, CHAOS_TOPIC, this.views.get('events')!),
+      new WebSocketSubscriptionReader(site, CHAOS_TOPIC, this.views.get('a WebSocket')!),
+      new SseSubscriptionReader(site, CHAOS_TOPIC, this.views.get('events')!),
     ]
     this.handled = new ProcessedRecordLedger(partitionCount)
     stage.readUpTo = (partition) => {

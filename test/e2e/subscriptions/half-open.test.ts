@@ -8,7 +8,7 @@ import { Broker } from '../../../src/core/broker/index.ts'
 import { type AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { systemClock, bunCodec, FileSystemDisk, cryptoRandom } from '../../../src/edge/host/index.ts'
 import { MetricsRegistry } from '../../../src/edge/metrics/index.ts'
-import { PushServer } from '../../../src/edge/frontends/subscriptions/index.ts'
+import { SubscriptionServer } from '../../../src/edge/frontends/subscriptions/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { WebSocketOpcode, RawWebSocketClient } from './raw-frames.ts'
 
@@ -34,7 +34,7 @@ const broker = await Broker.start({
 // The `idleS` value below is the shortest idle timeout that Bun supports.
 const gate = new RequestAuthenticator(broker, systemClock, null)
 const anonymousCaller = gate.authenticate(undefined) as AuthenticatedCaller
-const push = new PushServer({
+const subscriptions = new SubscriptionServer({
   broker,
   gate,
   coordinators: createCoordinatorClients(broker, NO_PEER_NETWORK, systemClock, () => {}),
@@ -50,8 +50,8 @@ const push = new PushServer({
 const server = Bun.serve({
   port: 0,
   fetch: (request, self) =>
-    push.upgrade(request, anonymousCaller, undefined, self) === null ? undefined : new Response('no'),
-  websocket: push.websocket,
+    subscriptions.upgrade(request, anonymousCaller, undefined, self) === null ? undefined : new Response('no'),
+  websocket: subscriptions.websocket,
 })
 
 afterAll(async () => {

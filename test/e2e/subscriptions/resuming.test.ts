@@ -1,4 +1,4 @@
-// Tests push delivery with common client libraries. Subscribers must resume at their position after a disconnect, a
+// Tests subscriptions with common client libraries. Subscribers must resume at their position after a disconnect, a
 // restart and a crash.
 
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'

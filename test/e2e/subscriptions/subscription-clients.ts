@@ -18,7 +18,7 @@ export interface WebSocketLike {
 
 export type WebSocketFactory = (url: string, protocols: string[]) => WebSocketLike
 
-export interface PushedRecord {
+export interface DeliveredRecord {
   partition: number
   offset: number
   value: unknown
@@ -42,7 +42,7 @@ export async function loadWebSocketClients(): Promise<Record<string, WebSocketFa
 }
 
 export interface ResumingSubscriber {
-  readonly records: PushedRecord[]
+  readonly records: DeliveredRecord[]
   /** The type of each received message, other than `records` and `position`. */
   readonly told: string[]
   /** Number of connections opened so far. */
@@ -51,7 +51,7 @@ export interface ResumingSubscriber {
 }
 
 export class WebSocketSubscriber implements ResumingSubscriber {
-  readonly records: PushedRecord[] = []
+  readonly records: DeliveredRecord[] = []
   readonly told: string[] = []
   readonly closeCodes: number[] = []
   connections = 0
@@ -90,7 +90,7 @@ export class WebSocketSubscriber implements ResumingSubscriber {
     }) as WebSocketLike['onclose']
   }
 
-  #take(message: { op: string; cursor?: string; records?: PushedRecord[] }): void {
+  #take(message: { op: string; cursor?: string; records?: DeliveredRecord[] }): void {
     if (message.cursor !== undefined) this.#cursor = message.cursor
     if (message.op === 'records') this.records.push(...message.records!)
     else if (message.op !== 'position') this.told.push(message.op)
@@ -99,7 +99,7 @@ export class WebSocketSubscriber implements ResumingSubscriber {
 
 /** An EventSource subscriber. It has no resume logic, because the standard client reconnects with `Last-Event-ID`. */
 export class EventSourceSubscriber implements ResumingSubscriber {
-  readonly records: PushedRecord[] = []
+  readonly records: DeliveredRecord[] = []
   readonly told: string[] = []
   connections = 0
   readonly #source: EventSource
@@ -108,7 +108,7 @@ export class EventSourceSubscriber implements ResumingSubscriber {
     this.#source = new EventSource(`http://127.0.0.1:${port}/v1/records/stream?topics=${topics.join(',')}`)
     this.#source.addEventListener('open', () => this.connections++)
     this.#source.addEventListener('records', ({ data }) => {
-      this.records.push(...(JSON.parse(data as string) as { records: PushedRecord[] }).records)
+      this.records.push(...(JSON.parse(data as string) as { records: DeliveredRecord[] }).records)
     })
     for (const name of ['reset', 'problem', 'drain']) this.#source.addEventListener(name, () => this.told.push(name))
   }

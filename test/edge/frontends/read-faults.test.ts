@@ -6,7 +6,7 @@ import { setImmediate } from 'node:timers/promises'
 import { ArchiveError } from '../../../src/core/foundation/ports/index.ts'
 import { isSegmentPath } from '../../../src/core/storage/log/index.ts'
 import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
-import { createPush, createTestApp } from '../../conformance/target.ts'
+import { createSubscriptions, createTestApp } from '../../conformance/target.ts'
 import { SimArchive } from '../../sim/archive.ts'
 import { BrokerRig } from '../../support/broker-rig.ts'
 import { ANONYMOUS_CALLER, FakeSocket } from './subscriptions/subscription-rig.ts'
@@ -47,7 +47,7 @@ class Stage {
   readonly archive = new SimArchive(() => this.rig.clock)
   diskReadMs = 1
   app
-  push
+  subscriptions
   #monitor
 
   constructor() {
@@ -66,8 +66,8 @@ class Stage {
     this.rig.restart()
     const { broker, clock } = this.rig
     const gate = new RequestAuthenticator(broker, clock, null)
-    this.push = createPush(broker, gate, { clock })
-    ;({ app: this.app, monitor: this.#monitor } = createTestApp(broker, gate, { push: this.push }))
+    this.subscriptions = createSubscriptions(broker, gate, { clock })
+    ;({ app: this.app, monitor: this.#monitor } = createTestApp(broker, gate, { subscriptions: this.subscriptions }))
   }
 
   /** The local segments of the topic, oldest first. */
@@ -183,7 +183,7 @@ const TRANSPORTS = {
   'a WebSocket'(stage, from, { fields }) {
     const result = new Result()
     const socket = new FakeSocket(stage, ANONYMOUS_CALLER)
-    stage.push.websocket.open(socket.raw)
+    stage.subscriptions.websocket.open(socket.raw)
     socket.say({ op: 'subscribe', id: 's', topics: ['t'], partition: 0, from, ...fields })
     for (let waitedMs = 0; !result.hasEnded; waitedMs += 500) {
       if (waitedMs > READ_MS_MAX) throw new Error('the read did not end')

@@ -5,7 +5,7 @@ import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import type { PushRequest } from '../../../src/core/foundation/ports/index.ts'
 import { AuthenticatedCaller, RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { cachingCronEvaluator } from '../../../src/edge/host/index.ts'
-import { createPush, createTestApp, withContentLength } from '../../conformance/target.ts'
+import { createSubscriptions, createTestApp, withContentLength } from '../../conformance/target.ts'
 import { SimArchive } from '../../sim/archive.ts'
 import { KafkaRig } from '../frontends/kafka/kafka-rig.ts'
 import { ApiClient } from '../../../src/edge/cli/api-client.ts'
@@ -44,7 +44,7 @@ export class FrontEndRig extends KafkaRig {
     const { broker, clock } = this
     const gate = new RequestAuthenticator(broker, clock, null)
     if (grants !== undefined) gate.authenticate = () => AuthenticatedCaller.fixed('key:narrow', grants, false)
-    this.#served = createTestApp(broker, gate, { push: createPush(broker, gate, { clock }) })
+    this.#served = createTestApp(broker, gate, { subscriptions: createSubscriptions(broker, gate, { clock }) })
     this.#served.monitor.end()
     return this
   }

@@ -12,7 +12,7 @@ import {
   RequestAuthenticator,
 } from '../../../src/edge/auth/index.ts'
 import { routes } from '../../../src/edge/server/routes.ts'
-import { createPush, createTestApp, withContentLength } from '../../conformance/target.ts'
+import { createSubscriptions, createTestApp, withContentLength } from '../../conformance/target.ts'
 import { fetchRequest, type WireClient } from '../../support/kafka/wire-client.ts'
 import { KafkaRig, override } from '../frontends/kafka/kafka-rig.ts'
 import { FakeSocket } from '../frontends/subscriptions/subscription-rig.ts'
@@ -46,8 +46,8 @@ function signSqs(key: string, target: string, body: string, nowMs: number): Reco
 class World {
   readonly rig = new KafkaRig().start().create('second')
   readonly gate = new RequestAuthenticator(this.rig.broker, this.rig.clock, null)
-  readonly push = createPush(this.rig.broker, this.gate, { clock: this.rig.clock })
-  readonly #served = createTestApp(this.rig.broker, this.gate, { push: this.push })
+  readonly subscriptions = createSubscriptions(this.rig.broker, this.gate, { clock: this.rig.clock })
+  readonly #served = createTestApp(this.rig.broker, this.gate, { subscriptions: this.subscriptions })
   readonly keyPath: string
   adminKey = ''
   key: string
@@ -123,7 +123,7 @@ class World {
     const { gate, key, ticket } = this
     const caller = ticket ? gate.authenticateTicket(ticket) : gate.authenticate(key ? `Bearer ${key}` : undefined)
     const socket = new FakeSocket(this as never, caller as AuthenticatedCaller)
-    void this.push.websocket.open!(socket.raw)
+    void this.subscriptions.websocket.open!(socket.raw)
     for (const op of ops) socket.say({ id: 's', ...op })
     return socket
   }
@@ -131,7 +131,7 @@ class World {
   /** Runs the steps of a shutdown that end the requests and connections of clients. */
   stop(): void {
     this.rig.broker.stopTakingWork()
-    void this.push.drain(10_000)
+    void this.subscriptions.drain(10_000)
     this.#served.app.stop(10_000)
   }
 

@@ -19,7 +19,7 @@ test('an unread response counts against the budget, does not delay a shutdown, a
     slowMs: 30_000,
     clock: systemClock,
     buffers: new ResponseBufferPool(),
-    pushedStreams: () => 0,
+    eventStreams: () => 0,
   })
   const caller = { fetchAllowance: null } as AuthenticatedCaller
   const sent: string[] = []

@@ -285,7 +285,7 @@ class SimSocket {
   readonly send: (message: object) => void
 
   constructor(cluster: ServedCluster, onMessage: (message: Json) => void) {
-    const { push, gate } = cluster.pick()
+    const { subscriptions, gate } = cluster.pick()
     const { promise, resolve } = Promise.withResolvers<void>()
     const raw = {
       data: { caller: gate.authenticate(undefined), socket: null },
@@ -298,12 +298,12 @@ class SimSocket {
       cork: (send: () => void) => send(),
       getBufferedAmount: () => 0,
       close: () => {
-        void push.websocket.close!(raw, 1012, '')
+        void subscriptions.websocket.close!(raw, 1012, '')
         resolve()
       },
     } as never
     this.closed = promise
-    this.send = (message) => void push.websocket.message(raw, JSON.stringify(message))
-    void push.websocket.open!(raw)
+    this.send = (message) => void subscriptions.websocket.message(raw, JSON.stringify(message))
+    void subscriptions.websocket.open!(raw)
   }
 }

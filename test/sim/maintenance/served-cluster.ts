@@ -5,7 +5,7 @@ import type { PushSender } from '../../../src/core/foundation/ports/index.ts'
 import { ForwardingSigner } from '../../../src/edge/auth/forwarding-signer.ts'
 import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
 import { shutDown } from '../../../src/edge/node/shutdown.ts'
-import { createPush, createTestApp, withContentLength } from '../../conformance/target.ts'
+import { createSubscriptions, createTestApp, withContentLength } from '../../conformance/target.ts'
 import type { ClusterSimulation } from '../cluster/cluster.ts'
 import { startHealthyCluster } from '../cluster/healthy-cluster.ts'
 import type { SimBroker } from '../cluster/sim-broker.ts'
@@ -26,7 +26,7 @@ export interface ServedClusterOptions {
 class FrontEnds {
   readonly broker: Broker
   readonly gate: RequestAuthenticator
-  readonly push: ReturnType<typeof createPush>
+  readonly subscriptions: ReturnType<typeof createSubscriptions>
   readonly app: ReturnType<typeof createTestApp>['app']
   requestsInFlight = 0
   isStopping = false
@@ -35,8 +35,11 @@ class FrontEnds {
     const { clock, peers } = life!
     this.broker = life!.broker!
     this.gate = new RequestAuthenticator(this.broker, clock, null, new ForwardingSigner(() => ['secret']))
-    this.push = createPush(this.broker, this.gate, { clock, peers })
-    const { app, monitor } = createTestApp(this.broker, this.gate, { push: this.push, sendPeerRequest })
+    this.subscriptions = createSubscriptions(this.broker, this.gate, { clock, peers })
+    const { app, monitor } = createTestApp(this.broker, this.gate, {
+      subscriptions: this.subscriptions,
+      sendPeerRequest,
+    })
     monitor.end()
     this.app = app
   }
@@ -92,20 +95,20 @@ export class ServedCluster {
     const { sim } = this
     const front = this.frontOf(nodeId)
     const simBroker = sim.brokerOf(nodeId)!
-    const { broker, push, app } = front
+    const { broker, subscriptions, app } = front
     const { clock } = simBroker.life!
     front.isStopping = true
     sim.say(`${nodeId} SIGTERM`)
     const drainClients = async (close: () => Promise<void>): Promise<void> => {
       const deadlineMs = sim.world.now + drainMs
-      const socketsClosed = push.drain(drainMs)
+      const socketsClosed = subscriptions.drain(drainMs)
       app.stop(drainMs)
       while (front.requestsInFlight > 0 && sim.world.now < deadlineMs) await sim.sleep(5)
       await socketsClosed
       simBroker.life!.isClosing = true
       await close()
     }
-    await shutDown({ broker, router: push.coordinators.router, clock, drainMs, hasProxies, drainClients })
+    await shutDown({ broker, router: subscriptions.coordinators.router, clock, drainMs, hasProxies, drainClients })
     if (front.requestsInFlight > 0)
       sim.fail(`broker ${nodeId} exited with ${front.requestsInFlight} requests in flight`)
     this.#fronts.delete(nodeId)

@@ -4,7 +4,7 @@
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { ForwardingSigner } from '../../../src/edge/auth/forwarding-signer.ts'
 import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
-import { createPush, createTestApp, withContentLength } from '../../conformance/target.ts'
+import { createSubscriptions, createTestApp, withContentLength } from '../../conformance/target.ts'
 import { startHealthyCluster } from '../cluster/healthy-cluster.ts'
 
 export type Json = ReturnType<typeof JSON.parse>
@@ -22,8 +22,11 @@ export class CountingCluster {
   readonly #cluster = startHealthyCluster()
   readonly #apps = this.#cluster.brokers.map(({ life }) => {
     const gate = new RequestAuthenticator(life!.broker!, life!.clock, null, new ForwardingSigner(() => ['secret']))
-    const push = createPush(life!.broker!, gate, { clock: life!.clock, peers: life!.peers })
-    return createTestApp(life!.broker!, gate, { push, sendPeerRequest: (url, init) => this.#forward(url, init) })
+    const subscriptions = createSubscriptions(life!.broker!, gate, { clock: life!.clock, peers: life!.peers })
+    return createTestApp(life!.broker!, gate, {
+      subscriptions,
+      sendPeerRequest: (url, init) => this.#forward(url, init),
+    })
   })
 
   constructor() {

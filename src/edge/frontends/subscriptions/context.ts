@@ -12,12 +12,12 @@ import type {
 } from '../../operations/index.ts'
 import type { SharedFeedRegistry } from './feed/feed-registry.ts'
 import type { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
-import type { PushMemberRegistry } from './member/member-registry.ts'
-import type { PushHeartbeatTimer } from './heartbeat-timer.ts'
+import type { SocketMemberRegistry } from './member/member-registry.ts'
+import type { SubscriptionHeartbeatTimer } from './heartbeat-timer.ts'
 import type { SocketFlushScheduler } from './flush-scheduler.ts'
 import type { SlowConsumerTracker } from './slow-consumer-tracker.ts'
 
-export interface PushContext {
+export interface SubscriptionContext {
   readonly broker: Broker
   readonly router: CoordinatorRouter
   readonly groups: GroupCoordinatorClient
@@ -31,7 +31,7 @@ export interface PushContext {
   readonly drafts: SharedChunkEncodingResources
   readonly copies: SharedCopies
   readonly feeds: SharedFeedRegistry
-  readonly pulse: PushHeartbeatTimer
+  readonly pulse: SubscriptionHeartbeatTimer
   readonly slow: SlowConsumerTracker
   readonly flushes: SocketFlushScheduler
   readonly heartbeatMs: number
@@ -42,6 +42,6 @@ export interface PushContext {
   readonly yieldToEventLoop: () => Promise<void>
   readonly sleep: (ms: number) => Promise<void>
   /** Registry of the WebSocket connections that are consumer group members. */
-  readonly members: PushMemberRegistry
+  readonly members: SocketMemberRegistry
   readonly onFailure: (error: unknown) => void
 }

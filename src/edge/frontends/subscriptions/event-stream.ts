@@ -16,16 +16,16 @@ import {
   encodeRetryEvent,
   encodeStateCompleteEvent,
 } from './messages.ts'
-import { PushQuotaThrottle } from './quota-throttle.ts'
+import { SubscriptionQuotaThrottle } from './quota-throttle.ts'
 import type { SlowConsumerConnection } from './slow-consumer-tracker.ts'
-import type { PushContext } from './context.ts'
+import type { SubscriptionContext } from './context.ts'
 
-export class PushEventStream implements SubscriptionSink, SlowConsumerConnection {
+export class EventStreamConnection implements SubscriptionSink, SlowConsumerConnection {
   readonly transport = 'sse'
   readonly #output: OutputStream
-  readonly #context: PushContext
+  readonly #context: SubscriptionContext
   readonly #onEnd: () => void
-  readonly #throttle: PushQuotaThrottle
+  readonly #throttle: SubscriptionQuotaThrottle
   #subscription: Subscription | null = null
   #isStalled = false
   /** The time at which the client last read data while the stream was stalled. */
@@ -33,8 +33,8 @@ export class PushEventStream implements SubscriptionSink, SlowConsumerConnection
   #hasEnded = false
 
   /** `onEnd` is called once, whichever side ends the stream. */
-  constructor(context: PushContext, allowance: PrincipalQuota | null, onEnd: () => void) {
-    this.#throttle = new PushQuotaThrottle(allowance, context, () => this.#subscription?.resume())
+  constructor(context: SubscriptionContext, allowance: PrincipalQuota | null, onEnd: () => void) {
+    this.#throttle = new SubscriptionQuotaThrottle(allowance, context, () => this.#subscription?.resume())
     this.#context = context
     this.#onEnd = onEnd
     this.#output = new OutputStream(context.copies, {

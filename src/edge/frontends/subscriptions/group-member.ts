@@ -1,4 +1,4 @@
-// A consumer group member on a WebSocket. It pushes records from the assigned partitions and stores the client's
+// A consumer group member on a WebSocket. It sends records from the assigned partitions and stores the client's
 // commits. A revoked partition is reassigned only after this member has released it. The member stays in the group
 // while its socket is open, but if it has uncommitted records, it must also commit or grant credit within `pollMs`.
 //
@@ -23,7 +23,7 @@ import type { SubscriptionSink, ActiveSubscription } from './subscription.ts'
 import { ChunkReader } from './feed/chunk-reader.ts'
 import type { RecordChunk } from './feed/chunk.ts'
 import { FAILOVER_TIMEOUT_MS, type GroupCoordinatorClient, authorizePositions } from '../../operations/index.ts'
-import type { PushContext } from './context.ts'
+import type { SubscriptionContext } from './context.ts'
 import { type AssignedPartitionOffset, AssignedPartitions, type MemberPartition } from './member/assigned-partitions.ts'
 
 /** Number of bytes to send before yielding to the event loop. */
@@ -39,10 +39,10 @@ export interface GroupMemberMessageSink extends SubscriptionSink {
   sendAssigned(to: ActiveSubscription, partitions: readonly AssignedPartitionOffset[], generation: number): void
   sendRevoked(to: ActiveSubscription, partitions: readonly MemberPartition[], generation: number): void
   /** Called when the group has removed the member. */
-  fenced(to: PushGroupMember, problem: Problem): void
+  fenced(to: SocketGroupMember, problem: Problem): void
 }
 
-export class PushGroupMember implements ActiveSubscription {
+export class SocketGroupMember implements ActiveSubscription {
   readonly name: string
   readonly group: string
   readonly member: string
@@ -52,7 +52,7 @@ export class PushGroupMember implements ActiveSubscription {
   readonly #credit: SubscriptionCredit | null
   readonly #isUncommitted: boolean
   readonly #outlet: GroupMemberMessageSink
-  readonly #context: PushContext
+  readonly #context: SubscriptionContext
   readonly #groups: GroupCoordinatorClient
   readonly #assigned = new AssignedPartitions()
   #isAtMostOnce = false
@@ -82,7 +82,7 @@ export class PushGroupMember implements ActiveSubscription {
     join: Omit<JoinCommand, 'kind'>,
     { credit, isUncommitted }: { credit: SubscriptionCredit | null; isUncommitted: boolean },
     outlet: GroupMemberMessageSink,
-    context: PushContext,
+    context: SubscriptionContext,
   ) {
     this.name = name
     this.group = join.group

@@ -1,4 +1,4 @@
-// The shared timer for push connections. Each subscription sends a heartbeat every `heartbeatMs`, and the subscriptions
+// The shared timer for subscription connections. Each subscription sends a heartbeat every `heartbeatMs`, and the subscriptions
 // are spread over buckets so that each tick handles only one bucket. Each tick also checks the slow readers.
 
 import type { Clock } from '../../../core/foundation/ports/index.ts'
@@ -12,7 +12,7 @@ export interface HeartbeatTarget {
 const TICK_MS = 1_000
 const HEARTBEATS_PER_SLICE = 512
 
-export class PushHeartbeatTimer {
+export class SubscriptionHeartbeatTimer {
   readonly #clock: Clock
   readonly #slow: SlowConsumerTracker
   readonly #buckets: readonly Set<HeartbeatTarget>[]

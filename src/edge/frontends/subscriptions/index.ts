@@ -1,4 +1,9 @@
-export { PushServer, reportPushFailure, type PushServerOptions, type PushSocketData } from './subscription-server.ts'
+export {
+  SubscriptionServer,
+  reportSubscriptionFailure,
+  type SubscriptionServerOptions,
+  type SubscriptionSocketData,
+} from './subscription-server.ts'
 export { ServerSentEventSchema, ServerMessageSchema } from './schemas/server-messages.ts'
 export { clientOpSchemas, parseClientOp } from './schemas/client-ops.ts'
 export { createWebSocketSettings } from './socket/socket-settings.ts'

@@ -1,18 +1,18 @@
-// Throttles a push connection to its principal's fetch quota. While the quota is exceeded, nothing is sent. Delivery
+// Throttles a subscription connection to its principal's fetch quota. While the quota is exceeded, nothing is sent. Delivery
 // resumes automatically when the quota has recovered.
 
 import type { PrincipalQuota } from '../../auth/index.ts'
-import type { PushContext } from './context.ts'
+import type { SubscriptionContext } from './context.ts'
 
 const RECHECK_MS = 1_000
 
-export class PushQuotaThrottle {
+export class SubscriptionQuotaThrottle {
   allowance: PrincipalQuota | null
-  readonly #context: PushContext
+  readonly #context: SubscriptionContext
   readonly #onResume: () => void
   #isThrottled = false
 
-  constructor(allowance: PrincipalQuota | null, context: PushContext, onResume: () => void) {
+  constructor(allowance: PrincipalQuota | null, context: SubscriptionContext, onResume: () => void) {
     this.allowance = allowance
     this.#context = context
     this.#onResume = onResume

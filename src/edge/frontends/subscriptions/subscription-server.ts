@@ -1,4 +1,4 @@
-// Serves push delivery over WebSockets and event streams, which share one set of feeds. The HTTP server routes the
+// Serves subscriptions over WebSockets and event streams, which share one set of feeds. The HTTP server routes the
 // relevant requests here.
 
 import { InvariantViolationError, limits, MemoryPool, yieldToEventLoop } from '../../../core/foundation/base/index.ts'
@@ -28,20 +28,20 @@ import {
   type Permit,
   SharedCopies,
 } from '../../operations/index.ts'
-import { PushEventStream } from './event-stream.ts'
+import { EventStreamConnection } from './event-stream.ts'
 import { SharedFeedRegistry } from './feed/feed-registry.ts'
-import { openPushSession, type PushSubscriptionRequest, createSubscription } from './open-subscription.ts'
+import { openSubscriptionSession, type SubscriptionRequest, createSubscription } from './open-subscription.ts'
 import { SharedChunkEncodingResources } from './feed/chunk-reader.ts'
-import { PushMemberRegistry } from './member/member-registry.ts'
-import { PushHeartbeatTimer } from './heartbeat-timer.ts'
+import { SocketMemberRegistry } from './member/member-registry.ts'
+import { SubscriptionHeartbeatTimer } from './heartbeat-timer.ts'
 import { SocketFlushScheduler } from './flush-scheduler.ts'
 import { SlowConsumerTracker } from './slow-consumer-tracker.ts'
 import { createWebSocketSettings } from './socket/socket-settings.ts'
-import { PushSocket } from './socket/socket.ts'
+import { SubscriptionSocket } from './socket/socket.ts'
 import { negotiateSubprotocol } from './socket/upgrade.ts'
-import type { PushContext } from './context.ts'
+import type { SubscriptionContext } from './context.ts'
 
-export interface PushServerOptions {
+export interface SubscriptionServerOptions {
   readonly broker: Broker
   readonly gate: RequestAuthenticator
   readonly quotas?: QuotaRegistry | undefined
@@ -62,19 +62,19 @@ export interface PushServerOptions {
   readonly events: EventLogger
 }
 
-export interface PushSocketData {
+export interface SubscriptionSocketData {
   readonly caller: AuthenticatedCaller
   /** The client's address according to a trusted proxy. Absent if no proxies are trusted. */
   readonly clientAddress?: string | undefined
   /** True if the client negotiated the subprotocol that carries stored batches. */
   readonly acceptsBatches?: boolean
-  socket: PushSocket | null
+  socket: SubscriptionSocket | null
 }
 
 /** The part of Bun's server that upgrades a request to a WebSocket. */
-export interface PushUpgradeServer {
+export interface SubscriptionUpgradeServer {
   requestIP?(request: Request): { readonly address: string } | null
-  upgrade(request: Request, options: { data: PushSocketData; headers?: Record<string, string> }): boolean
+  upgrade(request: Request, options: { data: SubscriptionSocketData; headers?: Record<string, string> }): boolean
 }
 
 /**
@@ -92,22 +92,22 @@ const EVENT_STREAM_HEADERS = {
 const FRAME_MARGIN_BYTES = limits.CURSOR_BYTES_MAX + 1024
 const DRAIN_CHECK_INTERVAL_MS = 10
 
-export class PushServer {
-  readonly #options: PushServerOptions
-  readonly #context: PushContext
-  readonly #sockets = new Set<PushSocket>()
-  readonly #streams = new Set<PushEventStream>()
+export class SubscriptionServer {
+  readonly #options: SubscriptionServerOptions
+  readonly #context: SubscriptionContext
+  readonly #sockets = new Set<SubscriptionSocket>()
+  readonly #streams = new Set<EventStreamConnection>()
   /** The Bun handler for all client WebSockets. */
-  readonly websocket: Bun.WebSocketHandler<PushSocketData>
+  readonly websocket: Bun.WebSocketHandler<SubscriptionSocketData>
   #isDraining = false
 
-  constructor(options: PushServerOptions) {
+  constructor(options: SubscriptionServerOptions) {
     const { broker, coordinators, gate, clock, meter, nodeId, slowMs, heartbeatMs } = options
     this.#options = options
     const turn = (): Promise<void> => yieldToEventLoop(clock)
     const pool = new MemoryPool(broker.budgets.pushBufferedBytesMax, clock, slowMs)
     const slow = new SlowConsumerTracker()
-    const onFailure = (error: unknown): void => reportPushFailure(options.events, error)
+    const onFailure = (error: unknown): void => reportSubscriptionFailure(options.events, error)
     this.#context = {
       broker,
       router: coordinators.router,
@@ -125,7 +125,7 @@ export class PushServer {
       ),
       copies: new SharedCopies(),
       feeds: new SharedFeedRegistry(turn),
-      pulse: new PushHeartbeatTimer(clock, heartbeatMs, slow),
+      pulse: new SubscriptionHeartbeatTimer(clock, heartbeatMs, slow),
       slow,
       flushes: new SocketFlushScheduler(),
       heartbeatMs,
@@ -133,7 +133,7 @@ export class PushServer {
       monotonicMs: () => clock.monotonic(),
       yieldToEventLoop: turn,
       sleep: (ms) => new Promise((resolve) => void clock.wakeAt(clock.monotonic() + ms, resolve)),
-      members: new PushMemberRegistry(),
+      members: new SocketMemberRegistry(),
       onFailure,
     }
     this.websocket = this.#createHandler(options.idleS)
@@ -155,7 +155,7 @@ export class PushServer {
     request: Request,
     caller: AuthenticatedCaller,
     offeredProtocols: string | undefined,
-    server: PushUpgradeServer,
+    server: SubscriptionUpgradeServer,
   ): Problem | null {
     const protocol = negotiateSubprotocol(offeredProtocols)
     if (protocol instanceof Problem) return protocol
@@ -173,9 +173,9 @@ export class PushServer {
    * Opens an event stream. Returns its response, or an error to send as an ordinary HTTP response. `onEnd` is called
    * when the stream ends or fails to open.
    */
-  async stream(pushRequest: PushSubscriptionRequest, permit: Permit, onEnd: () => void): Promise<Response | Problem> {
+  async stream(request: SubscriptionRequest, permit: Permit, onEnd: () => void): Promise<Response | Problem> {
     const refusal = this.#checkAdmission()
-    const opened = refusal ?? (await openPushSession(this.#options.broker, pushRequest))
+    const opened = refusal ?? (await openSubscriptionSession(this.#options.broker, request))
     if (opened instanceof Problem) {
       onEnd()
       return opened !== refusal && PERMANENT_ERROR_STATUSES.has(opened.status)
@@ -190,7 +190,7 @@ export class PushServer {
         ? deniedAtStart
         : toStreamResponse(this.#createErrorStream(deniedAtStart))
     }
-    const stream: PushEventStream = new PushEventStream(this.#context, permit.caller.allowance, () => {
+    const stream: EventStreamConnection = new EventStreamConnection(this.#context, permit.caller.allowance, () => {
       release()
       this.#onStreamEnded(stream)
       onEnd()
@@ -202,7 +202,7 @@ export class PushServer {
     })
     this.#streams.add(stream)
     this.#context.pulse.start()
-    const subscription = createSubscription(this.#context, stream, { name: '', credit: null }, pushRequest, opened)
+    const subscription = createSubscription(this.#context, stream, { name: '', credit: null }, request, opened)
     const servedBy = servingBrokerIds(opened.session)
     stream.start(subscription, fetchSessionCursor(opened.session), opened.resets, opened.session.isSearchTruncated)
     return toStreamResponse(stream, servedBy === null ? {} : { 'naru-served-by': servedBy.join(', ') })
@@ -237,12 +237,12 @@ export class PushServer {
   }
 
   /** Creates the Bun handler for client WebSockets. */
-  #createHandler(idleS: number): Bun.WebSocketHandler<PushSocketData> {
+  #createHandler(idleS: number): Bun.WebSocketHandler<SubscriptionSocketData> {
     return {
       ...createWebSocketSettings(idleS),
       open: (raw) => {
         const { caller, clientAddress, acceptsBatches } = raw.data
-        const socket = new PushSocket(this.#context, caller, raw, clientAddress, acceptsBatches)
+        const socket = new SubscriptionSocket(this.#context, caller, raw, clientAddress, acceptsBatches)
         raw.data.socket = socket
         this.#sockets.add(socket)
         this.#context.pulse.start()
@@ -283,19 +283,19 @@ export class PushServer {
   }
 
   /** Creates a stream that sends only an error event and then ends. */
-  #createErrorStream(problem: Problem): PushEventStream {
-    const stream = new PushEventStream(this.#context, null, () => {})
+  #createErrorStream(problem: Problem): EventStreamConnection {
+    const stream = new EventStreamConnection(this.#context, null, () => {})
     stream.endWith(problem)
     return stream
   }
 
-  #onSocketClosed(socket: PushSocket): void {
+  #onSocketClosed(socket: SubscriptionSocket): void {
     socket.onClosed()
     this.#sockets.delete(socket)
     this.#stopIfEmpty()
   }
 
-  #onStreamEnded(stream: PushEventStream): void {
+  #onStreamEnded(stream: EventStreamConnection): void {
     this.#streams.delete(stream)
     this.#stopIfEmpty()
   }
@@ -312,11 +312,14 @@ export class PushServer {
   }
 }
 
-function toStreamResponse(stream: PushEventStream, extraHeaders: Readonly<Record<string, string>> = {}): Response {
+function toStreamResponse(
+  stream: EventStreamConnection,
+  extraHeaders: Readonly<Record<string, string>> = {},
+): Response {
   return new Response(stream.readable, { headers: { ...EVENT_STREAM_HEADERS, ...extraHeaders } })
 }
 
-export function reportPushFailure(events: EventLogger, error: unknown): void {
+export function reportSubscriptionFailure(events: EventLogger, error: unknown): void {
   events.error('push-failed', { error: error instanceof Error ? (error.stack ?? error.message) : String(error) })
   // Rethrow outside the connection's error handling, so that a broken invariant stops the process.
   if (error instanceof InvariantViolationError) queueMicrotask(() => raise(error))

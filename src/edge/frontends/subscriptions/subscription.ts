@@ -5,7 +5,7 @@
 import type { MemoryReservation } from '../../../core/foundation/base/index.ts'
 import type { DeliveryMode } from '../../../core/data/replicas/index.ts'
 import { changesCursor, Problem } from '../../wire/index.ts'
-import type { PushContext } from './context.ts'
+import type { SubscriptionContext } from './context.ts'
 import type { SubscriptionCredit } from './feed/credit.ts'
 import type { SharedFeed, SharedFeedSubscriber } from './feed/feed.ts'
 import type { SubscriptionOffsetReset, ChunkReadResult, ChunkReader } from './feed/chunk-reader.ts'
@@ -69,7 +69,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
   hasReportedEnd: boolean
   readonly #credit: SubscriptionCredit | null
   readonly #outlet: SubscriptionSink
-  readonly #context: PushContext
+  readonly #context: SubscriptionContext
   readonly #key: string
   /** The subscription's own reader. Null while it belongs to a shared feed, and after it is closed. */
   #reader: ChunkReader | null
@@ -92,7 +92,7 @@ export class Subscription implements ActiveSubscription, SharedFeedSubscriber {
     credit: SubscriptionCredit | null,
     { reader, resets }: OpenedReader,
     outlet: SubscriptionSink,
-    context: PushContext,
+    context: SubscriptionContext,
     openChanges: ChangesOpener,
   ) {
     this.#openChanges = openChanges

@@ -6,7 +6,7 @@ import { KeyIndexBudget } from '../../../../src/core/storage/partition/index.ts'
 import { KeyTable } from '../../../../src/core/storage/partition/keys/key-table.ts'
 import { BatchBuilder, HashSlotToPartitionTable, RecordFieldSpans } from '../../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
-import { PushRig } from '../../../edge/frontends/subscriptions/subscription-rig.ts'
+import { SubscriptionRig } from '../../../edge/frontends/subscriptions/subscription-rig.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { BrokerRig, buildProduceRequest, decodeBatchRecords } from '../../../support/broker-rig.ts'
@@ -82,7 +82,7 @@ test.each(SHAPES)('a leader indexes a request with %s in short steps', (_, batch
 })
 
 test('a WebSocket produce that is indexed in several steps stays ahead of the next one', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 1, { keyIndex: 'on' })
   const socket = rig.connect()
   const records = Array.from({ length: 30_000 }, (_, i) => ({ key: `k${i}`, value: 1 }))

@@ -6,7 +6,7 @@ import { createCoordinatorClients } from '../../../../src/edge/operations/index.
 import { RequestAuthenticator } from '../../../../src/edge/auth/index.ts'
 import { createHttpApp, HostOriginGuard, HostAllowlist, RequestLog } from '../../../../src/edge/server/index.ts'
 import type { ProcessMonitor } from '../../../../src/edge/http/index.ts'
-import type { PushServer } from '../../../../src/edge/frontends/subscriptions/index.ts'
+import type { SubscriptionServer } from '../../../../src/edge/frontends/subscriptions/index.ts'
 import { GroupRig } from '../../../core/services/groups/group-rig.ts'
 
 function rigWithApp() {
@@ -22,7 +22,7 @@ function rigWithApp() {
     uploads: { requestBytesMax: 1 << 20, bodyMs: 1_000, bodyBytesPerS: 1_024, uploadIdleMs: 1_000 },
     lingerMs: 0,
     heartbeatMs: 15_000,
-    push: { useBodyMemory() {} } as unknown as PushServer,
+    push: { useBodyMemory() {} } as unknown as SubscriptionServer,
     coordinators: createCoordinatorClients(rig.broker, NO_PEER_NETWORK, rig.clock, () => {}),
     counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
     meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },

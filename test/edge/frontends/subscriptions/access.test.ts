@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { Grant } from '../../../../src/core/foundation/access/index.ts'
 import { AuthenticatedCaller, parseApiKey, generateApiKey } from '../../../../src/edge/auth/index.ts'
-import { PushRig } from './subscription-rig.ts'
+import { SubscriptionRig } from './subscription-rig.ts'
 
 const notAllowedError = (action: string, resource: object): object => ({
   op: 'error',
@@ -12,7 +12,7 @@ const notAllowedError = (action: string, resource: object): object => ({
 })
 
 test('a socket allows only the operations that its caller is granted, and each error names the missing permission', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('orders')
   rig.createTopic('secret')
   const secret = rig.broker.image.topicNamed('secret')!.id
@@ -65,7 +65,7 @@ const READ_GRANTS: readonly Grant[] = [{ actions: ['read'], topics: ['a', 'b'] }
  * it.
  */
 function createKeyAndCaller(
-  rig: PushRig,
+  rig: SubscriptionRig,
   expiresAt: number | null = null,
 ): { id: string; caller: AuthenticatedCaller } {
   const made = [READ_GRANTS, [{ actions: ['access'], cluster: true }] as const].map((grants, i) => {
@@ -88,7 +88,7 @@ function createKeyAndCaller(
 }
 
 test('reducing the permissions of a key ends the affected subscriptions immediately, and revoking the key closes the socket', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   for (const topic of ['a', 'b']) rig.createTopic(topic)
   const { id, caller } = createKeyAndCaller(rig)
   const socket = rig.connect(caller)
@@ -107,7 +107,7 @@ test('reducing the permissions of a key ends the affected subscriptions immediat
 })
 
 test('a broker that loses its lease from the controller closes authenticated WebSockets with code 1013', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   const { caller } = createKeyAndCaller(rig)
   let hasLease = true
   Object.defineProperty(rig.broker.member, 'hasLease', { get: () => hasLease })
@@ -120,7 +120,7 @@ test('a broker that loses its lease from the controller closes authenticated Web
 })
 
 test('a socket closes with 4401 when its key expires', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   const { caller } = createKeyAndCaller(rig, rig.broker.nowMs() + 10_000)
   const socket = rig.connect(caller)
   rig.pass(9_000)

@@ -9,9 +9,9 @@ import {
   ChunkReader,
   SharedChunkEncodingResources,
 } from '../../../../src/edge/frontends/subscriptions/feed/chunk-reader.ts'
-import { openPushSession } from '../../../../src/edge/frontends/subscriptions/open-subscription.ts'
+import { openSubscriptionSession } from '../../../../src/edge/frontends/subscriptions/open-subscription.ts'
 import { RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
-import { PushRig } from './subscription-rig.ts'
+import { SubscriptionRig } from './subscription-rig.ts'
 import { repetitions } from '../../../support/repetitions.ts'
 
 function measureHeap() {
@@ -27,10 +27,10 @@ test.each([
   ]),
   ['a long filter', 1, 10_000, 3_000],
 ])('the cache stays near its byte limit for subscriptions with %s', (_, partitions, keyLength, chunkCount) => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', partitions)
   const request = { topics: ['t'], partition: null, start: { kind: 'latest' }, keys: null, tags: null }
-  const { session } = rig.clock.run(openPushSession(rig.broker, request))
+  const { session } = rig.clock.run(openSubscriptionSession(rig.broker, request))
   const resources = new SharedChunkEncodingResources(
     new RecordsJsonWriter(bunCodec),
     1 << 20,

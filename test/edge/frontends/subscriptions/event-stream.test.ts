@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import type { FetchStart } from '../../../../src/core/data/contracts/index.ts'
 import { Problem } from '../../../../src/edge/wire/index.ts'
 import { ServerSentEventSchema } from '../../../../src/edge/frontends/subscriptions/schemas/server-messages.ts'
-import { ANONYMOUS_CALLER, PushRig, SLOW_READER_TIMEOUT_MS } from './subscription-rig.ts'
+import { ANONYMOUS_CALLER, SubscriptionRig, SLOW_READER_TIMEOUT_MS } from './subscription-rig.ts'
 import { OPERATIONS, Permit } from '../../../../src/edge/operations/index.ts'
 
 interface StreamEvent {
@@ -73,13 +73,13 @@ class EventStreamReader {
 }
 
 function openStream(
-  rig: PushRig,
+  rig: SubscriptionRig,
   topics: string[],
   start: FetchStart = { kind: 'earliest' },
   caller = ANONYMOUS_CALLER,
 ): EventStreamReader {
   const response = rig.clock.run(
-    rig.push.stream(
+    rig.subscriptions.stream(
       { topics, partition: null, start, keys: null, tags: null, isNearest: false, isUncommitted: false },
       new Permit(rig.gate, { caller }, [{ rule: OPERATIONS.streamTopics, target: { topics } }]),
       () => {},
@@ -91,14 +91,14 @@ function openStream(
   return new EventStreamReader(response.body!)
 }
 
-function openAndReadStream(rig: PushRig, topics: string[], start?: FetchStart): EventStreamReader {
+function openAndReadStream(rig: SubscriptionRig, topics: string[], start?: FetchStart): EventStreamReader {
   const stream = openStream(rig, topics, start)
   void stream.readOn()
   rig.settle()
   return stream
 }
 
-function cursorStart(rig: PushRig, topic: string, id: string): FetchStart {
+function cursorStart(rig: SubscriptionRig, topic: string, id: string): FetchStart {
   const [, offset] = /_0\.(\d+)/.exec(id)!
   return {
     kind: 'cursor',
@@ -107,7 +107,7 @@ function cursorStart(rig: PushRig, topic: string, id: string): FetchStart {
 }
 
 test('an SSE stream sends its start position and then records, and each event id is a cursor for resuming', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1])
   const stream = openAndReadStream(rig, ['t'])
@@ -121,7 +121,7 @@ test('an SSE stream sends its start position and then records, and each event id
 })
 
 test('an idle event stream sends a position event at every heartbeat', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const stream = openAndReadStream(rig, ['t'], { kind: 'latest' })
   rig.pass(45_000)
@@ -129,7 +129,7 @@ test('an idle event stream sends a position event at every heartbeat', () => {
 })
 
 test('event streams and sockets at the same position share one log read', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const streams = Array.from({ length: 20 }, () => openAndReadStream(rig, ['t']))
   const socket = rig.connect()
@@ -140,7 +140,7 @@ test('event streams and sockets at the same position share one log read', () => 
 })
 
 test('an event stream sends a reset event and continues at the log start if the records at its cursor were trimmed', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1, 2, 3])
   rig.clock.run(rig.broker.trim('t', 0, 2))
@@ -151,7 +151,7 @@ test('an event stream sends a reset event and continues at the log start if the 
 })
 
 test('the broker buffers little data and loses no records for a slow event stream reader, and disconnects a stalled reader', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   for (let i = 0; i < 30; i++) rig.produce('t', [i, 'x'.repeat(100_000)])
   const stream = openStream(rig, ['t'])
@@ -171,7 +171,7 @@ test('the broker buffers little data and loses no records for a slow event strea
 })
 
 test('cancelling an event stream removes its waiter from the broker', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const stream = openAndReadStream(rig, ['t'])
   expect(rig.broker.status.waiters).toBe(1)
@@ -181,7 +181,7 @@ test('cancelling an event stream removes its waiter from the broker', () => {
 })
 
 test('deleting a topic ends its event stream with a problem event, and reopening the stream returns 404', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const stream = openAndReadStream(rig, ['t'])
   rig.clock.run(rig.broker.submit({ kind: 'delete-topic', name: 't' }))
@@ -189,7 +189,7 @@ test('deleting a topic ends its event stream with a problem event, and reopening
   expect(stream.of('problem')[0].data).toMatchObject({ problem: { code: 'unknown-topic' } })
   expect(stream.hasEnded).toBe(true)
   const refused = rig.clock.run(
-    rig.push.stream(
+    rig.subscriptions.stream(
       {
         topics: ['t'],
         partition: null,
@@ -207,10 +207,10 @@ test('deleting a topic ends its event stream with a problem event, and reopening
 })
 
 test('shutdown ends event streams with a drain event, and new streams receive a retryable problem', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const stream = openAndReadStream(rig, ['t'])
-  rig.clock.run(rig.push.drain(3_000))
+  rig.clock.run(rig.subscriptions.drain(3_000))
   rig.settle()
   expect(stream.events.at(-1)).toEqual({ event: 'drain', id: null, data: { type: 'drain', afterMs: 3_000 } })
   expect(stream.hasEnded).toBe(true)
@@ -222,7 +222,7 @@ test('shutdown ends event streams with a drain event, and new streams receive a 
 })
 
 test('reports the connection limit as a problem event, because an error status would stop EventSource from reconnecting', () => {
-  const rig = new PushRig(1, 1)
+  const rig = new SubscriptionRig(1, 1)
   rig.createTopic('t')
   rig.connect()
   const stream = openAndReadStream(rig, ['t'])

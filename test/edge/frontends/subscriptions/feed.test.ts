@@ -6,8 +6,8 @@ import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { SharedFeed, type SharedFeedSubscriber } from '../../../../src/edge/frontends/subscriptions/feed/feed.ts'
 import { SharedFeedRegistry } from '../../../../src/edge/frontends/subscriptions/feed/feed-registry.ts'
 import {
-  type OpenedPushSession,
-  openPushSession,
+  type OpenedSubscriptionSession,
+  openSubscriptionSession,
 } from '../../../../src/edge/frontends/subscriptions/open-subscription.ts'
 import {
   SharedChunkEncodingResources,
@@ -15,7 +15,7 @@ import {
   ChunkReader,
 } from '../../../../src/edge/frontends/subscriptions/feed/chunk-reader.ts'
 import { Problem, RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
-import { PushRig } from './subscription-rig.ts'
+import { SubscriptionRig } from './subscription-rig.ts'
 
 class FakeFeedMember implements SharedFeedSubscriber {
   taken = 0
@@ -42,7 +42,7 @@ class FakeFeedMember implements SharedFeedSubscriber {
   }
 }
 
-function createReader(rig: PushRig): ChunkReader {
+function createReader(rig: SubscriptionRig): ChunkReader {
   const asked = {
     topics: ['t'],
     partition: null,
@@ -52,11 +52,11 @@ function createReader(rig: PushRig): ChunkReader {
     isNearest: false,
     isUncommitted: false,
   }
-  const opened = rig.clock.run(openPushSession(rig.broker, asked))
+  const opened = rig.clock.run(openSubscriptionSession(rig.broker, asked))
   if (opened instanceof Problem) throw new Error(opened.detail)
   return new ChunkReader(
     new SharedChunkEncodingResources(new RecordsJsonWriter(bunCodec), 1 << 20, new MemoryPool(64 << 20, rig.clock)),
-    (opened as OpenedPushSession).session,
+    (opened as OpenedSubscriptionSession).session,
     null,
     {
       key: 'k',
@@ -65,12 +65,12 @@ function createReader(rig: PushRig): ChunkReader {
   )
 }
 
-function createFeeds(rig: PushRig): SharedFeedRegistry {
+function createFeeds(rig: SubscriptionRig): SharedFeedRegistry {
   return new SharedFeedRegistry(() => new Promise((resolve) => rig.clock.yieldToEventLoop(resolve)))
 }
 
 test('a log reader shared by subscribers reports no cursor while it is delivering records to them', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const cursors: (string | null)[] = []
   const member = new FakeFeedMember(() => {
@@ -86,7 +86,7 @@ test('a log reader shared by subscribers reports no cursor while it is deliverin
 })
 
 test('a shared log reader delivers a record once to each of 1,000 subscribers, spread over several event-loop ticks', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const feeds = createFeeds(rig)
   let turnsSeen = new Set<number>()
@@ -110,7 +110,7 @@ test('a shared log reader delivers a record once to each of 1,000 subscribers, s
 })
 
 test('a subscriber that cannot accept records leaves the shared log reader and continues from the same position with its own reader', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const feeds = createFeeds(rig)
   const steady = new FakeFeedMember()
@@ -126,7 +126,7 @@ test('a subscriber that cannot accept records leaves the shared log reader and c
 })
 
 test('a subscriber that is ahead of the shared log reader waits for that reader to catch up and then joins it', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const feeds = createFeeds(rig)
   const first = new FakeFeedMember()
@@ -154,7 +154,7 @@ test('a subscriber that is ahead of the shared log reader waits for that reader 
 })
 
 test('a shared log reader closes when its last subscriber leaves or the broker stops', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const feeds = createFeeds(rig)
   const member = new FakeFeedMember()
@@ -171,7 +171,7 @@ test('a shared log reader closes when its last subscriber leaves or the broker s
 })
 
 test('a shared log reader tells a subscriber that it has caught up, although no record arrives', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const member = Object.assign(new FakeFeedMember(), { hasReportedEnd: false })
   void new SharedFeedRegistry(() => Promise.resolve()).join(member, createReader(rig))

@@ -2,15 +2,15 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { RecordExtractor } from '../../../../src/core/services/keys/record-extractor.ts'
-import { type FakeSocket, PushRig } from './subscription-rig.ts'
+import { type FakeSocket, SubscriptionRig } from './subscription-rig.ts'
 
-function produce(rig: PushRig, count: number, keyOf: (i: number) => string): void {
+function produce(rig: SubscriptionRig, count: number, keyOf: (i: number) => string): void {
   const records = Array.from({ length: count }, (_, i) => ({ key: keyOf(i), value: i, tags: [`t${i % 100}`] }))
   rig.connect().ask({ op: 'produce', id: 'p', topic: 't', records })
   rig.pass(100)
 }
 
-function subscribe(rig: PushRig, fields: object): FakeSocket {
+function subscribe(rig: SubscriptionRig, fields: object): FakeSocket {
   const socket = rig.connect()
   socket.say({ op: 'subscribe', id: 's', topics: ['t'], ...fields })
   rig.pass(100)
@@ -18,7 +18,7 @@ function subscribe(rig: PushRig, fields: object): FakeSocket {
 }
 
 test('from=last:N starts at the last matches and continues with new ones', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 3)
   produce(rig, 500, (i) => `room${i % 100}`)
   const socket = subscribe(rig, { keys: ['room7'], from: 'last:2' })
@@ -28,7 +28,7 @@ test('from=last:N starts at the last matches and continues with new ones', () =>
 })
 
 test('from=last:N reports a search that has stopped at its limit', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 1)
   produce(rig, 1, () => 'old')
   const search = (key: string) => subscribe(rig, { keys: [key], from: 'last:2' }).last('subscribed')
@@ -44,7 +44,7 @@ test('from=last:N reports a search that has stopped at its limit', () => {
 })
 
 test('a state with a tag filter copies only the records that have the tag', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 1, { keyIndex: 'on' })
   produce(rig, 300, (i) => `k${i % 250}`)
   using copies = spyOn(RecordExtractor.prototype, 'copy')
@@ -53,7 +53,7 @@ test('a state with a tag filter copies only the records that have the tag', () =
 })
 
 test('the heartbeat of a subscriber without matches has a cursor that survives a trim', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const idle = subscribe(rig, { keys: ['ann'] })
   produce(rig, 10, () => 'bob')
@@ -65,7 +65,7 @@ test('the heartbeat of a subscriber without matches has a cursor that survives a
 })
 
 test('a subscriber without matches is told that its topic was deleted', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const idle = subscribe(rig, { keys: ['ann'] })
   rig.clock.run(rig.broker.submit({ kind: 'delete-topic', name: 't' }))
@@ -74,7 +74,7 @@ test('a subscriber without matches is told that its topic was deleted', () => {
 })
 
 test('a subscriber is told once that it has caught up, and not after each record of another key', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   produce(rig, 10, () => 'bob')
   const socket = subscribe(rig, { keys: ['ann'], from: 'earliest' })

@@ -2,18 +2,18 @@
 // subscribers.
 
 import { expect, test } from 'bun:test'
-import { type FakeSocket, PushRig, SLOW_READER_TIMEOUT_MS } from './subscription-rig.ts'
+import { type FakeSocket, SubscriptionRig, SLOW_READER_TIMEOUT_MS } from './subscription-rig.ts'
 
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
 
-function connectAndSubscribe(rig: PushRig, more: object = {}): FakeSocket {
+function connectAndSubscribe(rig: SubscriptionRig, more: object = {}): FakeSocket {
   const socket = rig.connect()
   socket.ask({ op: 'subscribe', id: 's', topics: ['t'], ...more })
   return socket
 }
 
 test("a delivery may exceed a subscriber's flow-control credit, and nothing more is sent until the credit is positive again", () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig, { credit: { records: 2, bytes: 100_000 } })
   rig.produce('t', [0, 1, 2, 3, 4])
@@ -27,7 +27,7 @@ test("a delivery may exceed a subscriber's flow-control credit, and nothing more
 })
 
 test("deducts the encoded size of each frame from the subscriber's byte credit", () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig, { credit: { records: 100, bytes: 1 } })
   rig.produce('t', ['가나다'])
@@ -41,7 +41,7 @@ test("deducts the encoded size of each frame from the subscriber's byte credit",
 })
 
 test('a subscription with zero initial credit receives no records until credit is granted', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   rig.produce('t', [0])
   const socket = connectAndSubscribe(rig, { credit: { records: 0, bytes: 0 } })
@@ -51,7 +51,7 @@ test('a subscription with zero initial credit receives no records until credit i
 })
 
 test('rejects an excessive or invalid credit grant and leaves the credit unchanged', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig, { credit: { records: 1, bytes: 1_000 } })
   const [error] = socket.ask({ op: 'credit', id: 'c', sub: 's', records: 1_000_000_000, bytes: 0 })
@@ -65,14 +65,14 @@ test('rejects an excessive or invalid credit grant and leaves the credit unchang
 })
 
 test('rejects a credit grant for a subscription whose credit the broker renews automatically', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const [error] = connectAndSubscribe(rig).ask({ op: 'credit', sub: 's', records: 1, bytes: 1 })
   expect(error).toMatchObject({ op: 'error', sub: 's', problem: { code: 'invalid' } })
 })
 
 test('a backpressured socket receives no records until it drains and does not delay other sockets', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const slow = connectAndSubscribe(rig)
   const quick = connectAndSubscribe(rig)
@@ -90,7 +90,7 @@ test('a backpressured socket receives no records until it drains and does not de
 })
 
 test('buffers only one chunk for a slow reader regardless of the backlog', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   for (let i = 0; i < 60; i++)
     rig.produce(
@@ -105,7 +105,7 @@ test('buffers only one chunk for a slow reader regardless of the backlog', () =>
 })
 
 test('the WebSocket server closes with code 1013 if a client stops reading for too long, and the client can resume from its cursor', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig)
   rig.produce('t', [0])
@@ -122,7 +122,7 @@ test('the WebSocket server closes with code 1013 if a client stops reading for t
 })
 
 test('the WebSocket server keeps a slow client connected as long as the client reads some data', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig)
   socket.roomBytes = 0
@@ -135,7 +135,7 @@ test('the WebSocket server keeps a slow client connected as long as the client r
 })
 
 test('the broker closes a WebSocket with code 1013 immediately if a full send buffer drops a frame', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = connectAndSubscribe(rig)
   socket.roomBytes = 0
@@ -149,7 +149,7 @@ test('the broker closes a WebSocket with code 1013 immediately if a full send bu
 })
 
 test('the broker stops reading from a WebSocket while that socket has too many unsent responses', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   const socket = rig.connect()
   socket.roomBytes = 0
   for (let i = 0; i < 40_000 && !socket.isPaused; i++) {
@@ -163,7 +163,7 @@ test('the broker stops reading from a WebSocket while that socket has too many u
 })
 
 test('reports record-too-large with the offset and stops only that subscription if a record exceeds the frame limit', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   rig.createTopic('u')
   const socket = connectAndSubscribe(rig)
@@ -187,12 +187,12 @@ test('reports record-too-large with the offset and stops only that subscription 
 })
 
 test('on shutdown, the broker sends a drain message, responds to operations in flight and closes sockets with code 1012', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const idle = connectAndSubscribe(rig)
   const busy = connectAndSubscribe(rig)
   busy.say({ op: 'produce', id: 'p', topic: 't', records: [{ value: 1 }] })
-  const drained = rig.push.drain(5_000)
+  const drained = rig.subscriptions.drain(5_000)
   busy.say({ op: 'produce', id: 'late', topic: 't', records: [{ value: 2 }] })
   rig.clock.run(drained)
   expect([idle.closed, busy.closed]).toMatchObject([{ code: 1012 }, { code: 1012 }])

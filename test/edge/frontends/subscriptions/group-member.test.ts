@@ -1,13 +1,13 @@
 // Tests WebSockets as group members: partition assignment, handover and offset commits.
 
 import { expect, spyOn, test } from 'bun:test'
-import { type FakeSocket, PushRig } from './subscription-rig.ts'
+import { type FakeSocket, SubscriptionRig } from './subscription-rig.ts'
 
 interface JoinOptions {
   readonly [field: string]: unknown
 }
 
-function joinGroup(rig: PushRig, member: string, options: JoinOptions = {}): FakeSocket {
+function joinGroup(rig: SubscriptionRig, member: string, options: JoinOptions = {}): FakeSocket {
   const socket = rig.connect()
   socket.ask({ op: 'subscribe', id: 's', topics: ['t'], group: 'g', member, ...options })
   rig.settle()
@@ -29,14 +29,14 @@ function compareAsStrings(a: unknown, b: unknown): number {
   return String(a) < String(b) ? -1 : 1
 }
 
-function commitAll(rig: PushRig, socket: FakeSocket): void {
+function commitAll(rig: SubscriptionRig, socket: FakeSocket): void {
   const { cursor } = socket.last('records')!
   expect(socket.ask({ op: 'commit', id: 'c', sub: 's', cursor })).toContainEqual({ op: 'ok', id: 'c' })
   rig.settle()
 }
 
-function createTwoPartitionRig(): PushRig {
-  const rig = new PushRig()
+function createTwoPartitionRig(): SubscriptionRig {
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 2)
   rig.produce('t', ['a', 'b'], 0)
   rig.produce('t', ['x', 'y'], 1)
@@ -108,7 +108,7 @@ test('records of a partition that is released without a commit are redelivered t
 })
 
 test('a partition with no uncommitted records is reassigned immediately', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 2)
   const ann = joinGroup(rig, 'ann')
   const bob = joinGroup(rig, 'bob')
@@ -154,7 +154,7 @@ test('at-most-once delivery commits the records that it sends, so that no other 
 })
 
 test('an at-most-once WebSocket consumer receives no record twice if its offsets are also committed outside the socket', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const ann = joinGroup(rig, 'ann', { delivery: 'at-most-once' })
   const id = rig.broker.image.topicNamed('t')!.id
@@ -285,7 +285,7 @@ test('committing an older cursor succeeds but does not move the offset backwards
 })
 
 test("records that do not match the group's tags are skipped and do not delay a rebalance", () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 2)
   rig.produce('t', ['untagged'], 0)
   rig.produce('t', ['untagged'], 1)
@@ -342,7 +342,7 @@ test('a member is assigned added partitions, loses retired ones and keeps consum
 })
 
 test('a member is assigned the partitions of a subscribed topic that is created after it joins', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   const ann = joinGroup(rig, 'ann', { topics: ['t', 'later'] })
   expect(ann.messages.map(({ op }) => op)).toEqual(['welcome', 'subscribed'])
   rig.createTopic('later', 2)
@@ -363,7 +363,7 @@ test('a group member stops receiving records when its credit is exhausted and re
 })
 
 test('buffers only one chunk for a slow group member and delivers all records after its socket drains', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const ann = joinGroup(rig, 'ann')
   ann.roomBytes = 0
@@ -377,7 +377,7 @@ test('buffers only one chunk for a slow group member and delivers all records af
 })
 
 test('a member receives record-too-large for an oversized record and continues after committing nextCursor', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   rig.produce('t', ['before'])
   // Each control character takes six bytes in JSON.
@@ -396,7 +396,7 @@ test('a member receives record-too-large for an oversized record and continues a
 test('a graceful broker shutdown closes member sockets with 1012 but keeps their group membership', async () => {
   const rig = createTwoPartitionRig()
   const ann = joinGroup(rig, 'ann')
-  const draining = rig.push.drain(1_000)
+  const draining = rig.subscriptions.drain(1_000)
   rig.pass(2_000)
   await draining
   expect(ann.closed).toMatchObject({ code: 1012 })

@@ -13,13 +13,13 @@ import type { RecordChunk } from '../../../../src/edge/frontends/subscriptions/f
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { ByteWriter, RecordsJsonWriter } from '../../../../src/edge/wire/index.ts'
 import { addRecordsToSession, buildProduceRequest } from '../../../support/broker-rig.ts'
-import { PushRig } from './subscription-rig.ts'
+import { SubscriptionRig } from './subscription-rig.ts'
 
 const LARGE_BYTES = 3 << 20
 
 /** Opens a reader of two partitions. The first has a large record, which small ones follow. */
 function openReader(smallRecordsBefore: number, largeBytes = LARGE_BYTES) {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   const { broker, clock } = rig
   rig.createTopic('t', 2, { recordBytesMax: 2 * LARGE_BYTES })
   for (let i = 0; i < smallRecordsBefore; i++) rig.produce('t', [1])
@@ -46,7 +46,7 @@ function openReader(smallRecordsBefore: number, largeBytes = LARGE_BYTES) {
   return { rig, reader, session, pool: resources.pool }
 }
 
-async function run<Result>(rig: PushRig, task: Result | Promise<Result>): Promise<Result> {
+async function run<Result>(rig: SubscriptionRig, task: Result | Promise<Result>): Promise<Result> {
   let isDone = false
   const result = Promise.resolve(task).finally(() => (isDone = true))
   // Escaping a large text yields to the real event loop.

@@ -2,7 +2,7 @@
 // subscriptions.
 
 import { expect, test } from 'bun:test'
-import { ANONYMOUS_CALLER, PushRig } from './subscription-rig.ts'
+import { ANONYMOUS_CALLER, SubscriptionRig } from './subscription-rig.ts'
 
 const JOIN_OP = { op: 'subscribe', id: 'x', topics: ['t'], group: 'g', member: 'm' }
 
@@ -128,7 +128,7 @@ const INVALID_OPERATIONS: readonly [what: string, message: object, answer: objec
 
 for (const [what, message, answer] of INVALID_OPERATIONS) {
   test(`the WebSocket server responds to ${what} with an error and keeps existing subscriptions running`, () => {
-    const rig = new PushRig()
+    const rig = new SubscriptionRig()
     rig.createTopic('t')
     const socket = rig.connect()
     socket.ask({ op: 'subscribe', id: 's', topics: ['t'] })
@@ -150,32 +150,32 @@ for (const frame of [
   '{"op":"produce","records":[}',
 ]) {
   test(`the WebSocket server closes the socket with code 4400 if a frame is not a JSON object: ${frame}`, () => {
-    const socket = new PushRig().connect()
+    const socket = new SubscriptionRig().connect()
     socket.say(frame)
     expect(socket.closed).toMatchObject({ code: 4400 })
   })
 }
 
 test('the WebSocket server closes the socket with code 4400 if it receives a binary frame', () => {
-  const socket = new PushRig().connect()
+  const socket = new SubscriptionRig().connect()
   socket.sayBinary()
   expect(socket.closed).toMatchObject({ code: 4400 })
 })
 
 test('the WebSocket server flushes pending responses before closing a socket', () => {
-  const socket = new PushRig().connect()
+  const socket = new SubscriptionRig().connect()
   socket.say({ op: 'ping', id: 'p' })
   socket.say('?')
   expect(socket.messages.at(-1)).toEqual({ op: 'pong', id: 'p' })
 })
 
 test('the WebSocket server responds to hello with a welcome message', () => {
-  const socket = new PushRig().connect()
+  const socket = new SubscriptionRig().connect()
   expect(socket.ask({ op: 'hello' })).toMatchObject([{ op: 'welcome', broker: 7 }])
 })
 
 test('the WebSocket server accepts 100 subscriptions per socket and rejects further ones with limit-reached', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = rig.connect()
   for (let i = 0; i < 1_000; i++) socket.say({ op: 'subscribe', id: `s${i}`, topics: ['t'] })
@@ -188,7 +188,7 @@ test('the WebSocket server accepts 100 subscriptions per socket and rejects furt
 })
 
 test('the WebSocket server executes operations in arrival order even if an earlier one has to wait', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   const socket = rig.connect()
   // The first produce creates the topic, which is asynchronous.
   for (let i = 0; i < 5; i++) socket.say({ op: 'produce', id: `p${i}`, topic: 'new', records: [{ value: i }] })
@@ -202,7 +202,7 @@ test('the WebSocket server executes operations in arrival order even if an earli
 })
 
 test('the WebSocket server preserves number precision and duplicate keys in produced JSON values', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = rig.connect()
   socket.ask(
@@ -214,7 +214,7 @@ test('the WebSocket server preserves number precision and duplicate keys in prod
 })
 
 test('the WebSocket server accepts produce fields in any order and with escaped names', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = rig.connect()
   const [produced] = socket.ask(
@@ -227,7 +227,7 @@ test('the WebSocket server accepts produce fields in any order and with escaped 
 })
 
 test('a produce with acks 0 returns only the topic and the record count', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const [produced] = rig
     .connect()
@@ -236,7 +236,7 @@ test('a produce with acks 0 returns only the topic and the record count', () => 
 })
 
 test('a produce retried with the same idempotency key returns the first result, and a different body is rejected', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = rig.connect()
   const op = { op: 'produce', id: 'p', topic: 't', idempotencyKey: 'k', records: [{ value: 1 }] }
@@ -248,7 +248,7 @@ test('a produce retried with the same idempotency key returns the first result, 
 })
 
 test('the WebSocket server pauses reading from a client that produces faster than the disk can write', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = rig.connect()
   const records = [{ value: 'x'.repeat(900_000) }]
@@ -263,16 +263,16 @@ test('the WebSocket server pauses reading from a client that produces faster tha
 })
 
 test('the WebSocket server rejects an upgrade with the error "busy" if the connection limit is reached', async () => {
-  const rig = new PushRig(1, 2)
+  const rig = new SubscriptionRig(1, 2)
   rig.connect()
   rig.connect()
   const server = { upgrade: () => true }
-  const refused = rig.push.upgrade(new Request('http://x/v1/ws'), ANONYMOUS_CALLER, undefined, server)
+  const refused = rig.subscriptions.upgrade(new Request('http://x/v1/ws'), ANONYMOUS_CALLER, undefined, server)
   expect(refused).toMatchObject({ code: 'busy', numbers: { connectionsMax: 2 } })
 })
 
 test('the WebSocket server accepts only the naru.v1.json subprotocol and rejects an upgrade that offers subprotocols but not this one', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   const ask = (offered: string | undefined): unknown => {
     let headers: unknown = 'no upgrade'
     const server = {
@@ -281,7 +281,7 @@ test('the WebSocket server accepts only the naru.v1.json subprotocol and rejects
         return true
       },
     }
-    return rig.push.upgrade(new Request('http://x/v1/ws'), ANONYMOUS_CALLER, offered, server)?.code ?? headers
+    return rig.subscriptions.upgrade(new Request('http://x/v1/ws'), ANONYMOUS_CALLER, offered, server)?.code ?? headers
   }
   expect(ask(undefined)).toBe(undefined)
   expect(ask('chat, naru.v1.json')).toEqual({ 'sec-websocket-protocol': 'naru.v1.json' })

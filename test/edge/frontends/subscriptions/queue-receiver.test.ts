@@ -3,7 +3,7 @@
 import { withLimits } from '../../../sim/small-limits.ts'
 import { expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../../src/core/foundation/base/index.ts'
-import { type FakeSocket, type ReceivedPushMessage, PushRig } from './subscription-rig.ts'
+import { type FakeSocket, type ReceivedSubscriptionMessage, SubscriptionRig } from './subscription-rig.ts'
 
 interface DeliveredRecord {
   readonly value: unknown
@@ -11,8 +11,8 @@ interface DeliveredRecord {
   readonly receipt: string
 }
 
-function createRigWithQueue(settings: object = { backoffMs: [0], attemptsMax: 0 }): PushRig {
-  const rig = new PushRig()
+function createRigWithQueue(settings: object = { backoffMs: [0], attemptsMax: 0 }): SubscriptionRig {
+  const rig = new SubscriptionRig()
   rig.createTopic('jobs')
   const put = { topic: 'jobs', queue: 'q', settings, deadLetterIfNew: null, from: { kind: 'earliest' } } as const
   const made = rig.clock.run(rig.broker.queues.put(put))
@@ -21,7 +21,7 @@ function createRigWithQueue(settings: object = { backoffMs: [0], attemptsMax: 0 
 }
 
 const deliveredTo = (socket: FakeSocket): DeliveredRecord[] =>
-  socket.of('delivery').flatMap((message: ReceivedPushMessage) => message['records'] as DeliveredRecord[])
+  socket.of('delivery').flatMap((message: ReceivedSubscriptionMessage) => message['records'] as DeliveredRecord[])
 const formatDeliveries = (socket: FakeSocket): string =>
   deliveredTo(socket)
     .map(({ value, attempt }) => `${String(value)}#${attempt}`)
@@ -141,7 +141,7 @@ function startOrderedJob(options: object = {}) {
 test('a stopping broker sends no more jobs, and sends drain once the running job is settled', () => {
   const { rig, socket, countJobs, receipts } = startOrderedJob()
   rig.broker.stopTakingWork()
-  const drained = rig.push.drain(10_000)
+  const drained = rig.subscriptions.drain(10_000)
   rig.pass(6_000)
   socket.ask({ op: 'extend', id: 'e', sub: 'r', receipts, leaseMs: 300_000 })
   socket.ask({ op: 'produce', id: 'result', topic: 'jobs', records: [{ key: 'other', value: 'c' }] })
@@ -154,14 +154,14 @@ test('a stopping broker sends no more jobs, and sends drain once the running job
 
 test('a stopping broker does not wait for a job whose lease has expired', () => {
   const { rig, socket } = startOrderedJob({ leaseMs: 1_000 })
-  void rig.push.drain(10_000)
+  void rig.subscriptions.drain(10_000)
   rig.pass(1_100)
   expect(socket.closed?.code).toBe(1012)
 })
 
 const SOCKET_ENDS = {
-  'a job outlasts the drain': (rig: PushRig) => rig.clock.run(rig.push.drain(1_000)),
-  'the connection is lost': (_: PushRig, socket: FakeSocket) => socket.hangUp(),
+  'a job outlasts the drain': (rig: SubscriptionRig) => rig.clock.run(rig.subscriptions.drain(1_000)),
+  'the connection is lost': (_: SubscriptionRig, socket: FakeSocket) => socket.hangUp(),
 }
 
 for (const [event, end] of Object.entries(SOCKET_ENDS)) {

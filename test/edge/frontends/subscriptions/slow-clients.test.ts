@@ -1,14 +1,14 @@
 // Tests how slow subscribers and workers share a small memory budget, in virtual time.
 
 import { expect, test } from 'bun:test'
-import { type FakeSocket, PushRig, SLOW_READER_TIMEOUT_MS } from './subscription-rig.ts'
+import { type FakeSocket, SubscriptionRig, SLOW_READER_TIMEOUT_MS } from './subscription-rig.ts'
 
 const BUDGET_BYTES = 2 << 20
 /** A record is too large for the spare share, and only a few fit in the budget. */
 const VALUE = 'x'.repeat(200_000)
 
 function createRig() {
-  const rig = new PushRig(1, 1_000, { pushBufferedBytesMax: BUDGET_BYTES })
+  const rig = new SubscriptionRig(1, 1_000, { pushBufferedBytesMax: BUDGET_BYTES })
   for (const topic of ['crowd', 'other']) rig.createTopic(topic)
   const open = (op: object, roomBytes = Infinity): FakeSocket => {
     const socket = rig.connect()

@@ -1,12 +1,12 @@
 // Tests WebSocket subscriptions: which records are delivered, in which order, and how cursors resume.
 
 import { expect, test } from 'bun:test'
-import { PushRig } from './subscription-rig.ts'
+import { SubscriptionRig } from './subscription-rig.ts'
 
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
 
 test('a subscription delivers existing records and then new ones without a gap', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1, 2])
   const socket = rig.connect()
@@ -21,7 +21,7 @@ test('a subscription delivers existing records and then new ones without a gap',
 })
 
 test('resuming from any returned cursor continues directly after the records that came with that cursor', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 3)
   for (let i = 0; i < 9; i++) rig.produce('t', [i], i % 3)
   const first = rig.connect()
@@ -40,7 +40,7 @@ test('resuming from any returned cursor continues directly after the records tha
 })
 
 test('a subscription can read a single partition from a given offset', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 3)
   for (let i = 0; i < 9; i++) rig.produce('t', [i], i % 3)
   const socket = rig.connect()
@@ -52,7 +52,7 @@ test('a subscription can read a single partition from a given offset', () => {
 })
 
 test('a subscription with from=latest receives only new records, and one with from=-2 also receives the last two', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   rig.produce('t', [0, 1, 2, 3])
   const socket = rig.connect()
@@ -64,7 +64,7 @@ test('a subscription with from=latest receives only new records, and one with fr
 })
 
 test('1,000 subscribers at the same position share one log read, and each receives the same frames in a single send call', () => {
-  const rig = new PushRig(1, 2_000)
+  const rig = new SubscriptionRig(1, 2_000)
   rig.createTopic('t')
   const sockets = Array.from({ length: 1_000 }, () => rig.connect())
   for (const socket of sockets) socket.say({ op: 'subscribe', id: 's', topics: ['t'], from: 'latest' })
@@ -77,7 +77,7 @@ test('1,000 subscribers at the same position share one log read, and each receiv
 })
 
 test('subscribers that resume from the same cursor share log reads and receive the correct caughtUp flag', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 2)
   for (let i = 0; i < 10; i++) rig.produce('t', [i], i % 2)
   const sockets = Array.from({ length: 50 }, () => rig.connect())
@@ -101,7 +101,7 @@ test('subscribers that resume from the same cursor share log reads and receive t
 })
 
 test('all messages for one socket in one event-loop tick are written in order with a single system call', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   const socket = rig.connect()
   socket.sends = 0
   for (const id of ['1', '2', '3']) socket.say({ op: 'ping', id })
@@ -111,7 +111,7 @@ test('all messages for one socket in one event-loop tick are written in order wi
 })
 
 test('one subscription delivers several topics and resumes them with a single cursor', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('a', 2)
   rig.createTopic('b')
   const socket = rig.connect()
@@ -127,7 +127,7 @@ test('one subscription delivers several topics and resumes them with a single cu
 })
 
 test('combines small batches from many partitions into one frame', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 8)
   const producer = rig.connect()
   for (let i = 0; i < 80; i++) {
@@ -141,7 +141,7 @@ test('combines small batches from many partitions into one frame', () => {
 })
 
 test('splits a long backlog into a few frames that stay within the frame limit', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   for (let i = 0; i < 40; i++)
     rig.produce(
@@ -162,7 +162,7 @@ test('splits a long backlog into a few frames that stay within the frame limit',
 })
 
 test('splits a batch whose JSON exceeds the frame limit across frames without duplicating records', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   // Each control character takes six bytes in JSON.
   const producer = rig.connect()
@@ -176,7 +176,7 @@ test('splits a batch whose JSON exceeds the frame limit across frames without du
 })
 
 test('a tag filter delivers only matching records and advances the cursor past non-matching records', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const producer = rig.connect()
   const socket = rig.connect()
@@ -194,7 +194,7 @@ test('a tag filter delivers only matching records and advances the cursor past n
 })
 
 test('sends a position message for every subscription at each heartbeat', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = rig.connect()
   for (const id of ['a', 'b', 'c']) socket.ask({ op: 'subscribe', id, topics: ['t'] })
@@ -210,7 +210,7 @@ test('sends a position message for every subscription at each heartbeat', () => 
 })
 
 test('subscriptions read added partitions from their first record', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   rig.produce('t', ['old'])
   const early = rig.connect()
@@ -230,7 +230,7 @@ test('subscriptions read added partitions from their first record', () => {
 })
 
 test('a subscription reports a reset and moves to a valid offset if its cursor is out of range or belongs to another topic', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   rig.createTopic('other')
   rig.produce('t', range(0, 10))
@@ -250,7 +250,7 @@ test('a subscription reports a reset and moves to a valid offset if its cursor i
 })
 
 test('sends a reset if the log is trimmed past the position of an open subscription', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = rig.connect()
   socket.ask({ op: 'subscribe', id: 's', topics: ['t'], credit: { records: 1, bytes: 1_000 } })
@@ -263,7 +263,7 @@ test('sends a reset if the log is trimmed past the position of an open subscript
 })
 
 test('deleting a topic ends only the subscriptions to that topic', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   rig.createTopic('u')
   const socket = rig.connect()
@@ -278,7 +278,7 @@ test('deleting a topic ends only the subscriptions to that topic', () => {
 })
 
 test('unsubscribe stops delivery and frees the subscription id for reuse', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const socket = rig.connect()
   socket.ask({ op: 'subscribe', id: 's', topics: ['t'] })
@@ -291,7 +291,7 @@ test('unsubscribe stops delivery and frees the subscription id for reuse', () =>
 })
 
 test('when the last subscriber disconnects, the broker removes the waiter that the subscribers shared', () => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t')
   const sockets = [rig.connect(), rig.connect()]
   for (const socket of sockets) socket.ask({ op: 'subscribe', id: 's', topics: ['t'] })

@@ -4,7 +4,7 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
 import { repetitionCount } from '../../../support/repetitions.ts'
-import { type FakeSocket, type PushedRecord, PushRig } from './subscription-rig.ts'
+import { type FakeSocket, type DeliveredRecord, SubscriptionRig } from './subscription-rig.ts'
 
 type Step =
   | { kind: 'produce'; partition: number; count: number; bytes: number }
@@ -52,13 +52,13 @@ const stepArbitrary: fc.Arbitrary<Step> = fc.oneof(
 
 /** A simulated client that stores its received records and its latest cursor. */
 class SimulatedSubscriber {
-  readonly records: PushedRecord[] = []
+  readonly records: DeliveredRecord[] = []
   socket!: FakeSocket
   #cursor: string | null = null
   #seen = 0
 
   constructor(
-    readonly rig: PushRig,
+    readonly rig: SubscriptionRig,
     readonly hasCredit: boolean,
     readonly filter: { tags: string[] } | { keys: string[] } | null,
   ) {
@@ -90,7 +90,7 @@ class SimulatedSubscriber {
     for (; this.#seen < this.socket.messages.length; this.#seen++) {
       const message = this.socket.messages[this.#seen]
       if (typeof message['cursor'] === 'string') this.#cursor = message['cursor']
-      if (message.op === 'records') this.records.push(...(message['records'] as PushedRecord[]))
+      if (message.op === 'records') this.records.push(...(message['records'] as DeliveredRecord[]))
       expect(message.op).not.toBe('reset')
       expect(message.op).not.toBe('error')
     }
@@ -98,7 +98,7 @@ class SimulatedSubscriber {
 }
 
 function runScenario(steps: readonly Step[], seed: number): void {
-  const rig = new PushRig(seed)
+  const rig = new SubscriptionRig(seed)
   rig.createTopic('t')
   let partitions = 1
   let produced = 0

@@ -1,4 +1,4 @@
-// Test rig that runs a broker and its push layer in virtual time. Its sockets are in-memory fakes whose send capacity
+// Test rig that runs a broker and its subscription server in virtual time. Its sockets are in-memory fakes whose send capacity
 // the test controls.
 
 import { spyOn } from 'bun:test'
@@ -9,7 +9,7 @@ import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { AuthenticatedCaller, RequestAuthenticator } from '../../../../src/edge/auth/index.ts'
 import { NO_PEER_NETWORK } from '../../../../src/core/foundation/ports/index.ts'
 import { createCoordinatorClients } from '../../../../src/edge/operations/index.ts'
-import { PushServer, reportPushFailure } from '../../../../src/edge/frontends/subscriptions/index.ts'
+import { SubscriptionServer, reportSubscriptionFailure } from '../../../../src/edge/frontends/subscriptions/index.ts'
 import { ServerMessageSchema } from '../../../../src/edge/frontends/subscriptions/schemas/server-messages.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { SimDisk } from '../../../sim/disk.ts'
@@ -18,12 +18,12 @@ import { SimRandom } from '../../../sim/random.ts'
 const HEARTBEAT_MS = 15_000
 export const SLOW_READER_TIMEOUT_MS = 30_000
 
-export interface ReceivedPushMessage {
+export interface ReceivedSubscriptionMessage {
   readonly op: string
   readonly [member: string]: unknown
 }
 
-export interface PushedRecord {
+export interface DeliveredRecord {
   readonly partition: number
   readonly offset: number
   readonly value: unknown
@@ -35,12 +35,12 @@ const noopMeter = {
   histogram: () => ({ observe: () => {} }),
 }
 
-export class PushRig {
+export class SubscriptionRig {
   readonly clock = new SimClock()
   readonly disk = new SimDisk(this.clock)
   readonly broker: Broker
   readonly gate: RequestAuthenticator
-  readonly push: PushServer
+  readonly subscriptions: SubscriptionServer
   readonly gauges = new Map<string, () => number>()
 
   constructor(seed = 1, connectionsMax = 1_000, budgets = {}) {
@@ -67,11 +67,11 @@ export class PushRig {
     })
     this.broker = this.clock.run(starting)
     this.gate = new RequestAuthenticator(this.broker, this.clock, null)
-    this.push = new PushServer({
+    this.subscriptions = new SubscriptionServer({
       broker: this.broker,
       gate: this.gate,
       coordinators: createCoordinatorClients(this.broker, NO_PEER_NETWORK, this.clock, (error) =>
-        reportPushFailure(events, error),
+        reportSubscriptionFailure(events, error),
       ),
       clock: this.clock,
       meter: { ...noopMeter, gauge: (name, read) => void this.gauges.set(name, read) },
@@ -92,7 +92,7 @@ export class PushRig {
   /** Opens a fake socket. Its send capacity is unlimited until the test sets `roomBytes`. */
   connect(caller = ANONYMOUS_CALLER): FakeSocket {
     const socket = new FakeSocket(this, caller)
-    void this.push.websocket.open!(socket.raw)
+    void this.subscriptions.websocket.open!(socket.raw)
     this.settle()
     return socket
   }
@@ -134,7 +134,7 @@ type RawServerSocket = ServerWebSocket<{ caller: AuthenticatedCaller; socket: ne
 export const ANONYMOUS_CALLER = AuthenticatedCaller.fixed('anonymous', [], true)
 
 export class FakeSocket {
-  readonly messages: ReceivedPushMessage[] = []
+  readonly messages: ReceivedSubscriptionMessage[] = []
   readonly texts: string[] = []
   closed: { code: number; reason: string } | null = null
   isPaused = false
@@ -148,10 +148,10 @@ export class FakeSocket {
   /** The number of simulated system calls. Each cork counts as one, as does each send outside a cork. */
   sends = 0
   readonly raw: RawServerSocket
-  readonly #rig: PushRig
+  readonly #rig: SubscriptionRig
   #isCorked = false
 
-  constructor(rig: PushRig, caller: AuthenticatedCaller) {
+  constructor(rig: SubscriptionRig, caller: AuthenticatedCaller) {
     this.#rig = rig
     const raw = {
       data: { caller, socket: null },
@@ -176,11 +176,14 @@ export class FakeSocket {
   }
 
   say(message: object | string): void {
-    void this.#rig.push.websocket.message!(this.raw, typeof message === 'string' ? message : JSON.stringify(message))
+    void this.#rig.subscriptions.websocket.message!(
+      this.raw,
+      typeof message === 'string' ? message : JSON.stringify(message),
+    )
   }
 
   /** Sends a message, runs the pending work and returns the messages received as a result. */
-  ask(message: object | string): ReceivedPushMessage[] {
+  ask(message: object | string): ReceivedSubscriptionMessage[] {
     const from = this.messages.length
     this.say(message)
     this.#rig.settle()
@@ -188,7 +191,7 @@ export class FakeSocket {
   }
 
   sayBinary(): void {
-    void this.#rig.push.websocket.message!(this.raw, Buffer.from('{}'))
+    void this.#rig.subscriptions.websocket.message!(this.raw, Buffer.from('{}'))
   }
 
   /**
@@ -197,26 +200,26 @@ export class FakeSocket {
   read(bytes: number): void {
     this.roomBytes += Math.max(0, bytes - this.bufferedBytes)
     this.bufferedBytes = Math.max(0, this.bufferedBytes - bytes)
-    if (this.closed === null) void this.#rig.push.websocket.drain!(this.raw)
+    if (this.closed === null) void this.#rig.subscriptions.websocket.drain!(this.raw)
   }
 
   hangUp(): void {
     if (this.closed === null) this.#end(1006, '')
   }
 
-  of(op: string): ReceivedPushMessage[] {
+  of(op: string): ReceivedSubscriptionMessage[] {
     return this.messages.filter((message) => message.op === op)
   }
 
-  last(op: string): ReceivedPushMessage | undefined {
+  last(op: string): ReceivedSubscriptionMessage | undefined {
     return this.of(op).at(-1)
   }
 
   /** Returns all records received for a subscription. */
-  records(sub: string): PushedRecord[] {
+  records(sub: string): DeliveredRecord[] {
     return this.of('records')
       .filter((message) => message['sub'] === sub)
-      .flatMap((message) => message['records'] as PushedRecord[])
+      .flatMap((message) => message['records'] as DeliveredRecord[])
   }
 
   values(sub: string): unknown[] {
@@ -229,7 +232,7 @@ export class FakeSocket {
     if (this.bufferedBytes > this.bufferBytesMax) return 0
     if (!this.#isCorked) this.sends++
     this.texts.push(text)
-    this.messages.push(ServerMessageSchema.parse(JSON.parse(text)) as ReceivedPushMessage)
+    this.messages.push(ServerMessageSchema.parse(JSON.parse(text)) as ReceivedSubscriptionMessage)
     const taken = Math.min(bytes, this.roomBytes)
     this.roomBytes -= taken
     this.bufferedBytes += bytes - taken
@@ -238,6 +241,6 @@ export class FakeSocket {
 
   #end(code: number, reason: string): void {
     this.closed = { code, reason }
-    void this.#rig.push.websocket.close!(this.raw, code, reason)
+    void this.#rig.subscriptions.websocket.close!(this.raw, code, reason)
   }
 }

@@ -2,14 +2,14 @@
 
 import { expect, test } from 'bun:test'
 import { AuthenticatedCaller } from '../../../../src/edge/auth/index.ts'
-import { PushRig } from './subscription-rig.ts'
+import { SubscriptionRig } from './subscription-rig.ts'
 
 test.each([
   [{}, { op: 'produced' }],
   [{ keyIndex: 'on' }, { problem: { code: 'not-allowed' } }],
   [{ cleanup: 'compact' }, { problem: { code: 'not-allowed' } }],
 ])('a keyed record from a ticket that is limited to tags, on a topic with %j, gets %j', (config, response) => {
-  const rig = new PushRig()
+  const rig = new SubscriptionRig()
   rig.createTopic('t', 1, config)
   const { principal, identity, permissions } = AuthenticatedCaller.fixed(
     'key:a',

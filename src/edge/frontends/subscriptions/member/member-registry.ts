@@ -10,7 +10,7 @@ export interface RegisteredMember {
   replaced(): void
 }
 
-export class PushMemberRegistry {
+export class SocketMemberRegistry {
   readonly #byName = new Map<string, RegisteredMember>()
 
   /** Number of sockets that are group members or are joining. */

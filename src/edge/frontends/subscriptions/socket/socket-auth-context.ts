@@ -7,25 +7,25 @@ import type { JoinCommand } from '../../../../core/services/groups/index.ts'
 import { Problem } from '../../../wire/index.ts'
 import { isDenial } from '../../../operations/index.ts'
 import type { SubscribeOp, ClientOp, InvalidClientOp } from '../schemas/client-ops.ts'
-import type { PushContext } from '../context.ts'
+import type { SubscriptionContext } from '../context.ts'
 import { encodeWelcomeMessage } from '../messages.ts'
 import { buildJoinCommand } from '../member/member-join.ts'
-import { PushQuotaThrottle } from '../quota-throttle.ts'
+import { SubscriptionQuotaThrottle } from '../quota-throttle.ts'
 import { ruleOf } from './op-authorization.ts'
 
 export class SocketAuthContext {
-  readonly #context: PushContext
+  readonly #context: SubscriptionContext
   /** Called when the caller's permissions may have changed, or when quota throttling ends. */
   readonly #onAccessChanged: () => void
   readonly #address: string
   #current: AuthenticatedCaller
   #unwatch: () => void
   #isEnded = false
-  readonly #throttle: PushQuotaThrottle
+  readonly #throttle: SubscriptionQuotaThrottle
 
-  constructor(context: PushContext, caller: AuthenticatedCaller, address: string, onAccessChanged: () => void) {
+  constructor(context: SubscriptionContext, caller: AuthenticatedCaller, address: string, onAccessChanged: () => void) {
     this.#address = address
-    this.#throttle = new PushQuotaThrottle(caller.allowance, context, onAccessChanged)
+    this.#throttle = new SubscriptionQuotaThrottle(caller.allowance, context, onAccessChanged)
     this.#context = context
     this.#onAccessChanged = onAccessChanged
     this.#current = this.#audited(caller)

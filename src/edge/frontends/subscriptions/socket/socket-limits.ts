@@ -1,6 +1,6 @@
 // The buffer limits and close codes of client WebSockets.
 
-export const PushCloseCode = { badFrame: 4400, credential: 4401, fenced: 4409, restart: 1012, slow: 1013 } as const
+export const SocketCloseCode = { badFrame: 4400, credential: 4401, fenced: 4409, restart: 1012, slow: 1013 } as const
 
 /** A socket counts as drained if it buffers at most this many bytes. */
 export const SOCKET_DRAINED_BYTES_MAX = 64 * 1024

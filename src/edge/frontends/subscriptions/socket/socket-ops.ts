@@ -6,7 +6,7 @@ import type { AuthenticatedCaller, RecordFilter } from '../../../auth/index.ts'
 import { Problem, readStartCursor, parseFromOrState } from '../../../wire/index.ts'
 import type { ReceiveOp, SubscribeOp } from '../schemas/client-ops.ts'
 import { SubscriptionCredit } from '../feed/credit.ts'
-import type { PushSubscriptionRequest } from '../open-subscription.ts'
+import type { SubscriptionRequest } from '../open-subscription.ts'
 import type { RecordChunk } from '../feed/chunk.ts'
 
 const EARLIEST: FetchStart = { kind: 'earliest' }
@@ -54,11 +54,11 @@ export function resolveSubscriptionFilter(
 }
 
 /** Converts a `subscribe` operation without a group to a read request. Returns an error if its fields conflict. */
-export function toPushSubscriptionRequest(
+export function toSubscriptionRequest(
   op: SubscribeOp,
   caller: AuthenticatedCaller,
   nowMs: number,
-): PushSubscriptionRequest | Problem {
+): SubscriptionRequest | Problem {
   const { topics, partition = null } = op
   if (partition !== null && topics.length > 1) return Problem.at('/partition', 'can only be used with a single topic')
   const start = parseStartPosition(op, nowMs)

@@ -24,7 +24,7 @@ import {
   isTopicError,
   type Broker,
 } from '../../../operations/index.ts'
-import type { PushContext } from '../context.ts'
+import type { SubscriptionContext } from '../context.ts'
 import type { ProduceOp } from '../schemas/client-ops.ts'
 
 /**
@@ -44,7 +44,7 @@ export interface ProduceResponder {
  * the next operation can append after them. Responds when the outcome is known.
  */
 export function handleSocketProduce(
-  context: PushContext,
+  context: SubscriptionContext,
   caller: AuthenticatedCaller,
   op: ProduceOp,
   frameBytes: number,
@@ -58,7 +58,7 @@ export function handleSocketProduce(
 
 /** One `produce` operation in progress. It is a class because a closure for each step would allocate much more. */
 class SocketProduce {
-  readonly #context: PushContext
+  readonly #context: SubscriptionContext
   readonly #op: ProduceOp
   readonly #request: ProduceRequest
   readonly #intake: Intake
@@ -69,7 +69,7 @@ class SocketProduce {
   readonly #startedMs: number
 
   constructor(
-    context: PushContext,
+    context: SubscriptionContext,
     op: ProduceOp,
     request: ProduceRequest,
     intake: Intake,

@@ -6,7 +6,7 @@ import { assert } from '../../../../core/foundation/base/index.ts'
 import { FREED_FRAME_BYTES_MIN } from '../feed/chunk.ts'
 import type { Flushable, SocketFlushScheduler } from '../flush-scheduler.ts'
 
-/** The subset of Bun's server WebSocket that push connections use. */
+/** The subset of Bun's server WebSocket that subscription connections use. */
 export interface RawClientSocket {
   /** IP address of the client, or of its proxy. */
   readonly remoteAddress: string

@@ -1,5 +1,5 @@
 // One client WebSocket, which carries subscriptions and produce operations. Operations run in the order received. Each
-// response carries the `id` of its operation, and each pushed message carries the `sub` of its subscription. A rejected
+// response carries the `id` of its operation, and each other message carries the `sub` of its subscription. A rejected
 // operation does not affect the others.
 //
 // Memory is bounded in both directions. No chunk is sent while the socket is buffering, and a client that reads nothing
@@ -19,12 +19,12 @@ import {
   type ProduceOp,
 } from '../schemas/client-ops.ts'
 import { fetchSessionCursor, Problem, refusalToProblem, servingBrokerIds } from '../../../wire/index.ts'
-import { openPushSession, type PushSubscriptionRequest, createSubscription } from '../open-subscription.ts'
+import { openSubscriptionSession, type SubscriptionRequest, createSubscription } from '../open-subscription.ts'
 import type { ActiveSubscription } from '../subscription.ts'
 import type { SubscriptionOffsetReset } from '../feed/chunk-reader.ts'
 import type { RecordChunk } from '../feed/chunk.ts'
 import type { AssignedPartitionOffset, MemberPartition } from '../member/assigned-partitions.ts'
-import { PushGroupMember, type GroupMemberMessageSink } from '../group-member.ts'
+import { SocketGroupMember, type GroupMemberMessageSink } from '../group-member.ts'
 import {
   encodeReplyMessage,
   encodeAssignedMessage,
@@ -38,18 +38,18 @@ import {
   encodeRevokedMessage,
   encodeSubscribedMessage,
 } from '../messages.ts'
-import type { PushContext } from '../context.ts'
-import { type QueueDeliverySink, PushQueueReceiver } from '../queue/queue-receiver.ts'
+import type { SubscriptionContext } from '../context.ts'
+import { type QueueDeliverySink, SocketQueueReceiver } from '../queue/queue-receiver.ts'
 import { SocketSendQueue, type RawClientSocket } from './socket-send-queue.ts'
 import type { SlowConsumerConnection } from '../slow-consumer-tracker.ts'
 import { SocketAuthContext } from './socket-auth-context.ts'
 import { admitClientOp, chargeClientOp } from './op-authorization.ts'
-import { PushCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-limits.ts'
+import { SocketCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-limits.ts'
 import {
   createInitialCredit,
   unknownMemberSubscriptionError,
   unknownSubscriptionError,
-  toPushSubscriptionRequest,
+  toSubscriptionRequest,
   validateNewSubscription,
   recordTooLargeForFrameError,
 } from './socket-ops.ts'
@@ -57,10 +57,12 @@ import { ProduceOrder } from './produce-order.ts'
 import { handleSocketProduce, type ProduceResponder } from './socket-produce.ts'
 import { Permit } from '../../../operations/index.ts'
 
-export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, SlowConsumerConnection, ProduceResponder {
+export class SubscriptionSocket
+  implements GroupMemberMessageSink, QueueDeliverySink, SlowConsumerConnection, ProduceResponder
+{
   readonly transport = 'ws'
   readonly acceptsBatches: boolean
-  readonly #context: PushContext
+  readonly #context: SubscriptionContext
   readonly #auth: SocketAuthContext
   readonly #raw: RawClientSocket
   readonly #sendQueue: SocketSendQueue
@@ -89,7 +91,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   #buffered: MemoryReader[] | null = null
 
   constructor(
-    context: PushContext,
+    context: SubscriptionContext,
     caller: AuthenticatedCaller,
     raw: RawClientSocket,
     address = raw.remoteAddress,
@@ -117,7 +119,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     if (this.#isClosed) return
     const op = text === null ? null : parseClientOp(text)
     if (op === null || text === null)
-      return this.#close(PushCloseCode.badFrame, 'each frame must be a text frame with one JSON object')
+      return this.#close(SocketCloseCode.badFrame, 'each frame must be a text frame with one JSON object')
     if (this.#isDraining) return this.#refuse(op, refusalToProblem({ kind: 'closing' }))
     if (this.#pendingOperation === null) {
       const done = this.#perform(op, text.length)
@@ -144,7 +146,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     // A broker that is cut off from its cluster cannot verify keys, so it uses a close code that makes the client
     // retry.
     if (ended !== null)
-      return this.#close(ended.body().retryable ? PushCloseCode.slow : PushCloseCode.credential, ended.code)
+      return this.#close(ended.body().retryable ? SocketCloseCode.slow : SocketCloseCode.credential, ended.code)
     for (const subscription of [...this.#subscriptions.values()]) {
       if (!this.#endIfDenied(subscription)) subscription.resume()
     }
@@ -216,18 +218,18 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
       .values()
       .some(
         (one) =>
-          (one instanceof PushQueueReceiver && one.hasJobs) || (one instanceof PushGroupMember && one.isClaiming),
+          (one instanceof SocketQueueReceiver && one.hasJobs) || (one instanceof SocketGroupMember && one.isClaiming),
       )
   }
 
-  get #receivers(): PushQueueReceiver[] {
-    return [...this.#subscriptions.values()].filter((subscription) => subscription instanceof PushQueueReceiver)
+  get #receivers(): SocketQueueReceiver[] {
+    return [...this.#subscriptions.values()].filter((subscription) => subscription instanceof SocketQueueReceiver)
   }
 
   /** Closes the socket with code 1012, which makes clients reconnect immediately. */
   closeForRestart(): void {
     if (this.#isStopping) this.#announceDrain(0)
-    this.#close(PushCloseCode.restart, 'the broker is restarting')
+    this.#close(SocketCloseCode.restart, 'the broker is restarting')
   }
 
   /** Closes the socket if the client has read none of the buffered data for `slowMs`. */
@@ -245,7 +247,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   disconnect(): void {
     // A closing handshake would keep the buffered frames, whose memory others are waiting for.
     if (this.#buffered !== null && this.#context.drafts.pool.hasWaiters) return this.#raw.terminate()
-    this.#close(PushCloseCode.slow, 'client too slow: reconnect and resume from the last cursor')
+    this.#close(SocketCloseCode.slow, 'client too slow: reconnect and resume from the last cursor')
   }
 
   // --- Subscription output ---
@@ -309,10 +311,10 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    * Closes the socket because the group has removed the member. An error message is not enough, because a client could
    * ignore it and keep processing records.
    */
-  fenced(member: PushGroupMember, problem: Problem): void {
+  fenced(member: SocketGroupMember, problem: Problem): void {
     this.#context.members.delete(member)
     this.#sendError(member, problem)
-    this.#close(PushCloseCode.fenced, 'no longer a member of the group')
+    this.#close(SocketCloseCode.fenced, 'no longer a member of the group')
   }
 
   failed(subscription: ActiveSubscription, error: unknown): void {
@@ -392,8 +394,8 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
       return this.#join(op, permit, this.#auth.buildJoin(op, group, member))
     const request =
       validateNewSubscription(op, this.#subscriptions) ??
-      toPushSubscriptionRequest(op, this.#auth.caller, this.#context.broker.nowMs())
-    const opened = request instanceof Problem ? request : await openPushSession(this.#context.broker, request)
+      toSubscriptionRequest(op, this.#auth.caller, this.#context.broker.nowMs())
+    const opened = request instanceof Problem ? request : await openSubscriptionSession(this.#context.broker, request)
     if (opened instanceof Problem) return this.#respond(op, opened)
     if (this.#isClosed) return opened.session.close()
     const credit = createInitialCredit(op)
@@ -401,7 +403,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
       this.#context,
       this,
       { name: id, credit },
-      request as PushSubscriptionRequest,
+      request as SubscriptionRequest,
       opened,
     )
     this.#add(subscription, op, permit)
@@ -427,7 +429,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     const error = validateNewSubscription(op, this.#subscriptions)
     if (error !== null) return this.#respond(op, error)
     const { members } = this.#context
-    const member = new PushGroupMember(
+    const member = new SocketGroupMember(
       op.id,
       join,
       { credit: createInitialCredit(op), isUncommitted: op.isolation === 'uncommitted' },
@@ -448,7 +450,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
   }
 
   #receive(op: ReceiveOp, permit: Permit): void {
-    const receiving = new PushQueueReceiver(op, this.#context, this, this.#auth.caller)
+    const receiving = new SocketQueueReceiver(op, this.#context, this, this.#auth.caller)
     const error = validateNewSubscription(op, this.#subscriptions) ?? receiving.remoteCoordinatorError
     if (error !== null) return this.#respond(op, error)
     this.#add(receiving, op, permit)
@@ -477,7 +479,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
 
   #settle(op: QueueSettleOp, bytes: number): void {
     const receiving = this.#subscriptions.get(op.sub)
-    if (!(receiving instanceof PushQueueReceiver)) return this.#respond(op, unknownSubscriptionError(op.sub))
+    if (!(receiving instanceof SocketQueueReceiver)) return this.#respond(op, unknownSubscriptionError(op.sub))
     const hasValues = 'valueTexts' in op
     const refusal = hasValues ? this.#auth.caller.chargeWrite(bytes) : null
     if (refusal !== null) return this.#respond(op, refusal)
@@ -486,7 +488,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
 
   #commit(op: Extract<ClientOp, { op: 'commit' }>): void {
     const member = this.#subscriptions.get(op.sub)
-    if (!(member instanceof PushGroupMember)) return this.#respond(op, unknownMemberSubscriptionError(op.sub))
+    if (!(member instanceof SocketGroupMember)) return this.#respond(op, unknownMemberSubscriptionError(op.sub))
     this.#respondWhenDone(op, member.commit(op, this.#auth.caller))
   }
 
@@ -517,7 +519,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
    */
   async #release(op: Extract<ClientOp, { op: 'release' }>): Promise<void> {
     const member = this.#subscriptions.get(op.sub)
-    if (!(member instanceof PushGroupMember)) return this.#respond(op, unknownMemberSubscriptionError(op.sub))
+    if (!(member instanceof SocketGroupMember)) return this.#respond(op, unknownMemberSubscriptionError(op.sub))
     await member.release()
     this.#respond(op, encodeReplyMessage('ok', op.id))
   }
@@ -526,7 +528,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     const subscription = this.#subscriptions.get(op.sub)
     if (subscription === undefined) return this.#respond(op, unknownSubscriptionError(op.sub))
     this.#subscriptions.delete(op.sub)
-    if (subscription instanceof PushQueueReceiver) subscription.releaseJobs()
+    if (subscription instanceof SocketQueueReceiver) subscription.releaseJobs()
     await this.#closeSubscription(subscription)
     this.#respond(op, encodeReplyMessage('ok', op.id))
   }
@@ -536,7 +538,7 @@ export class PushSocket implements GroupMemberMessageSink, QueueDeliverySink, Sl
     this.#context.pulse.delete(subscription)
     subscription.close(isLost)
     // During a broker shutdown, members keep their partitions so that their clients can resume after the restart.
-    if (!(subscription instanceof PushGroupMember) || !this.#context.members.delete(subscription) || this.#isStopping)
+    if (!(subscription instanceof SocketGroupMember) || !this.#context.members.delete(subscription) || this.#isStopping)
       return
     await subscription.leave().catch((error: unknown) => this.#context.onFailure(error))
   }
