@@ -12,7 +12,10 @@ const BODY_BUDGET_PER_REQUEST = 8 / 7
 interface MemoryBudgetRow {
   /** The limit that states the size on a broker with enough memory. */
   readonly limit: keyof typeof limits
-  /** The largest share of the unreserved memory. A budget without one is small, and is part of the reserved memory. */
+  /**
+   * The largest share of the unreserved memory. A budget without one does not shrink. That is for small budgets, and for
+   * those that reject a request at once: the budgets of the brokers that send the requests bound their use.
+   */
   readonly share: number | null
   readonly holds: string
   readonly whenFull: string
@@ -76,13 +79,13 @@ export const MEMORY_BUDGETS = {
   },
   placeServedBytesMax: {
     limit: 'PLACE_SERVED_BYTES_MAX',
-    share: 1 / 32,
+    share: null,
     holds: 'Writes that other brokers have forwarded',
     whenFull: '503 `busy`',
   },
   placeKeyBytesMax: {
     limit: 'PLACE_KEY_BYTES_MAX',
-    share: 1 / 32,
+    share: null,
     holds: 'Key requests that other brokers have forwarded',
     whenFull: '503 `busy`',
   },

@@ -158,6 +158,13 @@ test('any transfers stay within the limit, all get their turn, and return all me
   )
 })
 
+test('a budget that rejects requests without a wait does not shrink on a small broker', () => {
+  const small = memoryBudgetsFor(256 * MIB)
+  const names = Object.keys(MEMORY_BUDGETS).filter((name) => MEMORY_BUDGETS[name].whenFull.includes('503'))
+  expect(names).not.toBeEmpty()
+  for (const name of names) expect(small[name], name).toBe(memoryBudgetsFor(Infinity)[name])
+})
+
 test('the budgets leave room for garbage, keep their limits on a large host, and fit the largest request', () => {
   const rows = Object.values(MEMORY_BUDGETS)
   expect(rows.reduce((sum, { share }) => sum + (share ?? 0), 0)).toBeLessThanOrEqual(0.75)
