@@ -31,6 +31,7 @@ test('sends a batch that is committed just before the remote fetch starts waitin
     visibleEnd: 0,
     endOffset: 0,
     epochAt: () => 1,
+    bytesBetween: () => 100,
     readableEnd: () => replica.highWatermark,
     removal() {
       // The first call resolves the start position and the second checks for batches. Commit a batch right after the
