@@ -50,6 +50,10 @@ const SEND_RETRY_INTERVAL_MS = 5
 /** Maximum time that a non-urgent item waits to share a message with other items. */
 const LOW_PRIORITY_DELAY_MS = 50
 
+/** A message of this size shows that a connection has a backlog, which is then assumed to last for this long. */
+const BACKLOG_MESSAGE_BYTES = 64 * 1024
+const BACKLOG_MS = 2_000
+
 const NO_BYTES = new Uint8Array(0)
 
 /** Receives the responses to one request. */
@@ -91,6 +95,8 @@ class Outbox {
   isTimed = false
   /** True if a batch was queued in the current tick. */
   hasNewBatch = false
+  /** The time until which the connection counts as having a backlog, in either direction. */
+  backloggedUntilMs = -Infinity
 
   constructor(to: number, clock: Clock) {
     this.to = to
@@ -132,9 +138,10 @@ export class PeerDataTransport implements PeerListener {
     return this.#outboxes.has(nodeId)
   }
 
-  /** See `PeerNetwork.isCongested`. */
-  isCongested(nodeId: number): boolean {
-    return this.#context.peers.isCongested(nodeId)
+  /** Whether many records are moving to or from a broker, so that a late request or response is probably behind them. */
+  isBacklogged(nodeId: number): boolean {
+    const untilMs = this.#outboxes.get(nodeId)?.backloggedUntilMs ?? -Infinity
+    return this.#context.timers.nowMs() < untilMs || this.#context.peers.isCongested(nodeId)
   }
 
   /** The most memory that the reads through any one broker have reserved. */
@@ -230,7 +237,13 @@ export class PeerDataTransport implements PeerListener {
   onMessage({ nodeId }: Peer, bytes: Uint8Array): void {
     const decoded = peerDataCodec.decode(bytes, this.#replies)
     if (decoded.kind === 'malformed') throw new InvalidPeerMessageError(decoded.why)
+    this.#noteMessage(nodeId, bytes.length)
     for (const { item, bytes: payload } of decoded.items) this.#deliver(nodeId, item, payload)
+  }
+
+  #noteMessage(nodeId: number, bytes: number): void {
+    const outbox = bytes < BACKLOG_MESSAGE_BYTES ? undefined : this.#outboxes.get(nodeId)
+    if (outbox !== undefined) outbox.backloggedUntilMs = this.#context.timers.nowMs() + BACKLOG_MS
   }
 
   #deliver(from: number, item: PeerDataItem, bytes: Uint8Array): void {
@@ -285,6 +298,7 @@ export class PeerDataTransport implements PeerListener {
         timers.at(timers.nowMs() + SEND_RETRY_INTERVAL_MS, { expire: () => this.#flush(outbox) })
         return
       }
+      this.#noteMessage(to, payloadBytes)
       for (let left = items.length; left > 0; left--) queue.shift()!.memory?.release()
     }
   }

@@ -1,6 +1,6 @@
 // Creates the streaming fetches that read from other brokers. They share one budget for their unread batches.
 
-import { GROWING_TIMEOUTS, GrowingTimeout, type MemoryBudgets } from '../../foundation/base/index.ts'
+import { GROWING_TIMEOUTS, GrowingTimeout, isTimerLate, type MemoryBudgets } from '../../foundation/base/index.ts'
 import type { TopicImage } from '../../cluster/metadata/index.ts'
 import type { ReadMode, FetchRefusal } from '../contracts/index.ts'
 import { LargeBatchLoader } from './large-batch-loader.ts'
@@ -47,7 +47,7 @@ export class RemoteFetchManager {
 
   /**
    * Opens a fetch and waits a limited time for the leader. If the leader is unavailable, the result is `not-leader`,
-   * but the fetch stays open and keeps retrying for long-lived sessions.
+   * and if it has a backlog, `busy`. The fetch then stays open and keeps retrying for long-lived sessions.
    */
   async open(
     topic: TopicImage,
@@ -57,11 +57,14 @@ export class RemoteFetchManager {
     const read = new RemoteFetch(this.#context, topic, partition, options)
     const { timers } = this.#context
     let waitedMs = 0
+    let dueAtMs = timers.nowMs() + OPEN_TIMEOUT_MS
     const expire = (): void => {
       const leader = read.awaitedLeader
+      const isDelayed = read.isDelayed || isTimerLate(dueAtMs, timers.nowMs())
       waitedMs += OPEN_TIMEOUT_MS
-      if (leader !== null && waitedMs < (read.isDelayed ? GROWING_TIMEOUTS.remoteFetch.maxMs : allowedMs)) {
-        timer = timers.at(timers.nowMs() + OPEN_TIMEOUT_MS, { expire })
+      if (leader !== null && waitedMs < (isDelayed ? GROWING_TIMEOUTS.remoteFetch.maxMs : allowedMs)) {
+        dueAtMs = timers.nowMs() + OPEN_TIMEOUT_MS
+        timer = timers.at(dueAtMs, { expire })
         return
       }
       if (leader !== null) this.#timeout.miss(leader, waitedMs)
@@ -69,7 +72,7 @@ export class RemoteFetchManager {
     }
     const opening = read.open()
     const allowedMs = read.awaitedLeader === null ? OPEN_TIMEOUT_MS : this.#timeout.ms(read.awaitedLeader)
-    let timer = timers.at(timers.nowMs() + OPEN_TIMEOUT_MS, { expire })
+    let timer = timers.at(dueAtMs, { expire })
     const placed = await opening
     timers.cancel(timer)
     return { read, placed }

@@ -19,6 +19,13 @@ export const GROWING_TIMEOUTS = {
   sealing: { minMs: 10_000, maxMs: 80_000, awaits: 'The last commits of the partitions that a resize seals' },
 } as const satisfies Record<string, TimeoutRange & { awaits: string }>
 
+const LATE_TIMER_MS = 100
+
+/** Whether this broker is so busy that it may not have sent its request, or read the response, before a timeout. */
+export function isTimerLate(dueAtMs: number, nowMs: number): boolean {
+  return nowMs - dueAtMs >= LATE_TIMER_MS
+}
+
 /** One timeout per key, such as a peer. It doubles when it is missed. */
 export class GrowingTimeout<Key = void> {
   readonly #range: TimeoutRange

@@ -78,6 +78,6 @@ export {
   setStartOf,
   type TopicLayout,
 } from './partition-sets.ts'
-export { GROWING_TIMEOUTS, GrowingTimeout } from './growing-timeout.ts'
+export { GROWING_TIMEOUTS, GrowingTimeout, isTimerLate } from './growing-timeout.ts'
 export { isKafkaProducerId, isKafkaSessionId, KAFKA_SEQUENCES, lowestKafkaProducerIdAt } from './kafka-producer-ids.ts'
 export { isPartitioner, type Partitioner, PARTITIONERS } from './partitioners.ts'

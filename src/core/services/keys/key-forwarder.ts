@@ -1,6 +1,6 @@
 // Sends a key request to a partition leader on another broker and waits for its response.
 
-import { concatBytes } from '../../foundation/base/index.ts'
+import { concatBytes, isTimerLate } from '../../foundation/base/index.ts'
 import type { KeyOperationResult, ProduceRefusal } from '../../data/contracts/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import { batchBytesOf, isBatchBodyIntact, validateBatchFrame } from '../../storage/record/index.ts'
@@ -13,6 +13,9 @@ import type { Cancellation } from './key-request-context.ts'
 const RESPONSE_GRACE_MS = 250
 /** How long to wait for the old leader's response to a write after a leader change. */
 const OLD_LEADER_TIMEOUT_MS = 1_000
+/** How much longer a read may wait behind other readers, and the interval at which it checks that it still does. */
+const BACKLOG_WAIT_MS = 60_000
+const BACKLOG_STEP_MS = 2_000
 
 export interface KeyForwarderContext {
   readonly peers: PeerDataTransport
@@ -38,16 +41,26 @@ export function forwardKeyRequest(
       cancellation.onCancel = null
       resolve(result)
     }
-    const abandon = (): void => {
+    const endWith = (result: ProduceRefusal | null): void => {
       peers.sendLowPriority(to, { kind: 'end-key-request', id })
-      settle(null)
+      settle(result)
+    }
+    const abandon = (): void => endWith(null)
+    const expire = (): void => {
+      const nowMs = timers.nowMs()
+      if (isKeyWrite(operation) || !(peers.isBacklogged(to) || isTimerLate(dueAtMs, nowMs))) return abandon()
+      if (nowMs >= deadlineMs + BACKLOG_WAIT_MS) return endWith({ kind: 'busy', topic: '' })
+      dueAtMs = nowMs + BACKLOG_STEP_MS
+      timer = timers.at(dueAtMs, { expire })
     }
     const id = peers.registerRequest(to, {
       onResponse: (item, bytes) => settle(resultOf(item, bytes, codec)),
       onLost: () => settle(null),
     })
     const waitMs = operation.kind === 'read' ? (operation.wait?.ms ?? 0) : 0
-    let timer = timers.at(timers.nowMs() + waitMs + timeoutMs + RESPONSE_GRACE_MS, { expire: abandon })
+    const deadlineMs = timers.nowMs() + waitMs + timeoutMs + RESPONSE_GRACE_MS
+    let dueAtMs = deadlineMs
+    let timer = timers.at(dueAtMs, { expire })
     const listener = {
       topicId,
       topicChanged(): void {

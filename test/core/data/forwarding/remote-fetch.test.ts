@@ -3,13 +3,14 @@
 
 import { describe, expect, test } from 'bun:test'
 import { concatBytes, limits } from '../../../../src/core/foundation/base/index.ts'
-import { FetchSession } from '../../../../src/core/data/fetch/index.ts'
+import { FetchSession, openFetchOrState } from '../../../../src/core/data/fetch/index.ts'
 import { peerDataCodec } from '../../../../src/core/data/forwarding/message-codec.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { buildFetchRequest, decodeBatchRecords } from '../../../support/broker-rig.ts'
 import { buildValueBatch, RemotePartitionRig } from './remote-partition-rig.ts'
 
 const KEPT = { kind: 'kept' }
+const OTHER_READER = 1
 
 describe('fetching from a remote leader', () => {
   function opened(rig: RemotePartitionRig, fields: Parameters<typeof buildFetchRequest>[1] = {}): FetchSession {
@@ -74,6 +75,78 @@ describe('fetching from a remote leader', () => {
     expect(session.positions[0].problem).toMatchObject({ kind: 'not-leader' })
     session.close()
     expect(rig.peers.pendingRequestCount).toBe(0)
+  })
+
+  describe.each([
+    ['to open', false],
+    ['for records', true],
+  ])('a remote fetch that waits %s', (_, isOpen) => {
+    /** Returns the error of a fetch whose request is never served, and the seconds until that error. */
+    function waitInVain(disturb: (rig: RemotePartitionRig) => void): [string, number] {
+      const rig = new RemotePartitionRig().create('t')
+      write(rig, 0, 3)
+      const carry = rig.peers.onMessage.bind(rig.peers)
+      rig.peers.onMessage = (peer, bytes) => {
+        const { items } = peerDataCodec.decode(bytes, {})
+        const kept = items.filter((one) => one.item.id === OTHER_READER || (isOpen && one.item.kind === 'placed'))
+        if (kept.length > 0) carry(peer, concatBytes(peerDataCodec.encode(kept)))
+      }
+      const fromMs = rig.clock.monotonic()
+      disturb(rig)
+      const session = opened(rig)
+      if (isOpen) expect(rig.run(session.waitForInFlight(fromMs + 2_000))).toBe(false)
+      return [session.positions[0].problem!.kind, Math.round((rig.clock.monotonic() - fromMs) / 1_000)]
+    }
+
+    const range = { turn: 0, fromOffset: 0, nextOffset: 1, untilOffset: null, startOffset: 0, highWatermark: 1 }
+    const item = { kind: 'batches', id: OTHER_READER, ...range }
+
+    function sendToOtherReader(rig: RemotePartitionRig, seconds: number, bytes: number): void {
+      const message = concatBytes(peerDataCodec.encode([{ item, bytes: new Uint8Array(bytes) }]))
+      for (let s = 0; s < seconds; s++) rig.clock.after(500 + 1_000 * s, () => rig.wire.inject(1, 2, message))
+    }
+
+    test('waits behind the records of other readers, and then reports busy', () => {
+      expect(waitInVain((rig) => sendToOtherReader(rig, 60, 500_000))).toEqual(['busy', isOpen ? 17 : 16])
+    })
+
+    test('reports not-leader soon after a leader with a backlog falls silent', () => {
+      expect(waitInVain((rig) => sendToOtherReader(rig, 3, 500_000))).toEqual(['not-leader', 6])
+    })
+
+    test('waits behind the records that its own broker sends to the leader', () => {
+      const result = waitInVain((rig) => {
+        rig.clock.after(500, () => rig.peers.send(1, item, new Uint8Array(500_000)))
+      })
+      expect(result).toEqual(['not-leader', 4])
+    })
+
+    test('does not take small messages for a backlog', () => {
+      expect(waitInVain((rig) => sendToOtherReader(rig, 60, 100))).toEqual(['not-leader', 2])
+    })
+
+    test('does not blame the leader for a pause of its own broker', () => {
+      const result = waitInVain(({ clock }) => {
+        clock.after(100, () => clock.stall())
+        clock.world.after(3_000, () => clock.goOn())
+      })
+      expect(result).toEqual(['not-leader', 5])
+    })
+  })
+
+  test.each([
+    [true, 3_000, 'open'],
+    [true, 1e9, 'not-leader'],
+    [false, 3_000, 'not-leader'],
+  ])('a read of the state (stream: %p) from a leader that pauses for %d ms is %s', (isStanding, pauseMs, expected) => {
+    const rig = new RemotePartitionRig().create('t')
+    const endMs = rig.clock.monotonic() + pauseMs
+    rig.wire.delayMs = () => Math.max(1, endMs - rig.clock.monotonic())
+    const keys = { routeOf: () => Promise.resolve({ topic: rig.topic('t') }) }
+    const source = { keys, openFetch: (request) => rig.fetchPath.open(request) }
+    const start = { kind: 'cursor', entries: [], state: { partition: 0, since: null } }
+    const result = rig.run(openFetchOrState(source, buildFetchRequest('t', { start, isStanding }), { keys: null }))
+    expect(result instanceof FetchSession ? 'open' : result.kind).toBe(expected)
   })
 
   test.each([

@@ -240,7 +240,7 @@ export class RemotePartitionRig {
         if (topic === null) return null
         return { ...topic, partitions: topic.partitions.map((one) => ({ ...one, leader: leaderId })) }
       },
-      broker: () => null,
+      broker: (nodeId: number) => ({ nodeId, address: `broker-${nodeId}` }),
     } as unknown as ClusterImage
   }
 
