@@ -133,7 +133,7 @@ testScenario('records are sent one at a time, and stay cached only within the li
 testScenario('a read that has timed out succeeds on a retry, without a second transfer', (scenario) => {
   scenario.finish([scenario.write(2)])
   scenario.setTransferMs(20_000)
-  expect(scenario.finish([scenario.read(0), scenario.read(1)])).toEqual(['not-leader', 'not-leader'])
+  expect(scenario.finish([scenario.read(0), scenario.read(1)])).toEqual(['busy', 'busy'])
   expect([scenario.finish([scenario.read(0)]), scenario.sentRecords('place')]).toEqual([[0], 1])
 })
 
