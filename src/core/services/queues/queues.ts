@@ -731,24 +731,40 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const known = this.#nameOf(request)
     if ('kind' in known) return known
     if (receipts.length > 0) this.#receiversOf(known)?.settled(receipts[0].lease, this.#timers.nowMs())
-    const lost: number[] = []
     // Submit even an empty list, so that the request fails if the queue does not exist.
-    let at = 0
-    do {
-      const settling = { timer: generateLeaseId(this.#random), receipts: receipts.slice(at), settlement }
-      const reply = await this.#submit(known, { kind: 'settle', ...known, ...settling }, (applied) => {
-        if (applied.kind === 'settled' && applied.count === settling.receipts.length) onApplied?.()
-      })
-      if (reply.kind !== 'settled') return reply
-      for (const i of reply.lost) lost.push(at + i)
-      at += reply.count
-    } while (at < receipts.length)
+    const lost = await this.#settleFrom(0, known, request, onApplied)
+    if ('kind' in lost) return lost
     const mayWait = settlement.kind === 'nack' || settlement.kind === 'postpone'
     const queue = mayWait || lost.length > 0 ? this.localQueue(known) : null
     if (queue === null) return { lost }
     const cancelled = lost.filter((i) => skipReasonOf(queue, receipts[i]) === 'cancelled')
     const isLate = mayWait && (await this.#lateRetries.hasAny(queue, receipts))
     return { lost, ...(cancelled.length > 0 && { cancelled }), ...(isLate && { isLate }) }
+  }
+
+  /**
+   * Settles the receipts from index `at` on, and returns the indexes of the lost ones. If they need several commands, each
+   * is submitted as soon as the previous one is applied. A planned move could otherwise come between them, and the retry
+   * would find the first receipts lost.
+   */
+  async #settleFrom(
+    at: number,
+    name: QueueId,
+    request: QueueSettleRequest,
+    onApplied?: () => void,
+  ): Promise<number[] | QueueServiceRefusal> {
+    const receipts = request.receipts.slice(at)
+    const settling = { timer: generateLeaseId(this.#random), receipts, settlement: request.settlement }
+    let rest: Promise<number[] | QueueServiceRefusal> | undefined
+    const settleRest = (count: number) => (rest ??= this.#settleFrom(at + count, name, request, onApplied))
+    const reply = await this.#submit(name, { kind: 'settle', ...name, ...settling }, (applied) => {
+      if (applied.kind !== 'settled') return
+      if (applied.count === receipts.length) onApplied?.()
+      else void settleRest(applied.count)
+    })
+    if (reply.kind !== 'settled') return reply
+    const later = reply.count === receipts.length ? [] : await settleRest(reply.count)
+    return 'kind' in later ? later : [...reply.lost.map((i) => at + i), ...later]
   }
 
   /** Applies a settlement of `SettlementForwarder`. It counts as done if its queue no longer exists. */
