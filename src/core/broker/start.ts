@@ -49,7 +49,7 @@ function servePeers(options: BrokerOptions, parts: ServiceComponents): PeerReque
     waiting,
     fetchPath,
     isReady,
-    isUpToDate: async () => (await parts.member.catchUp()) === null,
+    isUpToDate: async () => !parts.member.isWithdrawn && (await parts.member.catchUp()) === null,
     keysUnderWay: producePath.keyLocks,
     keyLeader: keys.leader,
     appendBytesMax: parts.budgets.placeServedBytesMax,

@@ -60,6 +60,7 @@ interface RemoteDeps {
   readonly peers: PeerDataTransport
   readonly locator: LeaderLocator
   readonly timers: Timers
+  catchUp(): Promise<unknown>
   readonly waiting: FetchWaitManager
   readonly windows: AppendSendWindows
 }
@@ -198,7 +199,14 @@ export function createDataPaths(
     forwarding,
   })
   const peerTransport = new PeerDataTransport({ nodeId, peers, clock: options.clock, timers, random })
-  const remoteDeps = { peers: peerTransport, locator, timers, waiting, windows: new AppendSendWindows() }
+  const remoteDeps = {
+    peers: peerTransport,
+    locator,
+    timers,
+    waiting,
+    windows: new AppendSendWindows(),
+    catchUp: () => member.catchUp(),
+  }
   const reads = new RemoteFetchManager(remoteDeps, parts.budgets)
   const barrier = isStandalone ? null : member.barrier
   const fetchPath = new FetchService({

@@ -1,7 +1,13 @@
 // Looks up partition leaders in this broker's metadata, and notifies listeners when a topic changes.
 
 import type { TopicId } from '../../foundation/base/index.ts'
-import type { ClusterDelta, ClusterImage, TopicImage } from '../../cluster/metadata/index.ts'
+import {
+  type ClusterDelta,
+  type ClusterImage,
+  hasFeature,
+  isBrokerHealthy,
+  type TopicImage,
+} from '../../cluster/metadata/index.ts'
 import type { RoutingRefusal } from '../contracts/index.ts'
 
 export type LeaderLocation =
@@ -79,6 +85,12 @@ export class LeaderLocator {
   removeListener(listener: TopicChangeListener): void {
     const listeners = this.#listeners.get(listener.topicId)
     if (listeners?.delete(listener) === true && listeners.size === 0) this.#listeners.delete(listener.topicId)
+  }
+
+  /** Whether a broker would give up a leadership in a planned move, and not in a failover. */
+  handsOver(nodeId: number): boolean {
+    const image = this.#image()
+    return hasFeature(image, 'handover') && isBrokerHealthy(image, nodeId)
   }
 
   /** Lets the listeners of a topic look for its leaders again, oldest first, so that their batches stay in order. */

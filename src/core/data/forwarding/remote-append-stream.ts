@@ -6,7 +6,7 @@
 // batches are resent only if the leader confirms that it did not append them.
 
 import { isBugInjected, type TopicId } from '../../foundation/base/index.ts'
-import type { TopicImage } from '../../cluster/metadata/index.ts'
+import { HOLD_LEASE_MS, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { TimerHandle, Timers } from '../../foundation/timers/index.ts'
 import {
   BATCH_HEADER_BYTES,
@@ -37,6 +37,10 @@ const RESPONSE_TIMEOUT_MS = 15_000
 const RESPONSE_GRACE_MS = 250
 /** How long to wait for the old leader's response after a leader change. Applies to batches that cannot be resent. */
 const OLD_LEADER_TIMEOUT_MS = 1_000
+/** Applies instead if the old leader is healthy. It may hold the batch until it, too, has learned of the move. */
+const HEALTHY_OLD_LEADER_TIMEOUT_MS = HOLD_LEASE_MS + OLD_LEADER_TIMEOUT_MS
+/** How long a refused batch waits for this broker to learn of the new leader, before it is sent to the same one again. */
+const CATCH_UP_TIMEOUT_MS = 2_000
 /** An empty wait list shared by all pipes. An out-of-sequence batch waits at the leader, not on this broker. */
 const EMPTY_WAIT_LIST = new FetchWaitList()
 
@@ -45,6 +49,8 @@ export interface RemoteAppendStreamContext {
   readonly locator: LeaderLocator
   readonly timers: Timers
   readonly windows: AppendSendWindows
+  /** Brings the local metadata up to date. */
+  catchUp(): Promise<unknown>
 }
 
 export interface RemoteAppendStreamOptions {
@@ -197,8 +203,9 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
     const hasMoved = location.kind !== 'led' || location.nodeId !== first.to
     // Idempotent batches can be resent to the new leader. For other batches, only the old leader knows the outcome.
     if (!hasMoved) return
-    if (this.#canResend) this.#resendAll()
-    else for (const batch of this.#batches) if (batch.state === 'sent') this.#expireWithin(batch, OLD_LEADER_TIMEOUT_MS)
+    if (this.#canResend) return this.#resendAll()
+    const timeoutMs = this.#context.locator.handsOver(first.to) ? HEALTHY_OLD_LEADER_TIMEOUT_MS : OLD_LEADER_TIMEOUT_MS
+    for (const batch of this.#batches) if (batch.state === 'sent') this.#expireWithin(batch, timeoutMs)
   }
 
   // --- Sending ---
@@ -292,6 +299,17 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
     })
   }
 
+  /**
+   * If the batch went back to the old leader, the batches of a later request could overtake it once the metadata arrives.
+   * A WebSocket relies on the order of its requests.
+   */
+  #retryAfterCatchUp(): void {
+    const { timers } = this.#context
+    void timers.within(CATCH_UP_TIMEOUT_MS, this.#context.catchUp()).then(() => {
+      if (this.#batches.length > 0) this.#scheduleRetry()
+    })
+  }
+
   // --- Responses ---
 
   #handleResponse(batch: ForwardedBatch, item: PeerResponseItem): void {
@@ -318,6 +336,8 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
       this.#endPipe()
       const location = this.#locate()
       if (location.kind === 'led' && location.nodeId !== batch.to) this.#context.locator.notifySoon(this.topicId)
+      else if (refusal.kind === 'not-leader' && this.#context.locator.handsOver(batch.to))
+        return this.#retryAfterCatchUp()
       return this.#scheduleRetry()
     }
     if (refusal.kind === 'commit-unknown' && refusal.reason === 'lead-ended' && this.#canResend && !this.#isBroken) {

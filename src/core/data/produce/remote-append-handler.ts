@@ -46,7 +46,7 @@ interface Pipe {
 
 const NOT_LEADER: ProduceRefusal = { kind: 'not-leader', topic: '', leader: null }
 /** Maximum time that a batch waits for this broker to learn whether it has become the leader. */
-const ROLE_WAIT_MS = 250
+const ROLE_WAIT_MS = 2_000
 
 export class RemoteAppendHandler {
   readonly #context: RemoteAppendHandlerContext

@@ -207,7 +207,7 @@ export class RemotePartitionRig {
     })
     this.#locator = new LeaderLocator(REQUESTER_ID, () => this.#image)
     const there = { peers: this.peers, locator: this.#locator, timers: timersThere, waiting: this.waiting }
-    this.#pipes = { ...there, windows: new AppendSendWindows() }
+    this.#pipes = { ...there, windows: new AppendSendWindows(), catchUp: () => Promise.resolve() }
     this.reads = new RemoteFetchManager(there, memoryBudgetsFor(Infinity))
     const spanning = (topic: TopicImage): TopicRoutingTable => new TopicRoutingTable(topic, {}, [])
     const routesThere = {
