@@ -242,7 +242,7 @@ export class Applications {
   }
 
   #connect(onMessage: (message: Json) => void): SimSocket {
-    return new SimSocket(this.#cluster, (message) => {
+    return new SimSocket(this.#cluster.pick(), (message) => {
       if (message.op === 'error') this.#fail(`a WebSocket got ${JSON.stringify(message)}`)
       else onMessage(message)
     })
@@ -279,13 +279,12 @@ function numberOf(value: string): number {
 }
 
 /** A client's WebSocket without a network. */
-class SimSocket {
+export class SimSocket {
   isDraining = false
   readonly closed: Promise<void>
   readonly send: (message: object) => void
 
-  constructor(cluster: ServedCluster, onMessage: (message: Json) => void) {
-    const { subscriptions, gate } = cluster.pick()
+  constructor({ subscriptions, gate }: ReturnType<ServedCluster['pick']>, onMessage: (message: Json) => void) {
     const { promise, resolve } = Promise.withResolvers<void>()
     const raw = {
       data: { caller: gate.authenticate(undefined), socket: null },

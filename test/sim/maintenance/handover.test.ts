@@ -2,6 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { Timers } from '../../../src/core/foundation/timers/index.ts'
+import { SimSocket } from './applications.ts'
 import { runMaintenanceSim } from './run.ts'
 import { type Json, ServedCluster } from './served-cluster.ts'
 
@@ -20,6 +21,11 @@ const leaderOf = ({ sim }: ServedCluster): number => sim.image!.topicNamed('t')!
 
 function moveLeader(cluster: ServedCluster, nodeId: number, via = 1, name = 't', partition = 0): Promise<unknown> {
   return cluster.frontOf(via).broker.member.operate({ kind: 'move-leader', name, partition, nodeId } as never)
+}
+
+function moveQueues(cluster: ServedCluster, nodeId: number, via: number): Promise<unknown> {
+  const { name, partitions } = cluster.sim.image!.topicNamed('__queues')!
+  return Promise.all(partitions.map(({ partition }) => moveLeader(cluster, nodeId, via, name, partition)))
 }
 
 function isolate({ sim }: ServedCluster, nodeId: number): void {
@@ -184,12 +190,7 @@ test('a job whose lease is in doubt after a move spends no attempt', () => {
   const cluster = start()
   const { sim } = cluster
   const { controller, leader, other } = assignRoles(cluster)
-  const queues = sim.image!.topicNamed('__queues')!
-  const moveQueues = (nodeId: number) =>
-    Promise.all(
-      queues.partitions.map(({ partition }) => moveLeader(cluster, nodeId, controller, queues.name, partition)),
-    )
-  sim.finish(moveQueues(leader))
+  sim.finish(moveQueues(cluster, leader, controller))
   sim.finish(post(cluster, leader))
   sim.pass(3_500)
   // The next coordinator gets the lease, but the old one never learns that.
@@ -199,12 +200,64 @@ test('a job whose lease is in doubt after a move spends no attempt', () => {
     .catch(String)
   sim.pass(100)
   sim.links.break(controller, leader)
-  const moved = moveQueues(other)
+  const moved = moveQueues(cluster, other, controller)
   expect(sim.finish(inDoubt)).toContain('"outcome":"unknown"')
   slowDisks(cluster, 0)
   sim.finish(moved)
   const { records } = sim.finish(cluster.call('POST', 'topics/t/queues/q/receive?wait=5s'))
   expect(records).toMatchObject([{ value: 'job', attempt: 1 }])
+})
+
+const LAGS = ['sender', 'old leader', 'new leader'].flatMap((role) => [120, 1_500].map((ms) => [role, ms] as const))
+
+test.each(LAGS)('pipelined records stay in order if the %s learns of a move %d ms late', (role, lagMs) => {
+  const cluster = new ServedCluster(1, { brokers: 4 })
+  const { sim } = cluster
+  const controller = cluster.frontOf(1).broker.member.controller!
+  const [sender, from, to] = [1, 2, 3, 4].filter((nodeId) => nodeId !== controller)
+  sim.finish(cluster.call('PUT', 'topics/t', { partitions: 1 }))
+  const { member } = cluster.frontOf(controller).broker
+  sim.finish(member.operate({ kind: 'reassign-partition', name: 't', partition: 0, replicas: [from, to] } as never))
+  sim.pass(2_000)
+  sim.finish(moveLeader(cluster, from))
+  sim.pass(3_500)
+  Object.assign(sim.links.times, { delayMsMin: 4 })
+  const responses: Json[] = []
+  const socket = new SimSocket(cluster.frontOf(sender), (message) => responses.push(message))
+  const values = Array.from({ length: 30 + lagMs / 8 }, (_, n) => n)
+  const moved = moveLeader(cluster, to, controller)
+  // The old leader still gets the request to hold its writes.
+  sim.pass(5)
+  sim.links.delayControl({ sender, 'old leader': from, 'new leader': to }[role]!, lagMs)
+  // With a record in flight, the socket would wait for it before it sends any to the new leader.
+  if (role === 'new leader') sim.finish(moved)
+  if (role === 'new leader') sim.pass(10)
+  for (const value of values) {
+    socket.send({ op: 'produce', id: 'p', topic: 't', records: [{ value }] })
+    sim.pass(9)
+  }
+  sim.pass(2_000)
+  expect(leaderOf(cluster)).toBe(to)
+  expect(responses.filter(({ op }) => op === 'error')).toEqual([])
+  const { records } = sim.finish(cluster.call('GET', 'topics/t/records?from=earliest&limit=1000'))
+  expect(records.map(({ value }: Json) => value)).toEqual(values)
+})
+
+test('a settlement that takes several commits loses no receipt in a move', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const { controller, leader, other } = assignRoles(cluster)
+  sim.finish(moveQueues(cluster, leader, controller))
+  sim.finish(cluster.call('PUT', 'topics/t/queues/q', { attemptsMax: 5 }))
+  sim.finish(cluster.call('POST', 'topics/t/records', Array(1_000).fill(JOB[0])))
+  const { records } = sim.finish(cluster.call('POST', 'topics/t/queues/q/receive?limit=1000&wait=1s'))
+  sim.pass(3_500)
+  for (const nodeId of [leader, other]) sim.brokerOf(nodeId)!.extraSyncMs = 50
+  const receipts = records.map(({ receipt }: Json) => receipt)
+  const settled = cluster.call('POST', 'topics/t/queues/q/nack', { receipts, reason: 'x'.repeat(200) })
+  sim.pass(10)
+  sim.finish(moveQueues(cluster, other, controller))
+  expect(sim.finish(settled)).toEqual({ count: 1_000 })
 })
 
 test('a leader ends its hold if no move follows, and does not hold again at once', () => {
