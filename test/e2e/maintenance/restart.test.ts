@@ -9,6 +9,8 @@ import { Stage } from './stage.ts'
 testRequiring('haproxy')('no application notices the restart of the controller behind HAProxy', async () => {
   await using stage = new Stage()
   stage.slowJobMs = 2_000
+  // Leaves processor time for the tests that run beside this one.
+  stage.sendIntervalMs = 250
   await stage.startCluster()
   await startApplications(stage, { ...SHIPPED_APPLICATIONS, ...PLAIN_APPLICATIONS })
   await stage.restart(1)

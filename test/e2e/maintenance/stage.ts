@@ -11,7 +11,7 @@ import { findFreePort } from '../../support/free-port.ts'
 export type Json = ReturnType<typeof JSON.parse>
 
 const BROKER_FLAGS = ['--push-allow', '127.0.0.1']
-const SEND_INTERVAL_MS = 100
+const ERROR_PAUSE_MS = 100
 /** Includes the broker that replaces another. */
 const BROKER_IDS = [1, 2, 3, 4]
 
@@ -45,6 +45,7 @@ export class Stage extends AsyncDisposableStack {
   readonly problems: string[] = []
   /** The duration of every twentieth job. */
   slowJobMs = 0
+  sendIntervalMs = 100
   isStandalone = false
   isSending = true
   isEnded = false
@@ -123,7 +124,11 @@ export class Stage extends AsyncDisposableStack {
 
   /** Moves every leader to its preferred broker, without waiting for the controller to do so. */
   balance(): Promise<void> {
-    return this.#operate(1, 'balance')
+    // On a busy machine, a broker can take too long to apply the moves. The error then tells the operator to check.
+    return this.#operate(2, 'balance').catch((error: Error) => {
+      if (!error.message.includes('outcome-unknown')) throw error
+      return this.#operate(2, 'balance')
+    })
   }
 
   async #operate(id: number, ...args: string[]): Promise<void> {
@@ -162,7 +167,7 @@ export class Stage extends AsyncDisposableStack {
     const { sent } = this.tally(name)
     let value = 0
     this.loop(name, async () => {
-      const pause = Bun.sleep(SEND_INTERVAL_MS)
+      const pause = Bun.sleep(this.sendIntervalMs)
       if (this.isSending) {
         this.#sendsInFlight++
         await send(++value).finally(() => this.#sendsInFlight--)
@@ -180,7 +185,7 @@ export class Stage extends AsyncDisposableStack {
   loop(name: string, step: () => Promise<unknown>): void {
     const { notice } = this.tally(name)
     void (async () => {
-      while (!this.isEnded) await step().catch((error) => Bun.sleep(SEND_INTERVAL_MS).then(() => notice(error)))
+      while (!this.isEnded) await step().catch((error) => Bun.sleep(ERROR_PAUSE_MS).then(() => notice(error)))
     })()
   }
 
