@@ -336,3 +336,61 @@ def test_under_gevent_other_greenlets_run_their_own_loops_and_a_child_leaves_its
     resume.set()
     output_of(child)
     assert stage.stored() == ["async", "child", "parent"]
+
+
+@pytest.mark.parametrize("unpatched", ["", "queue=False", "thread=False, select=False"])
+def test_under_gevent_a_worker_runs_warnings_arrive_and_no_other_greenlet_sees_the_loop(stage, unpatched):
+    stage.create_queue()
+    # An executor of Python's own calls a key function, and it needs threads and queues to be patched alike.
+    key = "None" if unpatched else "lambda: open(os.environ['NARU_KEY_FILE']).read()"
+    child = stage.spawn(
+        f"""
+        import gevent, logging
+        from naru_client._runtime import call
+        def check_like_django():
+            while True:
+                assert asyncio._get_running_loop() is None
+                gevent.sleep(0)
+        bystander = gevent.spawn(check_like_django)
+        Producer(key={key}).send(topic, "job")
+        worker = Worker(topic, group)
+        worker.run(lambda job: worker.close())
+        async def warn():
+            logging.getLogger("naru_client").warning("relayed")
+        logged = threading.Event()
+        logging.root.addHandler(type("Handler", (logging.Handler,), {{"emit": lambda *_: logged.set()}})())
+        call(warn())
+        assert logged.wait({WAIT_S}) and not bystander.dead
+        """,
+        first=f"from gevent import monkey; monkey.patch_all({unpatched})",
+    )
+    output_of(child)
+
+
+def test_importing_the_client_does_not_let_a_logging_configuration_disable_captured_warnings(stage):
+    child = stage.spawn("""
+        import logging.config, warnings
+        logging.config.dictConfig({"version": 1})
+        logging.basicConfig(stream=sys.stdout)
+        logging.captureWarnings(True)
+        warnings.warn("of the application")
+    """)
+    assert "of the application" in output_of(child)
+
+
+def test_a_log_handler_sees_the_context_variables_of_the_call_and_never_runs_on_the_io_thread(stage):
+    child = stage.spawn("""
+        import contextvars, logging, warnings
+        from naru_client._runtime import call, get_runtime
+        request_id = contextvars.ContextVar("request_id", default=None)
+        class Handler(logging.Handler):
+            def emit(self, record):
+                print(request_id.get(), threading.current_thread().name)
+        logging.root.addHandler(Handler())
+        logging.captureWarnings(True)
+        async def warn():
+            warnings.warn("captured")
+        request_id.set("r1")
+        call(warn())
+    """)
+    assert output_of(child) == "r1 naru-log\n"

@@ -3,30 +3,32 @@
 A log handler is application code. It may block, or wait for a lock whose holder is waiting for the I/O thread.
 """
 
+import contextvars
 import logging
-import queue
 import threading
 import traceback
-from collections.abc import Callable
+
+from ._call_queue import CallQueue
 
 # The loggers to which code on the I/O thread writes.
-LOGGER_NAMES = ("naru_client", "asyncio", "aiohttp.client", "aiohttp.internal", "py.warnings")
+LOGGER_NAMES = ("naru_client", "asyncio", "aiohttp.client", "aiohttp.internal")
 # While a handler is blocked, further records are dropped.
 BACKLOG_RECORDS_MAX = 1_000
 
 
 class LogRelay:
     def __init__(self) -> None:
-        self._calls: queue.SimpleQueue[Callable[[], object]] = queue.SimpleQueue()
+        self._calls = CallQueue()
         # Only the I/O thread writes the first count, and only the relay's thread the second.
         self.added_count = 0
         self._handled_count = 0
-        self.thread = threading.Thread(target=self._serve, name="naru-log", daemon=True)
+        self.thread = threading.Thread(target=self._calls.serve, name="naru-log", daemon=True)
 
     def add(self, record: logging.LogRecord) -> None:
         if self.added_count - self._handled_count < BACKLOG_RECORDS_MAX:
             self.added_count += 1
-            self._calls.put(lambda: self._handle(record))
+            context = contextvars.copy_context()
+            self._calls.put(lambda: context.run(self._handle, record))
 
     def flush(self, timeout_s: float) -> None:
         """Waits until the handlers have received the records that were added so far."""
@@ -34,10 +36,6 @@ class LogRelay:
             reached = threading.Event()
             self._calls.put(reached.set)
             reached.wait(timeout_s)
-
-    def _serve(self) -> None:
-        while True:
-            self._calls.get()()
 
     def _handle(self, record: logging.LogRecord) -> None:
         try:

@@ -4,12 +4,13 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
-import queue
 import threading
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from ._call_queue import CallQueue
 from ._errors import StopWorkerError
+from ._greenlets import loop_hidden
 from ._job import AbortSignal
 
 
@@ -24,7 +25,7 @@ class ThreadRunner:
     """A pool of daemon threads. Unlike those of an executor, a thread that hangs cannot keep the process alive."""
 
     def __init__(self) -> None:
-        self._calls: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
+        self._calls = CallQueue()
         self._thread_count = 0
         self._busy_count = 0
 
@@ -47,16 +48,12 @@ class ThreadRunner:
             ended.set_result(returned)
 
         if self._busy_count == self._thread_count:
-            threading.Thread(target=self._serve, name="naru-handler", daemon=True).start()
+            with loop_hidden():
+                threading.Thread(target=self._calls.serve, name="naru-handler", daemon=True).start()
             self._thread_count += 1
         self._busy_count += 1
         self._calls.put(run)
         return ended
-
-    def _serve(self) -> None:
-        for run in iter(self._calls.get, None):
-            run()
-            del run  # An idle thread must not keep its last job in memory.
 
     def close(self) -> None:
         for _ in range(self._thread_count):

@@ -13,6 +13,7 @@ import os
 import selectors
 import sys
 import threading
+import warnings
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, InvalidStateError, ThreadPoolExecutor
 from contextvars import ContextVar
@@ -21,7 +22,7 @@ from typing import Any, ParamSpec, TypeVar
 import aiohttp
 
 from ._errors import NaruError, Outcome
-from ._greenlets import run_as_greenlet
+from ._greenlets import loop_hidden, run_as_greenlet
 from ._log_relay import LOGGER_NAMES, LogRelay
 
 P = ParamSpec("P")
@@ -41,6 +42,7 @@ _is_creating_loop = ContextVar("naru_is_creating_loop", default=False)
 class _LastingExecutor(ThreadPoolExecutor):
     """Keeps resolving host names after the main thread has ended, when Python's executors refuse all work."""
 
+    @loop_hidden()
     def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         try:
             return super().submit(function, *args, **kwargs)
@@ -74,6 +76,9 @@ class Runtime:
         self._has_ended = False
 
     def start(self) -> None:
+        # `dictConfig` disables the loggers that exist, so this one must not be created before the application uses it.
+        if getattr(warnings.showwarning, "__module__", None) == "logging":
+            logging.getLogger("py.warnings").addFilter(_filter_log_record)
         try:
             self.logs.thread.start()
             self._thread.start()
