@@ -199,6 +199,20 @@ test('a consumer without a group warns about a group option', () => {
   expect(warnings).toEqual(['The "sessionMs" option requires the "group" option, so it is ignored'])
 })
 
+test.each([
+  ['ann', 1],
+  ['ann@mail.example.org', 1],
+  ['naru_abcdefghijkl_secret', 0],
+  ['eyJhbGciOiJFUzI1NiJ9.eyJzdWIiOiJhIn0.c2ln', 0],
+  [() => 'ann', 0],
+  [undefined, 0],
+])('a consumer with the key %p names the filter option in %d warnings', (key, count) => {
+  const warnings: string[] = []
+  new Consumer({ brokers, topics: 't', key, onWarning: ({ message }) => warnings.push(message) })
+  expect(warnings).toEqual(Array(count).fill(expect.stringContaining('use "recordKeys"')))
+  expect(warnings.join()).not.toContain('ann')
+})
+
 test('a callback is called with the options object as this', () => {
   class Options {
     readonly brokers = brokers

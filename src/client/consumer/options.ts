@@ -1,5 +1,6 @@
 // The options of the consumer, and their validation.
 
+import { NaruError } from '../naru-error.ts'
 import { limits } from '../../core/foundation/base/index.ts'
 import { checkOptions, CONNECTION_RULES, CREDENTIAL_RULE, type OptionRules, rule } from '../option-rules.ts'
 import type { ApiKeySource } from '../brokers.ts'
@@ -149,6 +150,7 @@ export function checkConsumerOptions(given: ConsumerOptions, warnings: ClientWar
   if (options.partition !== undefined && options.topics.length > 1)
     throw new TypeError('The "partition" option requires exactly one topic')
   checkStartPosition(options)
+  warnOfRecordKey(options, warnings)
   for (const name of hasGroup ? [] : Object.keys(GROUP_RULES))
     if (name in options) warnings.ignoredOption(name, 'requires the "group" option')
   const { transports } = options
@@ -159,6 +161,18 @@ export function checkConsumerOptions(given: ConsumerOptions, warnings: ClientWar
   if (known.length > 0) return { ...options, transports: known }
   warnings.ignoredOption('transports', "must contain 'websocket', 'events' or 'poll'")
   return { ...options, transports: undefined }
+}
+
+/** Matches the start of an API key, or a JWT. */
+const CREDENTIAL = /^\s*(?:naru_|eyJ[\w-]*\.[\w-]+\.)/
+
+/** A broker without authentication ignores `key`, so a consumer that takes it for a filter reads every record. */
+function warnOfRecordKey({ key }: ConsumerOptions, warnings: ClientWarnings): void {
+  if (typeof key !== 'string' || key === '' || CREDENTIAL.test(key)) return
+  const message =
+    'The "key" option is the credential, but its value is not an API key or a JWT. It does not filter records. ' +
+    'To read only the records with certain keys, use "recordKeys"'
+  warnings.warn(new NaruError('ignored-option', message, { outcome: 'none', retryable: false }))
 }
 
 const TRANSPORTS: readonly Transport[] = ['websocket', 'events', 'poll']
