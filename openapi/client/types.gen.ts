@@ -4238,6 +4238,10 @@ export type Cluster = {
      */
     partitions: number;
     /**
+     * How many of those partitions belong to internal topics. Brokers before version 0.8.0 omit it.
+     */
+    internalPartitions?: number;
+    /**
      * Counts of unhealthy partitions, including internal ones. A partition counts in at most one of `offline`, `underMinIsr` and `underReplicated`.
      */
     health: {

@@ -78,6 +78,45 @@ test('the live view reports an unreachable broker and resumes without duplicates
   expect(await page.locator('td.value').allTextContents()).toEqual(['after', 'before'])
 })
 
+test.each(['connection', 'proxy'])('the overview shows one banner while the %s fails', async (failing) => {
+  await broker.call('PUT', '/v1/topics/lasting', {})
+  await using own = await page.context().browser()!.newPage()
+  await own.goto(`${broker.url}/#/`)
+  await own.getByText('The cluster is healthy').waitFor()
+  await own.locator('td', { hasText: 'lasting' }).first().waitFor()
+  await own.route('**/v1/**', (route) => (failing === 'proxy' ? route.fulfill({ status: 502 }) : route.abort()))
+  await own.evaluate(() => document.dispatchEvent(new Event('visibilitychange')))
+  await own.getByText(/has been unreachable|is not responding/).waitFor()
+  await own.waitForLoadState('networkidle')
+  expect(await own.locator('.notice.bad, .notice.warn').count()).toBe(1)
+})
+
+test('the console counts internal partitions apart, caps minInSyncReplicas and states a duration once', async () => {
+  await broker.call('PUT', '/v1/topics/lasting', {})
+  await broker.call('PUT', '/v1/topics/lasting/queues/q', {})
+  await using own = await page.context().browser()!.newPage()
+  const { topics } = await broker.call('GET', '/v1/topics')
+  await own.goto(`${broker.url}/#/cluster`)
+  const ownPartitions = topics.reduce((sum, { partitions }) => sum + partitions, 0)
+  expect(await own.locator('.figures').innerText()).toMatch(
+    new RegExp(`Partitions\\s+${ownPartitions}\\s+Internal partitions\\s+[1-9]`, 'i'),
+  )
+  await own.goto(`${broker.url}/#/topics/lasting/settings`)
+  const row = own.locator('tr', { hasText: /^minInSyncReplicas/ })
+  expect(await row.innerText()).toMatch(/\s1\s+default\s/)
+
+  const since = new Date(Date.now() - 360_000).toISOString()
+  const finding = { severity: 'warning', subject: {}, since, doNext: '', runbook: '/docs' }
+  const findings = [
+    { ...finding, code: 'group-stuck', what: 'A group has made no progress for 6 minutes' },
+    { ...finding, code: 'broker-fenced', what: 'Broker 2 is down' },
+  ]
+  await own.route('**/v1/health', (route) => route.fulfill({ json: { status: 'degraded', findings } }))
+  await own.goto(`${broker.url}/#/`)
+  await own.getByText('Broker 2 is down for 6 min').waitFor()
+  expect(await own.getByText('no progress for 6 minutes Runbook').count()).toBe(1)
+})
+
 test('the console shows a stopped broker as one warning that lists the affected topics', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     for (const topic of ['orders', 'mail']) {

@@ -1,3 +1,4 @@
+export { appliedConfigOf } from './applied-config.ts'
 export { assert, InvariantViolationError, unreachable } from './assert.ts'
 export { type BufferFreeing, BufferOwners, RetainedBuffers } from './buffer-owners.ts'
 export { Backoff } from './backoff.ts'

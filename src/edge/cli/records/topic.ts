@@ -1,6 +1,7 @@
 // `naru topic`: lists, creates, alters, trims and deletes topics, and retires partitions. Validation of names and
 // settings is left to the broker, so that the CLI and the API report the same errors.
 
+import { appliedConfigOf } from '../../../core/foundation/base/index.ts'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/metadata/index.ts'
 import { partitionChangeWarning, type Usage } from '../../../core/services/changes/index.ts'
@@ -255,7 +256,7 @@ async function printTopic(options: ChangeOptions, topic: TopicView): Promise<voi
   await printKeptWork(topic)
   await printTable(
     ['SETTING', 'VALUE', 'SOURCE'],
-    Object.entries(effectiveConfig(topic)).map(([key, { value, source }]) => [key, value, source]),
+    Object.entries(appliedConfigOf(topic)).map(([key, { value, source }]) => [key, value, source]),
   )
 }
 
@@ -269,14 +270,6 @@ async function printKeptWork({ partitions }: TopicView): Promise<void> {
   await print('Kept for unfinished work:\n')
   await printTable(['PARTITION', 'FROM', 'SIZE', 'OVERDUE', 'QUEUE', 'GROUP'], rows)
   await print('\n')
-}
-
-/** Returns the settings that apply. The default of `minInSyncReplicas` is capped by the number of replicas. */
-function effectiveConfig({ config, partitions }: TopicView): TopicView['config'] {
-  const { value, source } = config.minInSyncReplicas
-  if (source !== 'default') return config
-  const replicaCount = Math.max(1, ...partitions.map(({ replicas }) => replicas.length))
-  return { ...config, minInSyncReplicas: { value: Math.min(Number(value), replicaCount), source } }
 }
 
 export function buildPartitionsTable({ partitions }: TopicView): TableData {

@@ -4,7 +4,7 @@
 
 import { signal } from '@preact/signals'
 import { useEffect, useState } from 'preact/hooks'
-import { ApiError, fetchText } from './request.ts'
+import { ApiError, brokerUnreachableSince, fetchText } from './request.ts'
 import { apiKeyVersion } from './key.ts'
 
 export interface PolledResource<Result> {
@@ -33,6 +33,14 @@ const STALE_AFTER_MS = 5_000
 
 /** The time at which the oldest displayed data that cannot be refreshed was fetched, or null if all data is current. */
 export const staleSince = signal<number | null>(null)
+
+/** The errors of polls that did not reach a broker. */
+const unansweredPolls = new WeakSet<Error>()
+
+/** Whether the banner at the top of the page already reports the outage that has caused an error. */
+export function isReportedByBanner(error: Error): boolean {
+  return unansweredPolls.has(error) && (brokerUnreachableSince.value !== null || staleSince.value !== null)
+}
 
 /**
  * Polls the relative path `to`. If `to` is null, nothing is polled. Pass `read` to parse responses that contain
@@ -129,6 +137,7 @@ class Poll {
     if (polls.get(this.#to) !== this || sequence !== this.#requestSequence) return
     clearTimeout(this.#timer)
     this.#markStale(problem !== null && isOutage(problem))
+    if (problem !== null && isUnanswered(problem)) unansweredPolls.add(problem)
     const hasChanged = problem !== null || this.#failures > 0 || text !== responseCache.get(this.#to)?.text
     if (text !== null) cacheResponse(this.#to, text)
     this.#failures = problem === null ? 0 : this.#failures + 1
@@ -142,6 +151,11 @@ class Poll {
 /** An error page of a proxy has the code `internal`. */
 function isOutage(error: Error): boolean {
   return !(error instanceof ApiError) || error.problem.retryable === true || error.problem.code === 'internal'
+}
+
+/** Every response of a broker has a request ID, so one without it comes from a proxy. */
+function isUnanswered(error: Error): boolean {
+  return !(error instanceof ApiError) || (error.problem.code === 'internal' && error.requestId === null)
 }
 
 function refreshAll(): void {

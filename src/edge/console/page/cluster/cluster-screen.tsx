@@ -66,14 +66,15 @@ function ClusterStatus() {
 }
 
 function ClusterSummary({ cluster }: { cluster: Cluster }) {
-  const { brokers, controller, topics, partitions, health, version, featureLevel } = cluster
+  const { brokers, controller, topics, partitions, internalPartitions = 0, health, version, featureLevel } = cluster
   const live = brokers.filter(({ state }) => state === 'live').length
   return (
     <div class="figures">
       <LabeledValue name="Live brokers" value={`${live} of ${brokers.length}`} />
       <LabeledValue name="Controller" value={controller ?? <span class="bad">none</span>} />
       <LabeledValue name="Topics" value={formatCount(topics)} />
-      <LabeledValue name="Partitions" value={formatCount(partitions)} />
+      <LabeledValue name="Partitions" value={formatCount(partitions - internalPartitions)} />
+      {internalPartitions > 0 && <LabeledValue name="Internal partitions" value={formatCount(internalPartitions)} />}
       {health.moving > 0 && <LabeledValue name="Reassignments" value={formatCount(health.moving)} />}
       <LabeledValue name="Version" value={version} />
       <LabeledValue name="Feature level" value={featureLevel} />

@@ -13,6 +13,9 @@ import { FINDING_KINDS, findingTarget } from './finding-targets.ts'
 /** Number of buttons that an entry shows until the user asks for all of them. */
 const BUTTONS_MAX = 4
 
+/** Matches a finding that says by itself how long it has lasted. */
+const STATED_DURATION = / for \d+ (?:second|minute|hour|day)s?\b/
+
 /** Besides cluster problems, these show their remedy, because no single button in the console resolves them. */
 const NEEDS_REMEDY: ReadonlySet<Finding['code']> = new Set(['queue-records-lost', 'work-overdue'])
 
@@ -95,6 +98,7 @@ function SimilarCauses({ causes }: { causes: readonly HealthCause[] }) {
           <small class="muted">
             {isSingle &&
               since !== undefined &&
+              !STATED_DURATION.test(what) &&
               `for ${formatDuration(Math.max(liveNow() - Date.parse(since), 1_000))} · `}
             <a href={`.${runbook}`}>Runbook</a>
           </small>

@@ -1,6 +1,7 @@
 // Placeholders for the loading, empty and error states of a view.
 
 import type { ComponentChildren } from 'preact'
+import { isReportedByBanner } from '../api/polling.ts'
 import { ApiError } from '../api/request.ts'
 
 /** A loading indicator. The style sheet delays its appearance, so that fast responses cause no flicker. */
@@ -26,7 +27,7 @@ export function EmptyState({ title, children }: { title: string; children?: Comp
  * the broker's log for that ID.
  */
 export function ErrorNotice({ error, onRetry }: { error: Error | null; onRetry?: () => void }) {
-  if (error === null) return null
+  if (error === null || isReportedByBanner(error)) return null
   const apiError = error instanceof ApiError ? error : null
   const isRetryable = onRetry !== undefined && (apiError === null || apiError.problem.retryable === true)
   return (

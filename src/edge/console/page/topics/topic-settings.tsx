@@ -3,6 +3,7 @@
 
 import { useState } from 'preact/hooks'
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
+import { appliedConfigOf } from '../../../../core/foundation/base/index.ts'
 import { describeTopicSettings } from '../../setting-descriptions.ts' with { type: 'macro' }
 import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath } from '../api/urls.ts'
@@ -38,7 +39,7 @@ export function TopicSettingsTab({ topic, onChange }: { topic: Topic; onChange: 
   const [isDeleting, setDeleting] = useState(false)
   const [warnings, setWarnings] = useState<readonly string[]>([])
   const mayAlter = isAllowedOnTopic('alter', topic.topic)
-  const settings = Object.entries(topic.config).map(([name, { value, source }]): Setting => ({
+  const settings = Object.entries(appliedConfigOf(topic)).map(([name, { value, source }]): Setting => ({
     name,
     value,
     source,

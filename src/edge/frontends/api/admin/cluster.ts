@@ -102,9 +102,11 @@ const COUNTER_BY_HEALTH = {
 async function getCluster({ broker, clusterId, version }: ControlPathDeps): Promise<Response> {
   const { image, member } = broker
   let partitions = 0
+  let internalPartitions = 0
   const health = { offline: 0, underMinIsr: 0, underReplicated: 0, moving: 0 }
   await broker.inSlices(image.topics(), (topic) => {
     partitions += topic.partitions.length
+    if (image.internalNames.includes(topic.name)) internalPartitions += topic.partitions.length
     for (const one of topic.partitions) {
       const counted = COUNTER_BY_HEALTH[partitionHealth(topic, one)]
       if (counted !== null) health[counted]++
@@ -118,6 +120,7 @@ async function getCluster({ broker, clusterId, version }: ControlPathDeps): Prom
     brokers: [...image.brokers()].map(({ nodeId, isFenced }) => ({ id: nodeId, state: isFenced ? 'fenced' : 'live' })),
     topics: image.topicCount,
     partitions,
+    internalPartitions,
     health,
     version,
     featureLevel: image.featureLevel,
