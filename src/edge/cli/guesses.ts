@@ -8,6 +8,7 @@ const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
   produce: ['send', 'publish', 'pub', 'post', 'write', 'enqueue', 'import'],
   consume: ['read', 'cat', 'fetch', 'peek', 'messages'],
   'consume --follow': ['tail', 'follow', 'watch', 'subscribe', 'sub'],
+  'consume --record-key': ['history'],
   'cluster health': ['status', 'check'],
   'cluster status': ['info', 'brokers', 'nodes'],
   'cluster events': ['logs'],
@@ -45,6 +46,7 @@ const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
   '--attempts-max': ['--retries', '--max-attempts', '--attempts'],
   '--replication-factor': ['--replicas'],
   '--config': ['--retention', '--compact'],
+  '--allow-origins': ['--cors', '--cors-origins', '--origins'],
   '--data': ['--data-dir', '--dir'],
 }
 

@@ -38,6 +38,8 @@ test.each([
   ['tail orders', 'naru consume --follow'],
   ['whoami', 'naru access check'],
   ['version', '--version'],
+  ['history orders', 'naru consume --record-key'],
+  ['serve --cors', '--allow-origins'],
   ['redrive mail send', 'naru queue redrive'],
   ['topics', 'topic'],
   ['topic ls', 'naru topic list'],
