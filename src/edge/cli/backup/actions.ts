@@ -25,6 +25,7 @@ import {
   formatAge,
   formatBytes,
   formatRecordCount,
+  isTerminal,
   print,
   printJson,
   printSummary,
@@ -138,9 +139,18 @@ export function restore(location: string, options: BackupOptions): Promise<void>
       throw appendOutcomeToError(toCommandError(error), `the restore is incomplete; ${remedy}`)
     })
     const { createdAt, expiredRecords } = summary
-    const expired = expiredRecords === 0 ? '' : ` Not counted: ${formatRecordCount(expiredRecords)} that expired.`
+    const expired = expiredRecords === 0 ? '' : ` ${describeExpired(expiredRecords)}`
     await report(options, { ...preview, ...summary }, `Restored ${describe(summary)} as of ${createdAt}.${expired}`)
   })
+}
+
+/** Scripts may parse the short form, so only a terminal gets the explanation. */
+function describeExpired(count: number): string {
+  if (!isTerminal) return `Not counted: ${formatRecordCount(count)} that expired.`
+  return (
+    `The backup also has ${formatRecordCount(count)} whose TTL or retention time has passed. The new cluster does ` +
+    'not keep expired records for its consumers, but they remain in the backup.'
+  )
 }
 
 function warnOfEffects({ expiring, pushes, outdatedKeys }: RestorePreview): void {
