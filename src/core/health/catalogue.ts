@@ -245,7 +245,9 @@ export const HEALTH_FINDING_CATALOGUE = {
       "past the corruption, stop the group's consumers and run `naru group reset GROUP --topic TOPIC " +
       "--partition PARTITION --to OFFSET` with the group's name. As a last resort, if no replica has an " +
       'intact copy, run `naru topic trim TOPIC --partition PARTITION --before OFFSET` to allow writes again. ' +
-      'This deletes the corrupt records and all earlier records, so first export any that you need.',
+      'This deletes the corrupt records and all earlier records, including the current values of keys in a compacted ' +
+      'topic. First save them with `naru consume TOPIC --partition PARTITION --format record`, as the page on ' +
+      'disaster recovery describes.',
     prevent: 'Use a replication factor above 1, and monitor the disks for errors.',
   },
   'disk-refusing': {
