@@ -1,7 +1,7 @@
 // Runs the broker behind the documented reverse proxies: nginx, Caddy and HAProxy. Each is tested with a minimal
 // configuration and with the documented one. A proxy that is not installed is skipped.
 
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:http2'
 import { join } from 'node:path'
 import { describe, expect } from 'bun:test'
@@ -10,6 +10,7 @@ import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
 import { findProgram } from '../../support/host.ts'
 import { testRequiring } from '../../support/requirements.ts'
+import { TestCertificateAuthority } from './certificate-authority.ts'
 
 const WAIT_TIMEOUT_MS = 15_000
 
@@ -22,6 +23,12 @@ interface ReverseProxySpec {
   commandOf: (program: string, config: string, folder: string) => string[]
   /** True if the proxy streams a response during an upload only over HTTP/2, as documented. */
   duplexNeedsHttp2?: boolean
+}
+
+/** The documented TLS listener of nginx or HAProxy. Each proxy also gets a listener without TLS. */
+interface SecureListener {
+  url: string
+  ca: string
 }
 
 const NGINX_FOLDERS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
@@ -63,7 +70,8 @@ frontend queue
   default_backend naru
 backend naru
   server naru localhost:7070`,
-    configOf: (lines, port) => lines.replace('bind :80', `bind 127.0.0.1:${port}`),
+    configOf: (lines, port) =>
+      lines.replace(/^frontend queue\n(?: {2}bind :80\n)?/m, `frontend queue\n  bind 127.0.0.1:${port}\n`),
     commandOf: (program, config) => [program, '-db', '-q', '-f', config],
   },
 ]
@@ -75,7 +83,7 @@ async function withReverseProxy(
   proxy: ReverseProxySpec,
   program: string,
   lines: string,
-  use: (url: string) => Promise<void>,
+  use: (url: string, secure: SecureListener) => Promise<void>,
 ) {
   const { folder, remove } = createScratchFolder(proxy.name)
   const data = join(folder, 'data')
@@ -83,7 +91,14 @@ async function withReverseProxy(
   const broker = await BrokerProcess.start({ data, flags: ['--hosts', 'queue.example'] })
   const port = findFreePort()
   const config = join(folder, 'config')
-  const told = lines.replaceAll('localhost:7070', `127.0.0.1:${broker.port}`)
+  const authority = await TestCertificateAuthority.make(folder, 'ca')
+  const { cert, key } = await authority.sign('proxy', 'localhost')
+  appendFileSync(cert, readFileSync(key))
+  const securePort = findFreePort()
+  const told = lines
+    .replaceAll('localhost:7070', `127.0.0.1:${broker.port}`)
+    .replaceAll('/etc/naru/proxy.pem', cert)
+    .replace(/:?443 ssl/, `127.0.0.1:${securePort} ssl`)
   writeFileSync(config, `${proxy.configOf(told, port, folder)}\n`)
   const child = Bun.spawn(proxy.commandOf(program, config, folder), {
     stdout: 'ignore',
@@ -96,7 +111,7 @@ async function withReverseProxy(
     const answers = async () => child.exitCode !== null || (await fetch(`${url}/readyz`)).ok
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, answers)
     if (child.exitCode !== null) throw new Error(`${program} ended: ${await said}`)
-    await use(url)
+    await use(url, { url: `https://127.0.0.1:${securePort}`, ca: readFileSync(authority.path, 'utf8') })
   } finally {
     child.kill('SIGTERM')
     await child.exited
@@ -135,8 +150,8 @@ async function expectSameOriginWriteAllowed(url: string): Promise<void> {
   expect(sent.status).toBe(200)
 }
 
-async function expectWebSocketOpens(url: string): Promise<void> {
-  const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')
+async function expectWebSocketOpens(url: string, ca?: string): Promise<void> {
+  const socket = new WebSocket(`${url.replace('http', 'ws')}/v1/ws`, { protocols: ['naru.v1.json'], tls: { ca } })
   const welcome = await new Promise((resolve, reject) => {
     socket.onmessage = ({ data }) => resolve(data)
     socket.onerror = reject
@@ -164,8 +179,8 @@ async function expectStreamingAcks(url: string): Promise<void> {
  * Asserts that records are acknowledged during an HTTP/2 upload. Caddy uses HTTP/2 if it has a certificate; this test
  * uses cleartext HTTP/2.
  */
-async function expectStreamingAcksOverHttp2(url: string): Promise<void> {
-  const session = connect(url)
+async function expectStreamingAcksOverHttp2(url: string, ca?: string): Promise<void> {
+  const session = connect(url, { ca })
   const headers = { ...ACCEPT_NDJSON, 'content-type': 'application/x-ndjson' }
   const upload = session.request({ ':method': 'POST', ':path': '/v1/topics/up2/records', ...headers })
   try {
@@ -190,6 +205,27 @@ async function expectStreamingAcksOverHttp2(url: string): Promise<void> {
   }
 }
 
+/** Asserts that one HTTP/2 connection carries more event streams than a browser's limit for HTTP/1.1, and a write. */
+async function expectStreamsShareConnection({ url, ca }: SecureListener): Promise<void> {
+  const session = connect(url, { ca })
+  try {
+    const streams = Array.from({ length: 8 }, () => {
+      const stream = { text: '' }
+      const request = session.request({ ':path': '/v1/topics/t/records/stream?from=latest' })
+      request.on('data', (chunk) => (stream.text += chunk)).on('error', () => {})
+      return stream
+    })
+    const waitFor = (part: string) =>
+      pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => streams.every(({ text }) => text.includes(part)))
+    await waitFor('position')
+    session.request({ ':method': 'POST', ':path': '/v1/topics/t/records' }).resume().end('multiplexed')
+    await waitFor('"records"')
+    expect(session.alpnProtocol).toBe('h2')
+  } finally {
+    session.destroy()
+  }
+}
+
 for (const proxy of PROXIES) {
   const program = findProgram(proxy.name)
   const test = testRequiring(proxy.name)
@@ -199,11 +235,16 @@ for (const proxy of PROXIES) {
     })
 
     test('streams, WebSockets, uploads and same-origin writes work through a reverse proxy configured as documented', async () => {
-      await withReverseProxy(proxy, program!, readDocExample(proxy.name), async (url) => {
+      await withReverseProxy(proxy, program!, readDocExample(proxy.name), async (url, secure) => {
         await expectStreamsDelivered(url)
         await expectSameOriginWriteAllowed(url)
         await expectWebSocketOpens(url)
         await (proxy.duplexNeedsHttp2 === true ? expectStreamingAcksOverHttp2(url) : expectStreamingAcks(url))
+        // Caddy would obtain its certificate from a public CA.
+        if (proxy.name === 'caddy') return
+        await expectStreamsShareConnection(secure)
+        await expectStreamingAcksOverHttp2(secure.url, secure.ca)
+        await expectWebSocketOpens(secure.url, secure.ca)
       })
     })
   })

@@ -86,7 +86,7 @@ export class Stage extends AsyncDisposableStack {
     })
     const port = findFreePort()
     const frontend = readDocExample('haproxy')
-      .replace(':80', `127.0.0.1:${port}`)
+      .replace(/:443 ssl .*/, `127.0.0.1:${port}`)
       .split(/^backend/m)[0]
     const backend = readDocExample('haproxy-cluster').replaceAll(/ ssl .*|^ {2}server .*\n/gm, '')
     writeFileSync(join(this.folder, 'haproxy.cfg'), frontend + backend + servers.join(''))
