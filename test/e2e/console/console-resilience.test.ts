@@ -88,7 +88,7 @@ test.each(['connection', 'proxy'])('the overview shows one banner while the %s f
   await own.evaluate(() => document.dispatchEvent(new Event('visibilitychange')))
   await own.getByText(/has been unreachable|is not responding/).waitFor()
   await own.waitForLoadState('networkidle')
-  expect(await own.locator('.notice.bad, .notice.warn').count()).toBe(1)
+  expect(await own.locator(failing === 'proxy' ? '.notice.bad, .notice.warn' : '.notice').count()).toBe(1)
 })
 
 test('the console counts internal partitions apart, caps minInSyncReplicas and states a duration once', async () => {

@@ -5,6 +5,7 @@ import { isInternalName } from '../../../../core/foundation/base/index.ts'
 import { Fragment } from 'preact'
 import { useState } from 'preact/hooks'
 import type { Finding, HealthCause, HealthNotice, HealthReport } from '../../../../../openapi/client/types.gen.ts'
+import { brokerUnreachableSince } from '../api/request.ts'
 import { liveNow } from '../parts/clock.ts'
 import { formatDuration } from '../parts/format.ts'
 import { buildRouteLink } from '../router.ts'
@@ -43,7 +44,9 @@ export function HealthFindings({ report, isClusterOnly = false }: { report: Heal
   const isHidden = !isHealthy && !causes.some(({ scope }) => scope === 'cluster')
   return (
     <ul class="findings" aria-label="Health">
-      {report.status === 'ok' && <li class="notice good">The cluster is healthy.</li>}
+      {report.status === 'ok' && brokerUnreachableSince.value === null && (
+        <li class="notice good">The cluster is healthy.</li>
+      )}
       {isHealthy && report.status !== 'ok' && causes.length === 0 && (
         <li class="notice warn">
           The status is {report.status}. The brokers work, but a topic, queue or group needs attention.
