@@ -164,7 +164,9 @@ export const ROWS: readonly Row[] = [
     direction: 'out',
     port: 'kafka',
     request: ({ offset }) => [
-      encodeRequest('Fetch', fetchRequest(READ_TOPIC, offset, { maxWaitMs: 60_000, minBytes: 1 }), { version: 12 }),
+      encodeRequest('Fetch', fetchRequest(READ_TOPIC, offset, { maxWaitMs: 60_000, partitionMaxBytes: 1 << 20 }), {
+        version: 12,
+      }),
     ],
   },
   {
