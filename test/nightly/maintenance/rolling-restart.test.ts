@@ -1,6 +1,6 @@
 // Restarts every broker in turn and then replaces one, under applications of every kind. None of them may notice.
 
-import { afterAll, expect } from 'bun:test'
+import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import {
   type Application,
@@ -10,7 +10,9 @@ import {
 } from '../../e2e/maintenance/applications.ts'
 import { Stage } from '../../e2e/maintenance/stage.ts'
 import { PROFILES } from '../../support/broker-host.ts'
-import { createScratchFolder } from '../../support/broker-process.ts'
+import { binaryPath, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
+import { findFreePort } from '../../support/free-port.ts'
 import { installInNewEnvironment, PYTHON_CLIENT } from '../../support/python.ts'
 import { testRequiring } from '../../support/requirements.ts'
 
@@ -57,3 +59,26 @@ for (const [name, conditions] of Object.entries({ local: undefined, cloud: PROFI
     },
     900_000,
   )
+
+test('the restart of a standalone broker spends no attempt and repeats nothing in Python (local)', async () => {
+  await using stage = new Stage()
+  stage.slowJobMs = SLOW_JOB_MS
+  await stage.startStandalone()
+  await startApplications(stage, PYTHON_APPLICATIONS)
+  await waitUntil(() => stage.tally('python-worker').received.has(20))
+  await stage.restartStandalone()
+  await stage.whenAllProgress()
+  expect(await stage.finish()).toEqual([])
+}, 300_000)
+
+test('librdkafka reads if its coordinator is drained during the assignment callback (local)', async () => {
+  await using stack = new AsyncDisposableStack()
+  const cluster = stack.adopt(new ClusterProcesses(), (one) => one.end())
+  const ports = [findFreePort(), findFreePort(), findFreePort()]
+  for (const [at, port] of ports.entries()) await cluster.startBroker(at + 1, ['--kafka-port', `${port}`])
+  await cluster.settled(3)
+  const kafka = ports.map((port) => `127.0.0.1:${port}`).join()
+  const script = join(import.meta.dir, 'drained_assignment.py')
+  const env = { ...process.env, NARU_SERVER: cluster.broker(1).url }
+  expect(await Bun.$`${python} ${script} ${kafka} ${binaryPath()}`.env(env).json()).toEqual({ stalled: [] })
+}, 300_000)
