@@ -327,7 +327,7 @@ for (const [name, wait] of Object.entries(WAITS)) {
   }
 
   // A search and an upload have `--drain-ms` to finish, Kafka has its own listener, and SQS pauses on the real clock.
-  // test/sim/maintenance covers the brokers of a cluster, which must not report an error either.
+  // test/sim/maintenance stops each broker of a cluster, also during an SQS receive.
   if (!/^(search|produce|Kafka|SQS)/.test(name))
     test(`${name} ends without effect when the broker stops`, () => {
       const world = new World()

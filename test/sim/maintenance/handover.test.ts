@@ -3,7 +3,6 @@
 import { expect, test } from 'bun:test'
 import { Timers } from '../../../src/core/foundation/timers/index.ts'
 import { SimSocket } from './applications.ts'
-import { runMaintenanceSim } from './run.ts'
 import { type Json, ServedCluster } from './served-cluster.ts'
 
 const JOB = [{ value: 'job' }]
@@ -46,10 +45,6 @@ function post(cluster: ServedCluster, nodeId: number): Promise<Json> {
   return cluster.call('POST', 'topics/t/records', JOB, {}, cluster.frontOf(nodeId))
 }
 
-test('no application notices a restart', () => {
-  expect(runMaintenanceSim(2, { plan: ['restart'] }).failure).toBeNull()
-})
-
 const WAITS = {
   receive: ['POST', 'topics/t/queues/q/receive?wait=20s'],
   'receive at most once': ['POST', 'topics/t/queues/q/receive?wait=20s&ack=now'],
@@ -57,21 +52,51 @@ const WAITS = {
   fetch: ['GET', 'topics/t/records?wait=20s'],
 }
 
-// One of the three brokers is the coordinator, and the others forward the request.
-for (const [name, [method, path]] of Object.entries(WAITS))
-  test.each([1, 2, 3])(`a waiting ${name} ends at once and takes nothing when broker %d stops`, (nodeId) => {
-    const cluster = start()
-    const { sim } = cluster
-    sim.finish(cluster.call('PUT', 'groups/g/members/m', { topics: ['t'] }))
-    sim.finish(cluster.call('POST', 'groups/g/members/m/poll'))
-    const waiting = cluster.call(method, path, undefined, {}, cluster.frontOf(nodeId))
-    sim.pass(500)
-    expect(time(cluster, cluster.stop(nodeId))).toBeLessThan(1_000)
-    expect(sim.finish(waiting).records).toEqual([])
-    sim.finish(cluster.call('POST', 'topics/t/records', JOB))
-    const { records } = sim.finish(cluster.call('POST', 'topics/t/queues/q/receive?wait=1s'))
-    expect(records).toMatchObject([{ value: 'job', attempt: 1 }])
+const SQS_HEADERS = { 'content-type': 'application/x-amz-json-1.0' }
+
+/** More requests that wait, each with the body of its response after a stop. */
+const OTHER_WAITS = {
+  heartbeat: ['POST', 'groups/idle/members/m/heartbeat?wait=20s', { generation: 1 }, /"generation":1/],
+  'fetch of a partition': ['GET', 'topics/t/partitions/0/records?wait=20s', undefined, /"records":\[\]/],
+  'fetch of several topics': ['GET', 'records?topics=t,kv&wait=20s', undefined, /"records":\[\]/],
+  'event stream': ['GET', 'topics/t/records/stream', undefined, /event: ?drain/],
+  'SQS receive': ['POST', '/', { QueueUrl: 'sqs', WaitTimeSeconds: 20 }, /^\{\}$/],
+} as const
+
+// One of the three brokers is the coordinator or leader of each request, and the others forward it.
+test.each([1, 2, 3])('waiting requests end at once and take nothing when broker %d stops', (nodeId) => {
+  const cluster = start()
+  const { sim } = cluster
+  const front = cluster.frontOf(nodeId)
+  const sqs = (action: string, json: object) =>
+    cluster.call('POST', '/', json, { ...SQS_HEADERS, 'x-amz-target': `AmazonSQS.${action}` })
+  sim.finish(sqs('CreateQueue', { QueueName: 'sqs' }))
+  sim.finish(cluster.call('PUT', 'topics/kv', {}))
+  for (const group of ['g', 'idle']) {
+    sim.finish(cluster.call('PUT', `groups/${group}/members/m`, { topics: ['t'] }))
+    sim.finish(cluster.call('POST', `groups/${group}/members/m/poll`))
+  }
+  const polls = Object.values(WAITS).map(([method, path]) => cluster.call(method, path, undefined, {}, front))
+  const others = Object.entries(OTHER_WAITS).map(async ([name, [method, path, json, expected]]) => {
+    const headers =
+      path === '/'
+        ? { ...SQS_HEADERS, 'x-amz-target': 'AmazonSQS.ReceiveMessage' }
+        : { 'content-type': 'application/json' }
+    const response = await front.fetch(path, { method, headers, body: JSON.stringify(json) })
+    return { name, expected, status: response.status, text: await response.text() }
   })
+  sim.pass(500)
+  expect(front.requestsInFlight).toBe(polls.length + others.length)
+  expect(time(cluster, cluster.stop(nodeId))).toBeLessThan(1_000)
+  expect(sim.finish(Promise.all(polls)).flatMap(({ records }) => records)).toEqual([])
+  for (const ended of sim.finish(Promise.all(others)))
+    expect(ended).toMatchObject({ status: 200, text: expect.stringMatching(ended.expected) })
+  sim.finish(cluster.call('POST', 'topics/t/records', JOB))
+  const { records } = sim.finish(cluster.call('POST', 'topics/t/queues/q/receive?wait=1s'))
+  expect(records).toMatchObject([{ value: 'job', attempt: 1 }])
+  sim.finish(sqs('SendMessage', { QueueUrl: 'sqs', MessageBody: 'job' }))
+  expect(sim.finish(sqs('ReceiveMessage', { QueueUrl: 'sqs', WaitTimeSeconds: 1 })).Messages).toHaveLength(1)
+})
 
 test('long polls outlast several moves of their coordinators', () => {
   const cluster = start()

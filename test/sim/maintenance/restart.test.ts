@@ -1,0 +1,8 @@
+// Runs one event of the maintenance simulation. The nightly suite runs all of them.
+
+import { expect, test } from 'bun:test'
+import { runMaintenanceSim } from './run.ts'
+
+test('no application notices a restart', () => {
+  expect(runMaintenanceSim(2, { plan: ['restart'] }).failure).toBeNull()
+})
