@@ -168,11 +168,11 @@ const TRANSPORTS = {
     const response = await stage.get(`from=${from}${query}`, 'text/event-stream')
     const read = async () => {
       if (!response.ok) return result.add(await response.json())
+      let unfinished = ''
       for await (const chunk of response.body) {
-        for (const [, data] of Buffer.from(chunk)
-          .toString()
-          .matchAll(/^data: (.*)$/gm))
-          result.add(JSON.parse(data))
+        const lines = (unfinished + Buffer.from(chunk).toString()).split('\n')
+        unfinished = lines.pop()!
+        for (const line of lines) if (line.startsWith('data: ')) result.add(JSON.parse(line.slice('data: '.length)))
         if (result.hasEnded) return
       }
       throw new Error('the stream ended without a reason')
