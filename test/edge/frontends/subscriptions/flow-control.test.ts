@@ -121,6 +121,21 @@ test('the WebSocket server closes with code 1013 if a client stops reading for t
   expect(rig.broker.status.waiters).toBe(1)
 })
 
+test.each([
+  [200_000, 1013],
+  [900_000, 1006],
+])('a WebSocket with %d unread bytes that another one needs is closed with code %d', (bytes, code) => {
+  const rig = new SubscriptionRig(1, 1_000, { pushBufferedBytesMax: bytes })
+  rig.createTopic('t')
+  const stalled = connectAndSubscribe(rig)
+  stalled.roomBytes = 0
+  rig.produce('t', ['x'.repeat(bytes)])
+  const waiting = connectAndSubscribe(rig, { from: 'earliest' })
+  expect(waiting.values('s')).toEqual([])
+  rig.pass(SLOW_READER_TIMEOUT_MS + 2_000)
+  expect([stalled.closed?.code, waiting.values('s').length]).toEqual([code, 1])
+})
+
 test('the WebSocket server keeps a slow client connected as long as the client reads some data', () => {
   const rig = new SubscriptionRig()
   rig.createTopic('t')

@@ -9,3 +9,8 @@ export const SOCKET_DRAINED_BYTES_MAX = 64 * 1024
  * the client's socket.
  */
 export const UNREAD_RESPONSE_BYTES_MAX = 1024 * 1024
+/**
+ * Maximum number of buffered bytes that may stay ahead of a close frame while other clients wait for memory. It covers an
+ * ordinary chunk. Bun keeps these bytes for as long as the client reads slowly, and a closing socket cannot be terminated.
+ */
+export const CLOSING_BYTES_MAX = 512 * 1024

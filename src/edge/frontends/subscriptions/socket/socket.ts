@@ -44,7 +44,12 @@ import { SocketSendQueue, type RawClientSocket } from './socket-send-queue.ts'
 import type { SlowConsumerConnection } from '../slow-consumer-tracker.ts'
 import { SocketAuthContext } from './socket-auth-context.ts'
 import { admitClientOp, chargeClientOp } from './op-authorization.ts'
-import { SocketCloseCode, SOCKET_DRAINED_BYTES_MAX, UNREAD_RESPONSE_BYTES_MAX } from './socket-limits.ts'
+import {
+  CLOSING_BYTES_MAX,
+  SocketCloseCode,
+  SOCKET_DRAINED_BYTES_MAX,
+  UNREAD_RESPONSE_BYTES_MAX,
+} from './socket-limits.ts'
 import {
   createInitialCredit,
   unknownMemberSubscriptionError,
@@ -245,8 +250,8 @@ export class SubscriptionSocket
   }
 
   disconnect(): void {
-    // A closing handshake would keep the buffered frames, whose memory others are waiting for.
-    if (this.#buffered !== null && this.#context.drafts.pool.hasWaiters) return this.#raw.terminate()
+    const isMemoryNeeded = this.#buffered !== null && this.#context.drafts.pool.hasWaiters
+    if (isMemoryNeeded && this.#raw.getBufferedAmount() > CLOSING_BYTES_MAX) return this.#raw.terminate()
     this.#close(SocketCloseCode.slow, 'client too slow: reconnect and resume from the last cursor')
   }
 
