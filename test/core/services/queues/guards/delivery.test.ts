@@ -334,6 +334,15 @@ describe('sweeping', () => {
   })
 })
 
+test('a peek reports jobs that cannot be read, instead of listing none', () => {
+  const rig = GuardRig.with().add(1)
+  rig.receive()
+  const peek = () => rig.run(rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'leased', recordsMax: 9, bytesMax: 999 }))
+  expect(peek()).toMatchObject({ parts: [{ partition: 0 }] })
+  FAIL_READS(rig)
+  expect(peek()).toMatchObject({ kind: 'unreadable' })
+})
+
 describe('cancelling and retrying', () => {
   test.each<[string, Step, number, object]>([
     ['the job cannot be read', FAIL_READS, 0, { kind: 'unreadable' }],
