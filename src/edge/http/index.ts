@@ -20,7 +20,6 @@ export {
   type UploadLimits,
 } from './body/body.ts'
 export { parseContentEncoding } from './body/content-encoding.ts'
-export type { RequestBodyStream } from './body/decompressed-request-body.ts'
 export { RecordLineNumberMap } from './body/line-numbers.ts'
 export {
   type ProduceBodyKind,
@@ -35,6 +34,7 @@ export type {
   ServerConnectionControls,
   DataPathDeps,
   RequestHeaderMap,
+  ReservedRead,
   SubscriptionUpgradeHandler,
   EventStreamRequest,
 } from './call.ts'

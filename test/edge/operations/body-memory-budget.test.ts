@@ -1,7 +1,7 @@
-import { expect, test } from 'bun:test'
+import { afterEach, beforeEach, describe, expect, mock, spyOn, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { BodyMemoryBudget } from '../../../src/edge/operations/intake/body-memory-budget.ts'
-import { DeadlineList } from '../../../src/edge/operations/intake/deadlines.ts'
+import { type Deadline, DeadlineList } from '../../../src/edge/operations/intake/deadlines.ts'
 
 test('request bodies wait for memory in FIFO order and are rejected as busy after a timeout', async () => {
   const room = new BodyMemoryBudget(new DeadlineList(), 100)
@@ -98,4 +98,67 @@ test('random reservations exceed the memory budget only for a single oversized b
       expect(room.reserve().acquire(100)).toBe(true)
     }),
   )
+})
+
+describe('slow bodies', () => {
+  const MIB = 1 << 20
+  let nowMs = 0
+
+  beforeEach(() => void spyOn(performance, 'now').mockImplementation(() => nowMs))
+  afterEach(() => mock.restore())
+
+  /** The budget has 56 MiB for large bodies, of which slow ones keep 42. */
+  function createBudget() {
+    const waits: Deadline[] = []
+    const room = new BodyMemoryBudget({ add: (wait) => waits.push(wait), delete() {} }, 64 * MIB)
+    const interrupted: string[] = []
+    /** Starts a body that has been arriving for `earlierMs`, and now waits for its next chunk. */
+    async function arrive(name: string, mib: number, earlierMs = 0) {
+      const share = room.reserve()
+      expect(share.acquire(mib * MIB)).toBe(true)
+      const earlier = share.waitForClient(Promise.resolve(), () => {})
+      nowMs += earlierMs
+      await earlier
+      nowMs -= earlierMs
+      const chunk = Promise.withResolvers<string>()
+      const result = share.waitForClient(chunk.promise, () => interrupted.push(name))
+      return () => (chunk.resolve('chunk'), result)
+    }
+    return { room, waits, interrupted, arrive }
+  }
+
+  test('give way only as far as needed: the stalled ones first, and then the newest', async () => {
+    const { room, interrupted, arrive } = createBudget()
+    const stalled = await arrive('stalled', 4, 9_000)
+    nowMs += 1_000
+    const oldest = await arrive('oldest', 40, 5_000)
+    await arrive('newest', 4, 2_000)
+    await arrive('middle', 4, 3_000)
+    await arrive('fast', 4)
+    expect(await room.reserve().acquire(8 * MIB)).toBe(true)
+    expect(interrupted).toEqual(['stalled', 'newest'])
+    expect([await stalled(), await oldest()]).toMatchObject([{ code: 'busy', outcome: 'none' }, 'chunk'])
+    expect([room.usedBytes, room.clientWaits.size]).toEqual([56 * MIB, 2])
+  })
+
+  test.each([
+    ['keep their share', [20, 20], 0],
+    ['stay if there is only one, and it is moving', [50], 0],
+    ['give way if the only one stalls during the wait', [50], 2_000],
+  ])('%s', async (_, sizes, silentMs) => {
+    const { room, waits, interrupted, arrive } = createBudget()
+    for (const mib of sizes) await arrive('slow', mib, 5_000)
+    const entered = room.reserve().acquire(20 * MIB)
+    nowMs += silentMs
+    waits[0].expire()
+    expect([await entered, interrupted]).toEqual(silentMs > 0 ? [true, ['slow']] : [false, []])
+  })
+
+  test('are not displaced by a small body', async () => {
+    const { room, interrupted, arrive } = createBudget()
+    await arrive('stalled', 56)
+    nowMs += 5_000
+    for (let i = 0; i < 200; i++) void room.reserve().acquire(64 * 1024)
+    expect(interrupted).toEqual([])
+  })
 })

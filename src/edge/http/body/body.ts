@@ -7,9 +7,14 @@
 import { limits } from '../../../core/foundation/base/index.ts'
 import { type ChunkDecoder, type DecoderMemory, Problem } from '../../wire/index.ts'
 import { problemResponse } from '../responses.ts'
-import { type BodyMemoryReservation, Deadline, type DeadlineList } from '../../operations/index.ts'
+import {
+  type BodyMemoryReservation,
+  Deadline,
+  type DeadlineList,
+  type RequestBodyStream,
+} from '../../operations/index.ts'
 import { parseContentEncoding } from './content-encoding.ts'
-import { DecompressedRequestBody, type RequestBodyStream } from './decompressed-request-body.ts'
+import { DecompressedRequestBody } from './decompressed-request-body.ts'
 
 export interface UploadLimits {
   /** Maximum size of a buffered body. */
@@ -113,13 +118,9 @@ export class RequestBodyReader {
     if (declared > bytesMax) return tooLarge(declared, bytesMax)
     const kept = (request as ReadRequest)[KEPT_BODY]
     if (kept !== undefined) return share === null ? kept : awaitReserved(kept, share, share.acquire(kept.length))
-    if (declared >= 0 && declared <= limits.TRANSFER_ALLOWANCE_BYTES) return this.#buffered(request, declared, share)
-    if (declared >= 0 && (share === null || declared <= UPFRONT_RESERVATION_BYTES_MAX)) {
-      const entered = share?.acquire(declared) ?? true
-      return entered === true
-        ? this.#buffered(request, declared)
-        : this.#readAfterWait(request, declared, share!, entered)
-    }
+    if (declared >= 0 && (share === null || declared <= limits.TRANSFER_ALLOWANCE_BYTES))
+      return this.#buffered(request, declared, share).promise
+    if (declared >= 0 && declared <= UPFRONT_RESERVATION_BYTES_MAX) return this.#readReserved(request, declared, share!)
     if (request.body === null) return NO_BYTES
     return this.#readChunked(this.openStream(request.body), bytesMax, share).then((body) =>
       body instanceof Problem ? body : keep(request, body),
@@ -167,21 +168,15 @@ export class RequestBodyReader {
     )
   }
 
-  async #readAfterWait(
-    request: Request,
-    declared: number,
-    share: BodyMemoryReservation,
-    entered: boolean | Promise<boolean>,
-  ): Promise<Uint8Array | Problem> {
-    return (await entered) ? this.#buffered(request, declared) : share.memory.refusal()
+  async #readReserved(request: Request, declared: number, share: BodyMemoryReservation): Promise<Uint8Array | Problem> {
+    const entered = share.acquire(declared)
+    if (entered !== true && !(await entered)) return share.memory.refusal()
+    const wait = this.#buffered(request, declared, null)
+    return share.waitForClient(wait.promise, () => this.#deadlines.bringForward(wait, performance.now()))
   }
 
   /** If `share` is given, the body is reserved once it has arrived, so that stalled clients leave room for others. */
-  #buffered(
-    request: Request,
-    declared: number,
-    share: BodyMemoryReservation | null = null,
-  ): Promise<Uint8Array | Problem> {
+  #buffered(request: Request, declared: number, share: BodyMemoryReservation | null): BodyWait {
     const { bodyMs, bodyBytesPerS } = this.#limits
     const wait = new BodyWait(this.#deadlines, performance.now() + bodyMs + (declared / bodyBytesPerS) * 1_000)
     request.arrayBuffer().then(
@@ -194,7 +189,7 @@ export class RequestBodyReader {
       },
       () => wait.end(disconnectedProblem),
     )
-    return wait.promise
+    return wait
   }
 
   async #readChunked(
@@ -209,7 +204,7 @@ export class RequestBodyReader {
     let reservedBytes = 0
     for (;;) {
       const leftMs = startMs + bodyMs + (bytes / bodyBytesPerS) * 1_000 - performance.now()
-      const chunk = await upload.next(leftMs)
+      const chunk = await (share === null ? upload.next(leftMs) : share.readChunk(upload, leftMs))
       if (chunk instanceof Problem) return chunk
       if (chunk === null) {
         const body = chunks.length === 1 ? chunks[0] : Buffer.concat(chunks, bytes)

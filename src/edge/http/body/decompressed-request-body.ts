@@ -3,17 +3,7 @@
 
 import { limits } from '../../../core/foundation/base/index.ts'
 import { type ChunkDecoder, decodeChunks, type DecoderMemory, DecodingError, Problem } from '../../wire/index.ts'
-import type { BodyMemoryReservation } from '../../operations/index.ts'
-
-/** A request body that is read chunk by chunk. */
-export interface RequestBodyStream {
-  /** Resolves to the next chunk, to null at the end, or to a problem. `withinMs` limits each wait for the client. */
-  next(withinMs: number): Promise<Uint8Array | null | Problem>
-  /** Shortens the deadline of the pending read. */
-  shortenDeadline(): void
-  /** Discards the rest of the body. Resolves to false if the connection must be closed instead. */
-  drain(): Promise<boolean>
-}
+import type { BodyMemoryReservation, RequestBodyStream } from '../../operations/index.ts'
 
 /** Decoding yields to the event loop after this much time. */
 const STEP_MS = 4
@@ -52,8 +42,13 @@ export class DecompressedRequestBody implements RequestBodyStream {
     withinMs: number,
     share: BodyMemoryReservation,
   ): Promise<Uint8Array | null | Problem> {
+    const source = {
+      next: (ms: number) => this.#decode(ms),
+      shortenDeadline: () => this.shortenDeadline(),
+      drain: () => this.drain(),
+    }
     for (let bytes = 0, reservedBytes = 0; bytes <= bytesMax;) {
-      const chunk = await this.#decode(withinMs)
+      const chunk = await share.readChunk(source, withinMs)
       if (chunk instanceof Problem) return chunk
       bytes += chunk?.length ?? 0
       // The allowance is reserved only with the rest of the body, so that stalled clients leave room for others.

@@ -3,7 +3,8 @@
 // memory would affect every client.
 //
 // Part of the budget is reserved for small bodies. Otherwise a few stalled large bodies could occupy all of it until
-// their deadlines, and many quick small requests would be rejected.
+// their deadlines, and many quick small requests would be rejected. For the same reason, slow bodies may fill the rest
+// only while no other request needs it.
 
 import { WeightedSemaphore, limits } from '../../../core/foundation/base/index.ts'
 import { type DecoderMemory, DecodingError, Problem } from '../../wire/index.ts'
@@ -19,12 +20,44 @@ const SMALL_BODY_BYTES = 64 * 1024
 const SMALL_BODIES_MIN = 8
 /** The fraction of the budget that is reserved for small bodies. */
 const SMALL_SHARE = 1 / 8
+/** A body is slow once the broker has waited for its client for this long in total, and stalled after one such wait. */
+const SLOW_BODY_MS = 1_000
+/** The fraction of the budget for large bodies that slow bodies keep although another request needs memory. */
+const SLOW_SHARE = 3 / 4
+
+const DISPLACED = new Problem(
+  'busy',
+  'The request body was arriving slowly, and other requests needed its memory. Retry shortly.',
+  {},
+  'none',
+  { connection: 'close' },
+)
+
+/** A large body that holds memory while the broker waits for more of it. */
+interface ClientWait {
+  readonly share: BodyMemoryReservation
+  readonly sinceMs: number
+  /** The total duration of the body's earlier waits. */
+  readonly earlierMs: number
+  readonly interrupt: () => void
+}
+
+/** A request body that is read chunk by chunk. */
+export interface RequestBodyStream {
+  /** Resolves to the next chunk, to null at the end, or to a problem. `withinMs` limits each wait for the client. */
+  next(withinMs: number): Promise<Uint8Array | null | Problem>
+  /** Shortens the deadline of the pending read. */
+  shortenDeadline(): void
+  /** Discards the rest of the body. Resolves to false if the connection must be closed instead. */
+  drain(): Promise<boolean>
+}
 
 export class BodyMemoryBudget {
   readonly bytesMax: number
   readonly smallBytesMax: number
   /** The budgets for small bodies and for all others. */
   readonly budgets: readonly [small: WeightedSemaphore, large: WeightedSemaphore]
+  readonly clientWaits = new Set<ClientWait>()
   /** Windows have their own budget, because a streamed upload keeps its window for as long as it is open. */
   readonly #windows: WeightedSemaphore
   readonly #deadlines: DeadlineList
@@ -68,12 +101,38 @@ export class BodyMemoryBudget {
    */
   acquire(budget: WeightedSemaphore, acquired: number, bytes: number): boolean | Promise<boolean> {
     if (acquired > 0 ? budget.tryGrow(acquired, bytes) : budget.tryTake(bytes)) return true
+    this.#displaceSlowBodies(budget, bytes)
     const waiter = acquired > 0 ? budget.waitToGrow(acquired, bytes) : budget.wait(bytes)
-    return waiter === null ? false : this.#waitUntilDeadline(waiter)
+    return waiter === null ? false : this.#waitUntilDeadline(budget, waiter)
   }
 
-  #waitUntilDeadline(waiter: ReturnType<WeightedSemaphore['wait']>): Promise<boolean> {
-    const deadline = new WaitDeadline(waiter)
+  /**
+   * Ends slow bodies until `bytes` fit or the remaining ones are within their share. Stalled bodies go first, and then
+   * the newest, so that the oldest ones finish.
+   */
+  #displaceSlowBodies(budget: WeightedSemaphore, bytes: number): void {
+    if (budget !== this.budgets[1]) return
+    const nowMs = performance.now()
+    const totalMs = ({ sinceMs, earlierMs }: ClientWait): number => earlierMs + nowMs - sinceMs
+    const isStalled = ({ sinceMs }: ClientWait): boolean => nowMs - sinceMs >= SLOW_BODY_MS
+    const slow = [...this.clientWaits].filter((wait) => totalMs(wait) >= SLOW_BODY_MS)
+    let slowBytes = slow.reduce((sum, { share }) => sum + share.bytes, 0)
+    slow.sort((a, b) => Number(isStalled(b)) - Number(isStalled(a)) || totalMs(a) - totalMs(b))
+    for (const wait of slow) {
+      const isNeeded = budget.hasWaiters || budget.used + bytes > budget.limit
+      if (!isNeeded || slowBytes <= budget.limit * SLOW_SHARE || (wait === slow.at(-1) && !isStalled(wait))) return
+      slowBytes -= wait.share.bytes
+      this.clientWaits.delete(wait)
+      wait.share.end()
+      wait.interrupt()
+    }
+  }
+
+  #waitUntilDeadline(budget: WeightedSemaphore, waiter: ReturnType<WeightedSemaphore['wait']>): Promise<boolean> {
+    const deadline = new WaitDeadline(() => {
+      this.#displaceSlowBodies(budget, 0)
+      waiter.end()
+    })
     this.#deadlines.add(deadline)
     void waiter.taken.then(() => this.#deadlines.delete(deadline))
     return waiter.taken
@@ -104,6 +163,7 @@ export class BodyMemoryReservation {
   readonly memory: BodyMemoryBudget
   #budget: WeightedSemaphore
   #bytes = 0
+  #waitedMs = 0
 
   constructor(memory: BodyMemoryBudget) {
     this.memory = memory
@@ -131,6 +191,30 @@ export class BodyMemoryReservation {
 
   get bytes(): number {
     return this.#bytes
+  }
+
+  /**
+   * Waits for more of the body from the client. If the body is slow and others need its memory, this releases the
+   * reservation, calls `interrupt`, which must make `arriving` resolve soon, and then resolves to an error.
+   */
+  waitForClient<T>(arriving: Promise<T>, interrupt: () => void): Promise<T | Problem> {
+    if (this.#budget !== this.memory.budgets[1]) return arriving
+    const { clientWaits } = this.memory
+    const wait = { share: this, sinceMs: performance.now(), earlierMs: this.#waitedMs, interrupt }
+    clientWaits.add(wait)
+    return arriving
+      .then((arrived) => (clientWaits.has(wait) ? arrived : DISPLACED))
+      .finally(() => {
+        clientWaits.delete(wait)
+        this.#waitedMs += performance.now() - wait.sinceMs
+      })
+  }
+
+  /** Reads the next chunk of a body with `waitForClient`. If the body has lost its memory, its rest is discarded. */
+  async readChunk(body: RequestBodyStream, withinMs: number): Promise<Uint8Array | null | Problem> {
+    const chunk = await this.waitForClient(body.next(withinMs), () => body.shortenDeadline())
+    if (chunk === DISPLACED) void body.drain()
+    return chunk
   }
 
   /** Grows the reservation to `bytes`, even above the limit. */
@@ -190,16 +274,16 @@ export class BodyMemoryReservation {
   }
 }
 
-/** Cancels a wait for body memory when it times out. */
+/** Ends a wait for body memory when it times out. */
 class WaitDeadline extends Deadline {
-  readonly #waiter: ReturnType<WeightedSemaphore['wait']>
+  readonly #onExpiry: () => void
 
-  constructor(waiter: ReturnType<WeightedSemaphore['wait']>) {
+  constructor(onExpiry: () => void) {
     super(performance.now() + MEMORY_WAIT_MS)
-    this.#waiter = waiter
+    this.#onExpiry = onExpiry
   }
 
   override expire(): void {
-    this.#waiter.end()
+    this.#onExpiry()
   }
 }

@@ -20,14 +20,13 @@ import type { PrincipalQuota } from '../../../../auth/index.ts'
 import {
   bodyResponse,
   problemResponse,
-  type RequestBodyStream,
   RecordLineNumberMap,
   type HttpRequestContext,
   type DataPathDeps,
   disableIdleTimeout,
   restoreIdleTimeout,
 } from '../../../../http/index.ts'
-import { type Intake, openWrite, type Permit } from '../../../../operations/index.ts'
+import { type Intake, openWrite, type Permit, type RequestBodyStream } from '../../../../operations/index.ts'
 import { LineResponseStream } from '../fetch/line-stream.ts'
 import { produceSuccessResponse, formatProduceResultJson } from './produce-response.ts'
 import type { ParsedProduceRequest } from './produce-call.ts'
@@ -262,9 +261,7 @@ class ProduceStream {
     for (;;) {
       const first = this.#firstChunk
       this.#firstChunk = null
-      // An upload may pause between lines, but not while it holds much of one.
-      const waitMs = this.#holdsLongLine() ? Math.min(idleMs, this.#path.bodies.bodyMs) : idleMs
-      const chunk = first ?? (await body?.next(this.#permit.denial === null ? waitMs : 0)) ?? null
+      const chunk = first ?? (body && (await this.#nextChunk(body, this.#permit.denial === null ? idleMs : 0)))
       if (chunk instanceof Problem) return this.#permit.denial ?? chunk
       if (chunk !== null && first === null) this.#intake.receiveChunk(chunk.length)
       // Reading pauses while the quota is exceeded, which applies backpressure to the client.
@@ -274,6 +271,11 @@ class ProduceStream {
       if (chunk !== null) await body?.drain()
       return this.#session.refusal === null ? problem : null
     }
+  }
+
+  /** An upload that pauses between lines frees its memory. One that pauses within a long line may have to give way. */
+  #nextChunk(body: RequestBodyStream, withinMs: number): Promise<Uint8Array | null | Problem> {
+    return this.#holdsLongLine() ? this.#intake.share.readChunk(body, withinMs) : body.next(withinMs)
   }
 
   /** Parses a chunk, or the end of the body if `chunk` is null, and waits for capacity after each step. */

@@ -26,9 +26,8 @@ import {
   type DataPathDeps,
   type RequestHeaderMap,
   type RouteParams,
-  type RequestBodyStream,
 } from '../../../../http/index.ts'
-import { acceptsSendIds, Intake } from '../../../../operations/index.ts'
+import { acceptsSendIds, Intake, type RequestBodyStream } from '../../../../operations/index.ts'
 import { produceSuccessResponse, produceErrorResponse, type ProduceBodyFormat } from './produce-response.ts'
 import { type ParsedProduceRequest, parseProduceRequest } from './produce-call.ts'
 import { produceDelayed } from './produce-delayed.ts'
