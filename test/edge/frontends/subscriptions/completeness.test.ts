@@ -26,7 +26,7 @@ function subscribeToCorruptTopic(partitions: readonly string[], from: string): F
   const { broker, clock } = rig
   const subscriptions = createSubscriptions(broker, new RequestAuthenticator(broker, clock, null), { clock })
   const socket = new FakeSocket({ subscriptions }, ANONYMOUS_CALLER)
-  subscriptions.websocket.open(socket.raw)
+  void subscriptions.websocket.open(socket.raw)
   socket.say({ op: 'subscribe', id: 's', topics: ['t'], keys: ['m'], from })
   rig.pass(1_000)
   return socket
