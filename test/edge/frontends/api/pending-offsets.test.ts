@@ -22,7 +22,7 @@ function rigWithApp() {
     uploads: { requestBytesMax: 1 << 20, bodyMs: 1_000, bodyBytesPerS: 1_024, uploadIdleMs: 1_000 },
     lingerMs: 0,
     heartbeatMs: 15_000,
-    push: { useBodyMemory() {} } as unknown as SubscriptionServer,
+    subscriptions: { useBodyMemory() {} } as unknown as SubscriptionServer,
     coordinators: createCoordinatorClients(rig.broker, NO_PEER_NETWORK, rig.clock, () => {}),
     counts: { recordStart() {}, recordCompletion() {}, recordError() {} },
     meter: { counter: () => ({ add() {} }), gauge() {}, histogram: () => ({ observe() {} }) },
