@@ -2,7 +2,6 @@
 // nightly suite `slow_clients` has large crowds, three brokers and real memory.
 
 import { expect } from 'bun:test'
-import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { type BrokerProcess, waitUntil } from '../../support/broker-process.ts'
 import { testRequiring } from '../../support/requirements.ts'
@@ -60,17 +59,21 @@ test('stalled bodies and unfinished lines give way to another large write', () =
   onSmallBroker(async (broker) => {
     const post = 'POST /v1/topics/uploads/records\ncontent-type'
     for (const [type, count, declared, sent] of [
-      ['text/plain', 16, MIB, 100],
       ['text/plain', 4, 5 * MIB, 4 * MIB],
       ['application/x-ndjson', 8, 50 * MIB, 1.9 * MIB],
     ] as const) {
       const head = `${post}: ${type}\ncontent-length: ${declared}`
       const stalled = Array.from({ length: count }, () => stall(broker, head, 'x'.repeat(sent)))
-      await waitUntilUsed(broker, 'bodies', 14 * MIB)
-      const init = { method: 'POST', body: 'x'.repeat(3 * MIB) }
-      expect((await fetch(`${broker.url}/v1/topics/uploads/records`, init)).status, type).toBe(200)
-      const [response] = await Promise.any(stalled.map((socket) => once(socket.resume(), 'data')))
-      expect(String(response)).toMatch(/^HTTP.1.1 503 .*arriving slowly/s)
+      // Buffers for lines grow in steps, so these uploads may displace each other.
+      await waitUntilUsed(broker, 'bodies', (type === 'text/plain' ? 16 : 12) * MIB)
+      let response = ''
+      for (const socket of stalled) socket.on('data', (bytes) => (response ||= String(bytes))).resume()
+      await waitUntil(async () => {
+        const init = { method: 'POST', body: 'x'.repeat(3 * MIB) }
+        expect((await fetch(`${broker.url}/v1/topics/uploads/records`, init)).status, type).toBe(200)
+        return response !== ''
+      })
+      expect(response).toStartWith('HTTP/1.1 503')
       for (const socket of stalled) socket.destroy()
       await waitUntil(async () => (await (await fetch(`${broker.url}/metrics`)).text()).includes('{pool="bodies"} 0'))
     }

@@ -107,56 +107,79 @@ describe('slow bodies', () => {
   beforeEach(() => void spyOn(performance, 'now').mockImplementation(() => nowMs))
   afterEach(() => mock.restore())
 
-  /** The budget has 56 MiB for large bodies, of which slow ones keep 42. */
+  /** The budget has 56 MiB for large bodies. */
   function createBudget() {
     const waits: Deadline[] = []
     const room = new BodyMemoryBudget({ add: (wait) => waits.push(wait), delete() {} }, 64 * MIB)
     const interrupted: string[] = []
-    /** Starts a body that has been arriving for `earlierMs`, and now waits for its next chunk. */
-    async function arrive(name: string, mib: number, earlierMs = 0) {
+    function hold(name: string, mib: number) {
       const share = room.reserve()
       expect(share.acquire(mib * MIB)).toBe(true)
-      const earlier = share.waitForClient(Promise.resolve(), () => {})
-      nowMs += earlierMs
-      await earlier
-      nowMs -= earlierMs
-      const chunk = Promise.withResolvers<string>()
-      const result = share.waitForClient(chunk.promise, () => interrupted.push(name))
-      return () => (chunk.resolve('chunk'), result)
+      let chunk = Promise.withResolvers<Uint8Array>()
+      const body = { next: () => chunk.promise, shortenDeadline: () => interrupted.push(name), drain: mock() }
+      let reading = share.readChunk(body, Infinity)
+      /** Delivers a chunk, and starts to wait for the next. */
+      async function send(bytes: number) {
+        chunk.resolve(new Uint8Array(bytes))
+        const result = await reading
+        chunk = Promise.withResolvers()
+        if (result instanceof Uint8Array) reading = share.readChunk(body, Infinity)
+        return result
+      }
+      return { send, body }
     }
-    return { room, waits, interrupted, arrive }
+    return { room, waits, interrupted, hold }
   }
 
-  test('give way only as far as needed: the stalled ones first, and then the newest', async () => {
-    const { room, interrupted, arrive } = createBudget()
-    const stalled = await arrive('stalled', 4, 9_000)
-    nowMs += 1_000
-    const oldest = await arrive('oldest', 40, 5_000)
-    await arrive('newest', 4, 2_000)
-    await arrive('middle', 4, 3_000)
-    await arrive('fast', 4)
-    expect(await room.reserve().acquire(8 * MIB)).toBe(true)
-    expect(interrupted).toEqual(['stalled', 'newest'])
-    expect([await stalled(), await oldest()]).toMatchObject([{ code: 'busy', outcome: 'none' }, 'chunk'])
-    expect([room.usedBytes, room.clientWaits.size]).toEqual([56 * MIB, 2])
+  test('give way only as far as needed, and the longest silent one first', async () => {
+    const { room, interrupted, hold } = createBudget()
+    const [resumed, first] = [hold('resumed', 16), hold('first', 20)]
+    nowMs += 500
+    hold('second', 20)
+    nowMs += 500
+    await resumed.send(MIB)
+    nowMs += 5_000
+    expect(await room.reserve().acquire(40 * MIB)).toBe(true)
+    expect(interrupted).toEqual(['first', 'second'])
+    expect(await first.send(1)).toMatchObject({ code: 'busy', outcome: 'none' })
+    expect(first.body.drain).toHaveBeenCalled()
+    expect([room.usedBytes, room.clientWaits.size]).toEqual([56 * MIB, 1])
   })
 
   test.each([
-    ['keep their share', [20, 20], 0],
-    ['stay if there is only one, and it is moving', [50], 0],
-    ['give way if the only one stalls during the wait', [50], 2_000],
-  ])('%s', async (_, sizes, silentMs) => {
-    const { room, waits, interrupted, arrive } = createBudget()
-    for (const mib of sizes) await arrive('slow', mib, 5_000)
+    [64 * 1024, false],
+    [32 * 1024, true],
+  ])('at %d bytes per second give way: %p', async (bytesPerS, isDisplaced) => {
+    const { room, waits, hold } = createBudget()
+    const { send } = hold('slow', 50)
+    for (let s = 0; s < 60; s++) {
+      nowMs += 1_000
+      await send(bytesPerS)
+    }
     const entered = room.reserve().acquire(20 * MIB)
-    nowMs += silentMs
+    nowMs += 900
     waits[0].expire()
-    expect([await entered, interrupted]).toEqual(silentMs > 0 ? [true, ['slow']] : [false, []])
+    expect(await entered).toBe(isDisplaced)
   })
 
-  test('are not displaced by a small body', async () => {
-    const { room, interrupted, arrive } = createBudget()
-    await arrive('stalled', 56)
+  test('whose progress is invisible get the time that they need at the minimum rate', () => {
+    const { room, interrupted } = createBudget()
+    const share = room.reserve()
+    void share.acquire(50 * MIB)
+    void share.waitForClient(new Promise(() => {}), MIB, () => interrupted.push('slow'))
+    for (const [passedMs, expected] of [
+      [17_999, []],
+      [1, ['slow']],
+    ]) {
+      nowMs += passedMs
+      void room.reserve().acquire(20 * MIB)
+      expect(interrupted).toEqual(expected)
+    }
+  })
+
+  test('are not displaced by a small body', () => {
+    const { room, interrupted, hold } = createBudget()
+    hold('stalled', 56)
     nowMs += 5_000
     for (let i = 0; i < 200; i++) void room.reserve().acquire(64 * 1024)
     expect(interrupted).toEqual([])

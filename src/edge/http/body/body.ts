@@ -172,7 +172,7 @@ export class RequestBodyReader {
     const entered = share.acquire(declared)
     if (entered !== true && !(await entered)) return share.memory.refusal()
     const wait = this.#buffered(request, declared, null)
-    return share.waitForClient(wait.promise, () => this.#deadlines.bringForward(wait, performance.now()))
+    return share.waitForClient(wait.promise, declared, () => this.#deadlines.bringForward(wait, performance.now()))
   }
 
   /** If `share` is given, the body is reserved once it has arrived, so that stalled clients leave room for others. */

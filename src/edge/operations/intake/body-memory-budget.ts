@@ -3,8 +3,8 @@
 // memory would affect every client.
 //
 // Part of the budget is reserved for small bodies. Otherwise a few stalled large bodies could occupy all of it until
-// their deadlines, and many quick small requests would be rejected. For the same reason, slow bodies may fill the rest
-// only while no other request needs it.
+// their deadlines, and many quick small requests would be rejected. A large body that has stalled, or is below the
+// minimum rate, keeps its memory only while no other request needs it.
 
 import { WeightedSemaphore, limits } from '../../../core/foundation/base/index.ts'
 import { type DecoderMemory, DecodingError, Problem } from '../../wire/index.ts'
@@ -20,10 +20,8 @@ const SMALL_BODY_BYTES = 64 * 1024
 const SMALL_BODIES_MIN = 8
 /** The fraction of the budget that is reserved for small bodies. */
 const SMALL_SHARE = 1 / 8
-/** A body is slow once the broker has waited for its client for this long in total, and stalled after one such wait. */
-const SLOW_BODY_MS = 1_000
-/** The fraction of the budget for large bodies that slow bodies keep although another request needs memory. */
-const SLOW_SHARE = 3 / 4
+/** How long a client may send nothing before its body can lose its memory. */
+const STALL_MS = 2_000
 
 const DISPLACED = new Problem(
   'busy',
@@ -36,9 +34,8 @@ const DISPLACED = new Problem(
 /** A large body that holds memory while the broker waits for more of it. */
 interface ClientWait {
   readonly share: BodyMemoryReservation
-  readonly sinceMs: number
-  /** The total duration of the body's earlier waits. */
-  readonly earlierMs: number
+  /** The time from which the body counts as stalled or as below the minimum rate. */
+  readonly dueAtMs: number
   readonly interrupt: () => void
 }
 
@@ -106,22 +103,13 @@ export class BodyMemoryBudget {
     return waiter === null ? false : this.#waitUntilDeadline(budget, waiter)
   }
 
-  /**
-   * Ends slow bodies until `bytes` fit or the remaining ones are within their share. Stalled bodies go first, and then
-   * the newest, so that the oldest ones finish.
-   */
+  /** Ends overdue bodies, the most overdue first, until `bytes` fit and nobody waits. */
   #displaceSlowBodies(budget: WeightedSemaphore, bytes: number): void {
     if (budget !== this.budgets[1]) return
     const nowMs = performance.now()
-    const totalMs = ({ sinceMs, earlierMs }: ClientWait): number => earlierMs + nowMs - sinceMs
-    const isStalled = ({ sinceMs }: ClientWait): boolean => nowMs - sinceMs >= SLOW_BODY_MS
-    const slow = [...this.clientWaits].filter((wait) => totalMs(wait) >= SLOW_BODY_MS)
-    let slowBytes = slow.reduce((sum, { share }) => sum + share.bytes, 0)
-    slow.sort((a, b) => Number(isStalled(b)) - Number(isStalled(a)) || totalMs(a) - totalMs(b))
-    for (const wait of slow) {
-      const isNeeded = budget.hasWaiters || budget.used + bytes > budget.limit
-      if (!isNeeded || slowBytes <= budget.limit * SLOW_SHARE || (wait === slow.at(-1) && !isStalled(wait))) return
-      slowBytes -= wait.share.bytes
+    const overdue = [...this.clientWaits].filter(({ dueAtMs }) => dueAtMs <= nowMs)
+    for (const wait of overdue.sort((a, b) => a.dueAtMs - b.dueAtMs)) {
+      if (!budget.hasWaiters && budget.used + bytes <= budget.limit) return
       this.clientWaits.delete(wait)
       wait.share.end()
       wait.interrupt()
@@ -163,7 +151,8 @@ export class BodyMemoryReservation {
   readonly memory: BodyMemoryBudget
   #budget: WeightedSemaphore
   #bytes = 0
-  #waitedMs = 0
+  /** How long the client may now be silent. Each byte that it sends adds time at the minimum rate. */
+  #allowedMs = STALL_MS
 
   constructor(memory: BodyMemoryBudget) {
     this.memory = memory
@@ -194,26 +183,27 @@ export class BodyMemoryReservation {
   }
 
   /**
-   * Waits for more of the body from the client. If the body is slow and others need its memory, this releases the
-   * reservation, calls `interrupt`, which must make `arriving` resolve soon, and then resolves to an error.
+   * Waits for the client. If it is overdue and others need the memory, this releases the reservation, calls `interrupt`,
+   * which must make `arriving` resolve soon, and then resolves to an error. `unseenBytes` is how much the client may send
+   * before `arriving` shows any progress.
    */
-  waitForClient<T>(arriving: Promise<T>, interrupt: () => void): Promise<T | Problem> {
+  waitForClient<T>(arriving: Promise<T>, unseenBytes: number, interrupt: () => void): Promise<T | Problem> {
     if (this.#budget !== this.memory.budgets[1]) return arriving
     const { clientWaits } = this.memory
-    const wait = { share: this, sinceMs: performance.now(), earlierMs: this.#waitedMs, interrupt }
+    const wait = { share: this, dueAtMs: performance.now() + this.#allowedMs + transferMs(unseenBytes), interrupt }
     clientWaits.add(wait)
     return arriving
       .then((arrived) => (clientWaits.has(wait) ? arrived : DISPLACED))
-      .finally(() => {
-        clientWaits.delete(wait)
-        this.#waitedMs += performance.now() - wait.sinceMs
-      })
+      .finally(() => clientWaits.delete(wait))
   }
 
   /** Reads the next chunk of a body with `waitForClient`. If the body has lost its memory, its rest is discarded. */
   async readChunk(body: RequestBodyStream, withinMs: number): Promise<Uint8Array | null | Problem> {
-    const chunk = await this.waitForClient(body.next(withinMs), () => body.shortenDeadline())
+    const dueAtMs = performance.now() + this.#allowedMs
+    const chunk = await this.waitForClient(body.next(withinMs), 0, () => body.shortenDeadline())
     if (chunk === DISPLACED) void body.drain()
+    else if (chunk instanceof Uint8Array)
+      this.#allowedMs = Math.min(STALL_MS, Math.max(0, dueAtMs - performance.now()) + transferMs(chunk.length))
     return chunk
   }
 
@@ -272,6 +262,10 @@ export class BodyMemoryReservation {
     this.#bytes += bytes
     return true
   }
+}
+
+function transferMs(bytes: number): number {
+  return (1_000 * bytes) / limits.TRANSFER_BYTES_PER_S_MIN
 }
 
 /** Ends a wait for body memory when it times out. */
