@@ -428,7 +428,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
 
   /**
    * Reads unacknowledged records without changing their state, lowest offsets first within each partition. Returns null
-   * if there are such records but none can be read now.
+   * if there are such records but none can be read now. Corrupt records are left out.
    */
   async peek(
     route: TopicRoutingTable,
@@ -447,7 +447,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       if ((request.partition ?? partition) !== partition) continue
       const offsets = at.offsetsIn(request.state, recordsMax, { from: request.firstOffset ?? 0 })
       while (offsets.length > 0 && recordsMax > 0 && bytesMax > 0) {
-        const bounds = { recordsMax, bytesMax, takesExpired: true }
+        const bounds = { recordsMax, bytesMax, takesExpired: true, skipsCorrupt: true }
         const slicer = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
         hasUnreadable ||= slicer === null
         if (slicer === null) break

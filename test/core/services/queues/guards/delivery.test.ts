@@ -1,6 +1,7 @@
 // Tests that a queue neither drops a job nor delivers a wrong record if a read fails, is cached, or overlaps a change.
 
 import { afterEach, describe, expect, mock, spyOn, test } from 'bun:test'
+import { BatchRecordFilter } from '../../../../../src/core/storage/record/index.ts'
 import { measureQueueProgress } from '../../../../../src/core/services/queues/cleanup/queue-progress.ts'
 import { fetchAbsence } from '../../../../../src/core/services/queues/delivery/absence.ts'
 import { decideAdmission } from '../../../../../src/core/services/queues/delivery/admission.ts'
@@ -341,6 +342,19 @@ test('a peek reports jobs that cannot be read, instead of listing none', () => {
   expect(peek()).toMatchObject({ parts: [{ partition: 0 }] })
   FAIL_READS(rig)
   expect(peek()).toMatchObject({ kind: 'unreadable' })
+})
+
+test('a peek leaves out the jobs of a corrupt batch, and lists the later ones', () => {
+  const rig = GuardRig.with().add(1).add(1)
+  rig.receive()
+  const open = spyOn(BatchRecordFilter.prototype, 'open')
+  const peek = () => rig.run(rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'leased', recordsMax: 9, bytesMax: 999 }))
+  const offsets = () => peek().parts.flatMap(({ held }) => [...held.keys()])
+  open.mockReturnValueOnce(false)
+  expect(offsets()).toEqual([1])
+  open.mockReturnValue(false)
+  expect(offsets()).toEqual([])
+  open.mockRestore()
 })
 
 describe('cancelling and retrying', () => {
