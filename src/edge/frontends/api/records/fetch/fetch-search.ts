@@ -214,6 +214,9 @@ class RecordSearch {
     const { searches } = this.#path
     searches.release(1)
     await waiting
+    if (searches.tryTake(1)) return
+    // Other readers need the memory, and a slot may not be free until a long search has ended.
+    this.#share.release()
     await searches.wait(1).taken
   }
 
