@@ -599,6 +599,8 @@ export class Partition extends ReadablePartition implements LogListener {
   /** Rolls segments by age, applies retention if this replica is the leader, and expires producer state. */
   async maintain(): Promise<void> {
     const { startOffset } = this.log
+    // This forgets the ended transactions, which would accumulate in a partition that nobody reads.
+    this.keeper.transactions.stableEnd(this.highWatermark)
     const [bySize, byAge] = [this.deletableEnd('size'), this.deletableEnd('age')]
     const options = {
       expirableEnd: byAge < bySize ? byAge : Infinity,
