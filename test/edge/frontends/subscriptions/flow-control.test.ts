@@ -1,7 +1,7 @@
 // Tests WebSocket flow control. A subscriber that is not ready receives no records, loses none and does not delay other
 // subscribers.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { type FakeSocket, SubscriptionRig, SLOW_READER_TIMEOUT_MS } from './subscription-rig.ts'
 
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, i) => from + i)
@@ -208,13 +208,18 @@ test('on shutdown, the broker sends a drain message, responds to operations in f
   const busy = connectAndSubscribe(rig)
   busy.say({ op: 'produce', id: 'p', topic: 't', records: [{ value: 1 }] })
   const drained = rig.subscriptions.drain(5_000)
-  busy.say({ op: 'produce', id: 'late', topic: 't', records: [{ value: 2 }] })
+  rig.pass(490)
+  expect([idle.closed?.code, busy.closed]).toEqual([1012, null])
+  busy.say({ op: 'produce', id: 'unaware', topic: 't', records: [{ value: 2 }] })
+  // The broker's next check, which would close the socket, comes after this operation.
+  spyOn(rig.clock, 'monotonic').mockReturnValueOnce(rig.clock.monotonic() + 20)
+  busy.say({ op: 'produce', id: 'late', topic: 't', records: [{ value: 3 }] })
   rig.clock.run(drained)
   expect([idle.closed, busy.closed]).toMatchObject([{ code: 1012 }, { code: 1012 }])
   expect([idle.of('drain'), busy.of('drain')]).toEqual([
     [{ op: 'drain', afterMs: 5_000 }],
     [{ op: 'drain', afterMs: 5_000 }],
   ])
-  expect(busy.last('produced')).toMatchObject({ id: 'p', count: 1 })
+  expect(busy.of('produced').map(({ id }) => id)).toEqual(['p', 'unaware'])
   expect(busy.last('error')).toMatchObject({ id: 'late', problem: { code: 'shutting-down', outcome: 'none' } })
 })

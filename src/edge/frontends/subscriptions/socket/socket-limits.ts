@@ -14,3 +14,6 @@ export const UNREAD_RESPONSE_BYTES_MAX = 1024 * 1024
  * ordinary chunk. Bun keeps these bytes for as long as the client reads slowly, and a closing socket cannot be terminated.
  */
 export const CLOSING_BYTES_MAX = 512 * 1024
+
+/** How long a client that writes is still served after `drain`, because it may have sent operations before it knew. */
+export const DRAIN_NOTICE_MS = 500

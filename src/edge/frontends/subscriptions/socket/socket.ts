@@ -46,6 +46,7 @@ import { SocketAuthContext } from './socket-auth-context.ts'
 import { admitClientOp, chargeClientOp } from './op-authorization.ts'
 import {
   CLOSING_BYTES_MAX,
+  DRAIN_NOTICE_MS,
   SocketCloseCode,
   SOCKET_DRAINED_BYTES_MAX,
   UNREAD_RESPONSE_BYTES_MAX,
@@ -83,8 +84,9 @@ export class SubscriptionSocket
   #isPaused = false
   /** When a stopping broker closes the socket at the latest. Null unless the broker is stopping. */
   #closesAtMs: number | null = null
-  /** True once the client has been sent `drain`. Its later operations are rejected. */
-  #isDraining = false
+  /** Set once the client has been sent `drain`. Operations that arrive from this time on are rejected. */
+  #servesUntilMs: number | null = null
+  #hasWritten = false
   #isClosed = false
   /**
    * The time at which the client last read data while the socket was stalled. `#stalledBytes` is the number of bytes
@@ -125,7 +127,8 @@ export class SubscriptionSocket
     const op = text === null ? null : parseClientOp(text)
     if (op === null || text === null)
       return this.#close(SocketCloseCode.badFrame, 'each frame must be a text frame with one JSON object')
-    if (this.#isDraining) return this.#refuse(op, refusalToProblem({ kind: 'closing' }))
+    if (this.#hasStoppedServing) return this.#refuse(op, refusalToProblem({ kind: 'closing' }))
+    this.#hasWritten ||= op.op === 'produce' || op.op === 'commit'
     if (this.#pendingOperation === null) {
       const done = this.#perform(op, text.length)
       if (done instanceof Promise) this.#blockLaterOperations(done, 0)
@@ -204,14 +207,19 @@ export class SubscriptionSocket
 
   /** Takes the next step of a drain if it is due. Call it regularly, because a lease can expire without an event. */
   continueDrain(leftMs?: number): void {
-    if (this.#closesAtMs === null || (!this.#isDraining && this.#hasUnfinishedWork)) return
+    if (this.#closesAtMs === null || (this.#servesUntilMs === null && this.#hasUnfinishedWork)) return
     this.#announceDrain(leftMs ?? Math.max(0, Math.round(this.#closesAtMs - this.#context.monotonicMs())))
-    if (this.#inFlightCount === 0) this.closeForRestart()
+    if (this.#inFlightCount === 0 && this.#hasStoppedServing) this.closeForRestart()
   }
 
   #announceDrain(afterMs: number): void {
-    if (!this.#isDraining) this.#send(encodeDrainMessage(afterMs))
-    this.#isDraining = true
+    if (this.#servesUntilMs !== null) return
+    this.#servesUntilMs = this.#context.monotonicMs() + (this.#hasWritten ? DRAIN_NOTICE_MS : 0)
+    this.#send(encodeDrainMessage(afterMs))
+  }
+
+  get #hasStoppedServing(): boolean {
+    return this.#servesUntilMs !== null && this.#context.monotonicMs() >= this.#servesUntilMs
   }
 
   get #isStopping(): boolean {
