@@ -65,6 +65,7 @@ export {
   isEligibleReplica,
   isLastEligibleReplica,
   lacksEligibleReplica,
+  isBrokerHealthy,
   minInSyncReplicas,
   type PartitionHealth,
 } from './placement/in-sync.ts'
@@ -73,7 +74,6 @@ export {
   hasPlannedMove,
   HOLD_LEASE_MS,
   HOLD_MS_MAX,
-  isBrokerHealthy,
   type PlannedMove,
 } from './placement/planned-moves.ts'
 export { planReplicaBalance } from './placement/replica-balance.ts'

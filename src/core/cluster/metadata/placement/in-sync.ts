@@ -7,7 +7,7 @@
 
 import { isBugInjected, isResuming } from '../../../foundation/base/index.ts'
 import { impairmentRank, isImpaired } from '../broker-condition.ts'
-import { type BrokerImage, NO_NODES, type PartitionImage, type TopicImage } from '../image.ts'
+import { type BrokerImage, type ClusterImage, NO_NODES, type PartitionImage, type TopicImage } from '../image.ts'
 import { TOPIC_SETTINGS } from '../topic-config.ts'
 
 /** The inputs of a leader election, other than the partition. */
@@ -30,6 +30,12 @@ export interface ElectionContext {
 /** Whether the broker is draining or impaired, and is therefore elected only if no other broker can be. */
 export function avoidsLeading(broker: BrokerImage | null | undefined): boolean {
   return broker?.drains !== undefined || isImpaired(broker)
+}
+
+/** Whether a broker is neither down nor impaired. */
+export function isBrokerHealthy(image: ClusterImage, nodeId: number): boolean {
+  const broker = image.broker(nodeId)
+  return broker?.isFenced === false && !isImpaired(broker)
 }
 
 /**

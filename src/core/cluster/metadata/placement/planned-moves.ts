@@ -1,12 +1,11 @@
 // Finds the leaders that a planned command would replace, so that they can finish their commits first.
 
 import type { TopicId } from '../../../foundation/base/index.ts'
-import { isImpaired } from '../broker-condition.ts'
 import type { ClusterCommand } from '../command-schemas.ts'
 import { hasFeature } from '../features.ts'
 import { type ClusterImage, findPartition, type PartitionImage } from '../image.ts'
 import type { ClusterRecord } from '../records.ts'
-import { transferLeadershipFrom } from './in-sync.ts'
+import { isBrokerHealthy, transferLeadershipFrom } from './in-sync.ts'
 import { buildElectionContext } from './reassignment.ts'
 
 /** How long the controller delays one command for leaders that are healthy but slow. */
@@ -86,10 +85,4 @@ export function hasPlannedMove(before: ClusterImage, after: ClusterImage): boole
         : isBrokerHealthy(after, was.leader) && old!.brokerEpoch <= was.leaderEpoch
     })
   })
-}
-
-/** Whether a broker is neither down nor impaired. */
-export function isBrokerHealthy(image: ClusterImage, nodeId: number): boolean {
-  const broker = image.broker(nodeId)
-  return broker?.isFenced === false && !isImpaired(broker)
 }

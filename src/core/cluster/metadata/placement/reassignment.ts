@@ -24,6 +24,7 @@ import {
   withIsr,
   type ElectionContext,
   minInSyncReplicas,
+  isBrokerHealthy,
   transferLeadershipFrom,
   transferLeadershipToElr,
   completeReassignment,
@@ -172,9 +173,14 @@ export function decideResignLeaderships(
   image: ClusterImage,
   { nodeId }: ClusterCommandOf<'leave-leads'>,
 ): OperatorDecision {
-  return decideLeaderMoves(image, image.partitionsOn(nodeId), RESIGNATIONS_PER_STEP, (topic, known) =>
-    known.leader === nodeId ? transferLeadershipFrom(known, nodeId, buildElectionContext(image, topic, known)) : known,
-  )
+  return decideLeaderMoves(image, image.partitionsOn(nodeId), RESIGNATIONS_PER_STEP, (topic, known) => {
+    if (known.leader !== nodeId) return known
+    const election = buildElectionContext(image, topic, known)
+    const next = transferLeadershipFrom(known, nodeId, election)
+    // The failover after the stop would elect a drained broker too, but without a handover.
+    const isDraining = (id: number): boolean => !isBrokerHealthy(image, id)
+    return next === known ? transferLeadershipFrom(known, nodeId, { ...election, isDraining }) : next
+  })
 }
 
 /**
