@@ -10,6 +10,13 @@ export class BrokerLifecycle {
   phase: 'starting' | 'ready' | 'closing' = 'starting'
   /** True from the start of a shutdown, while the broker may still be serving. */
   isStopping = false
+  /** True while a closing broker lets the requests of its clients finish. */
+  isDraining = false
+
+  /** A write can reach the broker long after its request began, because the body must arrive first. */
+  get acceptsWrites(): boolean {
+    return this.phase === 'ready' || this.isDraining
+  }
 }
 
 export interface BrokerStatus {

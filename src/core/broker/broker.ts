@@ -288,7 +288,14 @@ export class Broker {
   /** Starts rejecting new requests and wakes all waiting requests. */
   stopTakingWork(): void {
     this.#parts.lifecycle.phase = 'closing'
+    this.#parts.lifecycle.isDraining = false
     this.waiting.close()
+  }
+
+  /** Like `stopTakingWork`, but writes are accepted until `close`. The caller must stop new requests from arriving. */
+  beginDrain(): void {
+    this.stopTakingWork()
+    this.#parts.lifecycle.isDraining = true
   }
 
   /**
@@ -296,8 +303,8 @@ export class Broker {
    * a metadata change can open a replica.
    */
   async close(): Promise<void> {
-    const { lifecycle, maintenance, timers, metadata, replication, replicas, commits, cleanStop, starts } = this.#parts
-    if (lifecycle.phase !== 'closing') this.stopTakingWork()
+    const { maintenance, timers, metadata, replication, replicas, commits, cleanStop, starts } = this.#parts
+    this.stopTakingWork()
     if (this.isOpeningTopics) await this.#parts.startup.close()
     this.#parts.scrubber?.close()
     this.repairs.close()
@@ -324,7 +331,7 @@ export class Broker {
   /** Allocates a producer id for an idempotent producer. */
   async newProducer(api: 'http' | 'kafka' = 'http'): Promise<ProducerIdResult> {
     const { lifecycle, producerIds } = this.#parts
-    if (lifecycle.phase !== 'ready') return { kind: 'closing' }
+    if (!lifecycle.acceptsWrites) return { kind: 'closing' }
     return api === 'kafka' ? producerIds.nextForKafka('plain') : producerIds.next()
   }
 

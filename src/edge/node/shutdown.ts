@@ -37,7 +37,7 @@ export async function shutDown(parts: ShutdownParts): Promise<void> {
   if (!broker.isStandalone && !hasFeature(broker.image, 'handover'))
     await push.drain(Math.min(drainMs, LEGACY_PUSH_WAIT_MS))
   await broker.transferLeaderships()
-  broker.stopTakingWork()
+  broker.beginDrain()
   const pushed = push.drain(drainMs)
   await drainClients(async () => {
     await pushed

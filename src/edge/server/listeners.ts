@@ -36,7 +36,7 @@ const DRAIN_POLL_INTERVAL_MS = 5
 export class PortListeners {
   readonly #deps: ListenerDeps
   #newest: Bun.Server<unknown>
-  /** Replaced listeners that are still draining, oldest first. */
+  /** The replaced or stopped listeners that are still draining, oldest first. */
   readonly #draining = new Set<Bun.Server<unknown>>()
 
   /** Opens the port. Throws if it cannot be bound. */
@@ -78,6 +78,8 @@ export class PortListeners {
    */
   async stop(drainMs: number, afterDrain: () => Promise<void>): Promise<void> {
     const all = [this.#newest, ...this.#draining]
+    // A client that kept its connection busy could otherwise prolong the drain.
+    this.#draining.add(this.#newest)
     const stopped = Promise.all(all.map((one) => one.stop(false)))
     // Keep the peer connections open until all in-flight requests have completed, because those requests may still need
     // them.

@@ -306,6 +306,61 @@ test('a broker hands over its leaderships even if it has no time to drain', () =
   expect(time(cluster, post(cluster, (leader % 3) + 1))).toBeLessThan(500)
 })
 
+const SLOW_REQUESTS = {
+  records: ['POST', 'topics/t/records', JOB],
+  'records with an idempotency key': ['POST', 'topics/t/records', JOB, { 'idempotency-key': 'k' }],
+  'records of a new topic': ['POST', 'topics/new/records', JOB],
+  'delayed records': ['POST', 'topics/t/records?delay=1h', JOB],
+  'records of several topics': ['POST', 'records', { records: [{ topic: 't', value: 'job' }] }],
+  'a value': ['PUT', 'topics/kv/keys/k', 'job'],
+  'a conditional value': ['PUT', 'topics/kv/keys/new', 'job', { 'if-none-match': '*' }],
+  'an SQS message': [
+    'POST',
+    '/',
+    { QueueUrl: 'sqs', MessageBody: 'job' },
+    { ...SQS_HEADERS, 'x-amz-target': 'AmazonSQS.SendMessage' },
+  ],
+} as const
+
+test('a stopping broker serves the requests whose bodies are still arriving', async () => {
+  const cluster = start()
+  const { sim } = cluster
+  sim.finish(cluster.call('PUT', 'topics/kv', { config: { keyIndex: 'on' } }))
+  sim.finish(
+    cluster.call('POST', '/', { QueueName: 'sqs' }, { ...SQS_HEADERS, 'x-amz-target': 'AmazonSQS.CreateQueue' }),
+  )
+  const front = cluster.frontOf(leaderOf(cluster))
+  const arrived = Promise.withResolvers<void>()
+  const requests = Object.entries(SLOW_REQUESTS).map(async ([name, [method, path, json, more]]) => {
+    const pull = async (controller: ReadableStreamDefaultController): Promise<void> => {
+      await arrived.promise
+      controller.enqueue(Buffer.from(JSON.stringify(json)))
+      controller.close()
+    }
+    const headers = { 'content-type': 'application/json', ...more }
+    const response = await front.fetch(path, { method, headers, body: new ReadableStream({ pull }) })
+    return response.ok ? [] : [`${name}: ${await response.text()}`]
+  })
+  const stopped = cluster.stop(leaderOf(cluster))
+  sim.pass(2_000)
+  // Bodies time out on the real clock.
+  await Bun.sleep(400)
+  arrived.resolve()
+  expect(sim.finish(Promise.all(requests)).flat()).toEqual([])
+  sim.finish(stopped)
+})
+
+test('a stopping broker hands over to a drained broker if no other is in sync', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const leader = leaderOf(cluster)
+  const { broker } = cluster.frontOf(leader)
+  for (const nodeId of [1, 2, 3].filter((id) => id !== leader))
+    sim.finish(broker.member.operate({ kind: 'drain-broker', nodeId, drains: 'leaders' } as never))
+  sim.finish(broker.transferLeaderships())
+  expect(broker.image.topicNamed('t')!.partitions[0].leader).not.toBe(leader)
+})
+
 test('behind a proxy, a stopping broker fails its readiness check first and keeps serving', () => {
   const cluster = start()
   const { sim } = cluster

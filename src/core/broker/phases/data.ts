@@ -183,13 +183,14 @@ export function createDataPaths(
   const { nodeId } = parts.identity
   const isStandalone = options.cluster === undefined
   const isReady = (): boolean => lifecycle.phase === 'ready'
+  const acceptsWrites = (): boolean => lifecycle.acceptsWrites
   const { forwarding } = member
   const producerIds = new ProducerIdAllocator({ forwarding, barrier: member.barrier, metadata, isAlone: isStandalone })
   const quota = new PartitionLimitEnforcer(settings.partitionsMax ?? limits.PARTITIONS_MAX, topicDefaults)
   const topicCommands = new TopicCommandService({
     timers,
     hasArchive: settings.archive !== undefined,
-    isReady,
+    acceptsWrites,
     space,
     quota,
     metadata,
@@ -233,7 +234,7 @@ export function createDataPaths(
     traffic: parts.traffic,
     producerIds,
     autoCreates: settings.autoCreateTopics,
-    isReady,
+    acceptsWrites,
     routes,
     pipes: remoteDeps,
     keys: new RemoteIdempotencyKeys(remoteDeps),

@@ -87,8 +87,8 @@ interface ProducePathContext {
   readonly producerIds: ProducerIdAllocator
   /** Whether producing to a nonexistent topic creates the topic. */
   readonly autoCreates: boolean
-  /** Returns true between the end of startup and the start of shutdown. */
-  isReady(): boolean
+  /** Returns true between the end of startup and the end of the drain. */
+  acceptsWrites(): boolean
   /** Brings the local metadata up to date. Resolves to false if that fails. */
   isUpToDate(): Promise<boolean>
   readonly routes: TopicRouter
@@ -124,7 +124,7 @@ export class ProduceService implements ProduceSessionDependencies {
    * Opens a produce session, and creates the topic if that is allowed. Returns synchronously if no waiting is needed.
    */
   open(request: ProduceRequest): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
-    if (!this.#context.isReady() && request.isServedWhileClosing !== true) return { kind: 'closing' }
+    if (!this.#context.acceptsWrites() && request.isServedWhileClosing !== true) return { kind: 'closing' }
     const route = this.#context.routes.dataRouteOf(request.topic)
     if (!(route instanceof TopicRoutingTable)) return this.#openAfterLoadOrCreate(request, route)
     if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
@@ -161,7 +161,7 @@ export class ProduceService implements ProduceSessionDependencies {
     const { topic, timeoutMs } = request
     const startMs = this.monotonicMs()
     const byMs = Math.min(startMs + RESIZE_WAIT_TIMEOUT_MS, this.#waitDeadlineMs(timeoutMs))
-    while (this.#context.isReady() && this.#isResizing(this.#context.routes.dataRouteOf(topic))) {
+    while (this.#context.acceptsWrites() && this.#isResizing(this.#context.routes.dataRouteOf(topic))) {
       if (this.monotonicMs() >= byMs) return { kind: 'topic-resizing', topic }
       await this.#context.timers.sleep(RESIZE_POLL_INTERVAL_MS)
     }
@@ -225,7 +225,7 @@ export class ProduceService implements ProduceSessionDependencies {
     request: ProduceRequest & { partition: number },
     bytes: Uint8Array,
   ): Promise<ProduceOutcome | ProduceRefusal> {
-    if (!this.#context.isReady()) return { kind: 'closing' }
+    if (!this.#context.acceptsWrites()) return { kind: 'closing' }
     const route = await this.#context.routes.openedRouteOf(request.topic)
     if (!(route instanceof TopicRoutingTable)) return route
     if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }
@@ -306,7 +306,7 @@ export class ProduceService implements ProduceSessionDependencies {
       return { kind: 'not-leader', topic: request.topic, leader: null }
     }
     const route = this.#context.routes.dataRouteOf(request.topic)
-    if (!(route instanceof TopicRoutingTable)) return this.#context.isReady() ? route : { kind: 'closing' }
+    if (!(route instanceof TopicRoutingTable)) return this.#context.acceptsWrites() ? route : { kind: 'closing' }
     return this.#openOn(route, request, reply.kind === 'created')
   }
 
@@ -327,7 +327,7 @@ export class ProduceService implements ProduceSessionDependencies {
     try {
       // The topic may have gained partitions during the wait. The lock on the idempotency key is valid only for the
       // partition count with which it was requested.
-      const route = this.#context.isReady()
+      const route = this.#context.acceptsWrites()
         ? this.#context.routes.dataRouteOf(request.topic)
         : ({ kind: 'closing' } as const)
       const previousAttempt =
@@ -441,7 +441,7 @@ export class ProduceService implements ProduceSessionDependencies {
       const found = await this.#findRecordKeysOnce(topic, keys, byMs)
       if (!('kind' in found) || (found.kind !== 'not-leader' && found.kind !== 'busy')) return found
       if (this.monotonicMs() >= (found.kind === 'busy' ? claimByMs : retryUntilMs)) return found
-      if (!this.#context.isReady()) return { kind: 'closing' }
+      if (!this.#context.acceptsWrites()) return { kind: 'closing' }
       await this.#context.timers.sleep(LOOKUP_RETRY_INTERVAL_MS)
     }
   }

@@ -123,7 +123,8 @@ export class KeyService {
   #openWrite(key: Uint8Array, operation: KeyRequest['operation'], timeoutMs: number, isJobResult: boolean): KeyWrite {
     return new KeyWrite(key, async (route, partition, built) => {
       const batch = isJobResult ? markAsJobResults(built, this.#context.codec) : built
-      const options = { isServedWhileClosing: isJobResult }
+      // The produce service has admitted the write.
+      const options = { isServedWhileClosing: true }
       const result = await this.#send(route, partition, operation, timeoutMs, key, batch, options)
       return result as KeyWriteResult | ProduceRefusal
     })

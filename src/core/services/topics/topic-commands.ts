@@ -41,8 +41,8 @@ const RESIZE_WAIT_MS = 2 * SEALING_TIMEOUT_MS
 interface TopicCommandsContext {
   /** Whether this broker has archive storage. Either all brokers of a cluster have it or none does. */
   readonly hasArchive: boolean
-  /** Returns true between the end of startup and the start of shutdown. */
-  isReady(): boolean
+  /** Returns true between the end of startup and the end of the drain. */
+  acceptsWrites(): boolean
   readonly space: Pick<DiskSpaceMonitor, 'isLow'>
   readonly quota: PartitionLimitEnforcer
   readonly metadata: Pick<MetadataService, 'image' | 'followed'>
@@ -90,7 +90,7 @@ export class TopicCommandService {
     const { space, quota, metadata, forwarding, startup } = this.#context
     // The partition limit counts open partitions.
     if (startup.allOpened !== null) await startup.allOpened
-    if (!this.#context.isReady()) return { kind: 'closing' }
+    if (!this.#context.acceptsWrites()) return { kind: 'closing' }
     const invalid = this.validate(command)
     if (invalid !== null) return invalid
     if (space.isLow && this.#createsPartitions(command)) return { kind: 'no-space' }
@@ -113,7 +113,7 @@ export class TopicCommandService {
     const { metadata, timers } = this.#context
     const { id, name } = started
     const deadlineMs = timers.nowMs() + RESIZE_WAIT_MS
-    while (this.#context.isReady() && timers.nowMs() < deadlineMs) {
+    while (this.#context.acceptsWrites() && timers.nowMs() < deadlineMs) {
       const topic = metadata.image.topicById(id)
       if (topic === null) return { kind: 'unknown-topic', name }
       if (topic.resizes?.length !== started.resizes?.length) {

@@ -71,6 +71,8 @@ export class RequestBodyReader {
   readonly #limits: UploadLimits
   readonly #reserveWindow: DecoderMemory | undefined
   readonly #open: OpenUploads = { all: new Set(), isStopping: false }
+  /** The bodies that are read whole. A stop does not end them early, because they would have stored nothing. */
+  readonly #whole: OpenUploads = { all: new Set(), isStopping: false }
 
   constructor(deadlines: DeadlineList, limits: UploadLimits, reserveWindow?: DecoderMemory) {
     this.#reserveWindow = reserveWindow
@@ -122,7 +124,7 @@ export class RequestBodyReader {
       return this.#buffered(request, declared, share).promise
     if (declared >= 0 && declared <= UPFRONT_RESERVATION_BYTES_MAX) return this.#readReserved(request, declared, share!)
     if (request.body === null) return NO_BYTES
-    return this.#readChunked(this.openStream(request.body), bytesMax, share).then((body) =>
+    return this.#readChunked(this.openStream(request.body, this.#whole), bytesMax, share).then((body) =>
       body instanceof Problem ? body : keep(request, body),
     )
   }
@@ -155,13 +157,17 @@ export class RequestBodyReader {
     bytesMax: number,
     share: BodyMemoryReservation,
   ): Promise<Uint8Array | Problem> | Uint8Array {
-    return body === null ? NO_BYTES : this.#readChunked(this.openDecoded(body, decoders), bytesMax, share)
+    return body === null ? NO_BYTES : this.#readChunked(this.openDecoded(body, decoders, this.#whole), bytesMax, share)
   }
 
   /** Opens a body for reading chunk by chunk through `decoders`. */
-  openDecoded(body: ReadableStream<Uint8Array>, decoders: readonly ChunkDecoder[]): DecompressedRequestBody {
+  openDecoded(
+    body: ReadableStream<Uint8Array>,
+    decoders: readonly ChunkDecoder[],
+    among = this.#open,
+  ): DecompressedRequestBody {
     return new DecompressedRequestBody(
-      this.openStream(body),
+      this.openStream(body, among),
       decoders,
       this.#limits.requestBytesMax,
       this.#reserveWindow,
@@ -228,8 +234,8 @@ export class RequestBodyReader {
   }
 
   /** Opens a body for reading chunk by chunk. */
-  openStream(body: ReadableStream<Uint8Array>): StreamedUpload {
-    return new StreamedUpload(body.getReader(), this.#deadlines, this.#open)
+  openStream(body: ReadableStream<Uint8Array>, among = this.#open): StreamedUpload {
+    return new StreamedUpload(body.getReader(), this.#deadlines, among)
   }
 }
 
