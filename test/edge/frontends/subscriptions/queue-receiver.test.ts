@@ -156,6 +156,8 @@ test('a stopping broker does not wait for a job whose lease has expired', () => 
   const { rig, socket } = startOrderedJob({ leaseMs: 1_000 })
   void rig.subscriptions.drain(10_000)
   rig.pass(1_100)
+  expect(socket.of('drain')).toHaveLength(1)
+  rig.pass(500)
   expect(socket.closed?.code).toBe(1012)
 })
 
