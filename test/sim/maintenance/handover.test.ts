@@ -1,7 +1,8 @@
 // Directed tests of planned moves and stops, including the faults that can interrupt them.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { Timers } from '../../../src/core/foundation/timers/index.ts'
+import { TransactionMarkerWriter } from '../../../src/core/services/transactions/marker-writer.ts'
 import { SimSocket } from './applications.ts'
 import { type Json, ServedCluster } from './served-cluster.ts'
 
@@ -22,8 +23,8 @@ function moveLeader(cluster: ServedCluster, nodeId: number, via = 1, name = 't',
   return cluster.frontOf(via).broker.member.operate({ kind: 'move-leader', name, partition, nodeId } as never)
 }
 
-function moveQueues(cluster: ServedCluster, nodeId: number, via: number): Promise<unknown> {
-  const { name, partitions } = cluster.sim.image!.topicNamed('__queues')!
+function moveAll(cluster: ServedCluster, name: string, nodeId: number, via: number): Promise<unknown> {
+  const { partitions } = cluster.sim.image!.topicNamed(name)!
   return Promise.all(partitions.map(({ partition }) => moveLeader(cluster, nodeId, via, name, partition)))
 }
 
@@ -215,7 +216,7 @@ test('a job whose lease is in doubt after a move spends no attempt', () => {
   const cluster = start()
   const { sim } = cluster
   const { controller, leader, other } = assignRoles(cluster)
-  sim.finish(moveQueues(cluster, leader, controller))
+  sim.finish(moveAll(cluster, '__queues', leader, controller))
   sim.finish(post(cluster, leader))
   sim.pass(3_500)
   // The next coordinator gets the lease, but the old one never learns that.
@@ -225,7 +226,7 @@ test('a job whose lease is in doubt after a move spends no attempt', () => {
     .catch(String)
   sim.pass(100)
   sim.links.break(controller, leader)
-  const moved = moveQueues(cluster, other, controller)
+  const moved = moveAll(cluster, '__queues', other, controller)
   expect(sim.finish(inDoubt)).toContain('"outcome":"unknown"')
   slowDisks(cluster, 0)
   sim.finish(moved)
@@ -272,7 +273,7 @@ test('a settlement that takes several commits loses no receipt in a move', () =>
   const cluster = start()
   const { sim } = cluster
   const { controller, leader, other } = assignRoles(cluster)
-  sim.finish(moveQueues(cluster, leader, controller))
+  sim.finish(moveAll(cluster, '__queues', leader, controller))
   sim.finish(cluster.call('PUT', 'topics/t/queues/q', { attemptsMax: 5 }))
   sim.finish(cluster.call('POST', 'topics/t/records', Array(1_000).fill(JOB[0])))
   const { records } = sim.finish(cluster.call('POST', 'topics/t/queues/q/receive?limit=1000&wait=1s'))
@@ -281,8 +282,31 @@ test('a settlement that takes several commits loses no receipt in a move', () =>
   const receipts = records.map(({ receipt }: Json) => receipt)
   const settled = cluster.call('POST', 'topics/t/queues/q/nack', { receipts, reason: 'x'.repeat(200) })
   sim.pass(10)
-  sim.finish(moveQueues(cluster, other, controller))
+  sim.finish(moveAll(cluster, '__queues', other, controller))
   expect(sim.finish(settled)).toEqual({ count: 1_000 })
+})
+
+test('a transaction is stored once if its coordinator moves while a marker is late', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const { controller, leader, other } = assignRoles(cluster)
+  const send = (value: string) =>
+    cluster.call('POST', 'records?timeout=20s', { records: [{ topic: 't', value }] }, {}, cluster.frontOf(other))
+  sim.finish(send('first'))
+  sim.finish(moveAll(cluster, '__transactions', other, controller))
+  sim.pass(3_500)
+  // The marker of the next commit does not reach its partition.
+  const stalled = spyOn(TransactionMarkerWriter.prototype, 'notifyParticipants').mockReturnValueOnce(
+    new Promise(() => {}),
+  )
+  const sent = send('second')
+  sim.pass(5_500)
+  stalled.mockRestore()
+  sim.links.delayControl(leader, 300)
+  sim.finish(Promise.all([moveAll(cluster, '__transactions', leader, controller), sent]))
+  sim.pass(1_000)
+  const { records } = sim.finish(cluster.call('GET', 'topics/t/records?from=earliest'))
+  expect(records.map(({ value }: Json) => value)).toEqual(['first', 'second'])
 })
 
 test('a leader ends its hold if no move follows, and does not hold again at once', () => {

@@ -360,7 +360,8 @@ export class TransactionCoordinator {
     const reply = await (isCommitted ? this.#commitGate.pass(submit) : submit())
     if (reply.kind !== 'ended') return reply as TransactionServiceRefusal
     const isVisible = reply.isComplete || (await this.#waitUntilNotified(id, waitMs))
-    if (!isVisible && this.#coordinator.hasEnded) return this.#context.notCoordinator(this.partition)
+    // The caller asks the next coordinator. A refusal would say that the transaction has not ended.
+    if (!isVisible && this.#coordinator.hasEnded) return { kind: 'unknown-outcome' }
     return { kind: 'ended', isCommitted, isVisible }
   }
 

@@ -276,7 +276,8 @@ export class TransactionService implements CoordinatorServiceLifecycle {
     const { timers } = this.#options
     const isIdempotent =
       command.kind !== 'begin-transaction' || command.request === null || command.runner !== undefined
-    for (const untilMs = timers.nowMs() + COORDINATOR_WAIT_MS; ;) {
+    let mayHaveEnded = false
+    for (let untilMs = timers.nowMs() + COORDINATOR_WAIT_MS; ;) {
       const localResult = await this.#dispatchLocally(command)
       const reply =
         localResult.kind === 'not-coordinator' ? await this.#callRemoteCoordinator(localResult, command) : localResult
@@ -284,7 +285,14 @@ export class TransactionService implements CoordinatorServiceLifecycle {
         (reply.kind === 'unknown-outcome' && isIdempotent) ||
         reply.kind === 'not-coordinator' ||
         reply.kind === 'coordinator-loading'
-      if (!isTransient || timers.nowMs() >= untilMs) return reply as TransactionPeerReply<Command>
+      if (!isTransient) return reply as TransactionPeerReply<Command>
+      // The last refusal says nothing about an earlier attempt. A request that seems to have had no effect is repeated.
+      if (!mayHaveEnded && command.kind === 'end-transaction' && reply.kind === 'unknown-outcome') {
+        mayHaveEnded = true
+        untilMs = timers.nowMs() + COORDINATOR_WAIT_MS
+      }
+      if (timers.nowMs() >= untilMs)
+        return (mayHaveEnded ? { kind: 'unknown-outcome' } : reply) as TransactionPeerReply<Command>
       await timers.sleep(COORDINATOR_RETRY_INTERVAL_MS)
     }
   }

@@ -63,3 +63,23 @@ test.each([
   expect(clock.run(begun).kind).toBe(kind as 'begun')
   expect(clock.monotonic()).toBeLessThan(5_000)
 })
+
+test.each([
+  ['unknown-outcome', 'unknown-outcome'],
+  ['not-coordinator', 'coordinator-loading'],
+])('a commit that first gets %s, and then finds no loaded coordinator, returns %s', (first, kind) => {
+  const clock = new SimClock()
+  const replies = [first]
+  const transactions = new TransactionService({
+    clock,
+    codec: bunCodec,
+    timers: new Timers(clock),
+    routes: {
+      image: { featureLevel: 5, topicNamed: () => ({ nextPartition: 1, partitions: [] }) },
+      checkLocalLeadership: () => ({ kind: 'not-leader', leader: NEXT_COORDINATOR }),
+    },
+    callRemoteCoordinator: async () => ({ kind: replies.shift() ?? 'coordinator-loading' }),
+  } as never)
+  const request = { id: BEGUN_RESPONSE.handle, by: 'holder', isCommitted: true, result: null, waitMs: 0 }
+  expect(clock.run(transactions.end(0, request as never)).kind).toBe(kind as never)
+})

@@ -68,7 +68,7 @@ test('a transaction name can be reused once the coordinator has appended the com
   expect(ask(BEGIN_COMMAND)).toMatchObject({ kind: 'begun' })
 })
 
-test('requests that wait for a transaction to complete fail with not-coordinator as soon as leadership is lost', () => {
+test('requests that wait for a transaction to complete end as soon as leadership is lost', () => {
   const clock = new SimClock()
   const replica = new FakeReplica()
   const coordinator = createCoordinator(clock, replica, () => new Promise(() => {}))
@@ -84,7 +84,7 @@ test('requests that wait for a transaction to complete fail with not-coordinator
   clock.pass(1_000)
   replica.isRemoved = true
   replica.onMove?.()
-  expect(clock.run(ended)).toMatchObject({ kind: 'not-coordinator' })
+  expect(clock.run(ended)).toMatchObject({ kind: 'unknown-outcome' })
   expect(clock.run(next)).toMatchObject({ kind: 'not-coordinator' })
   expect(clock.monotonic()).toBeLessThan(5_000)
 })
