@@ -60,7 +60,7 @@ const OTHER_WAITS = {
   heartbeat: ['POST', 'groups/idle/members/m/heartbeat?wait=20s', { generation: 1 }, /"generation":1/],
   'fetch of a partition': ['GET', 'topics/t/partitions/0/records?wait=20s', undefined, /"records":\[\]/],
   'fetch of several topics': ['GET', 'records?topics=t,kv&wait=20s', undefined, /"records":\[\]/],
-  'event stream': ['GET', 'topics/t/records/stream', undefined, /event: ?drain/],
+  'event stream': ['GET', 'topics/t/records/stream', undefined, /retry: \d{3}\n\nevent: drain/],
   'SQS receive': ['POST', '/', { QueueUrl: 'sqs', WaitTimeSeconds: 20 }, /^\{\}$/],
 } as const
 

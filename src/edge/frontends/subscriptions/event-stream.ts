@@ -13,6 +13,7 @@ import {
   encodePositionEvent,
   encodeProblemEvent,
   encodeResetEvent,
+  encodeQuickRetryEvent,
   encodeRetryEvent,
   encodeStateCompleteEvent,
 } from './messages.ts'
@@ -69,6 +70,7 @@ export class EventStreamConnection implements SubscriptionSink, SlowConsumerConn
 
   /** Sends a `drain` event, which asks the client to reconnect because the broker is stopping, and ends the stream. */
   drain(afterMs: number): void {
+    if (!this.#context.broker.isStandalone) this.#write(encodeQuickRetryEvent())
     this.#write(encodeDrainEvent(afterMs))
     this.#close()
   }

@@ -111,6 +111,11 @@ export function encodeRetryEvent(delayMsMin = 0): Uint8Array {
   return encoder.encode(`retry: ${Math.max(delayMsMin, RECONNECT_DELAY_MS_MIN) + jitterMs}\n\n`)
 }
 
+/** Encodes a shorter reconnection delay, for a client that another broker can serve at once. Jitter spreads the clients. */
+export function encodeQuickRetryEvent(): Uint8Array {
+  return encoder.encode(`retry: ${Math.floor((0.25 + Math.random() * 0.75) * RECONNECT_DELAY_MS_MIN)}\n\n`)
+}
+
 /** Encodes a complete event stream that reports an error and makes the client reconnect after `retryAfterMs` or later. */
 export function encodeErrorStream(problem: Problem, retryAfterMs: number): Uint8Array<ArrayBuffer> {
   return Buffer.concat([encodeRetryEvent(retryAfterMs), encodeProblemEvent(problem)])

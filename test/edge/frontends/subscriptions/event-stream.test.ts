@@ -213,6 +213,8 @@ test('shutdown ends event streams with a drain event, and new streams receive a 
   rig.clock.run(rig.subscriptions.drain(3_000))
   rig.settle()
   expect(stream.events.at(-1)).toEqual({ event: 'drain', id: null, data: { type: 'drain', afterMs: 3_000 } })
+  // No other broker could serve the client sooner.
+  expect(stream.retryMs).toBeGreaterThanOrEqual(1_000)
   expect(stream.hasEnded).toBe(true)
   const late = openAndReadStream(rig, ['t'])
   expect(late.events).toMatchObject([
