@@ -93,6 +93,7 @@ export function partialProduceProblem(
     ...(first.record === null ? null : { firstUnacceptedRecord: first.record }),
     ...(first.line === null ? null : { firstUnacceptedLine: first.line }),
   }
+  if (outcome?.hasUncounted === true) problem = problem.with({}, 'unknown')
   if (outcome === null || storedCount === 0) return problem.with(outcome === null ? {} : position)
   const { topic, partitions } = outcome
   const reportedOutcome: RequestOutcome = problem.outcome === 'unknown' ? 'unknown' : 'partial'

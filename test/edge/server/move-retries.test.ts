@@ -68,6 +68,7 @@ test.each(
     'the response is not a problem': { first: () => remote('not-leader', 'none', 'application/json') },
     'the status is not 503': { first: () => remote('not-leader', 'none', undefined, 500) },
     'another broker has forwarded it': { headers: { [FORWARDED_HEADER]: '1' } },
+    'it does not wait for its appends': { queryText: 'acks=0' },
     'it has stored batches': { operation: 'produceBatches' },
     'its body was compressed': { headers: { 'content-encoding': 'gzip' } },
     'its body was streamed': { isKept: false },

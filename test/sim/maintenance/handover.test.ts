@@ -309,6 +309,29 @@ test('a transaction is stored once if its coordinator moves while a marker is la
   expect(records.map(({ value }: Json) => value)).toEqual(['first', 'second'])
 })
 
+test.each(['local', 'forwarded'])('a request with acks=0 that fails after a %s append is not repeated', (kind) => {
+  const cluster = start()
+  const { sim } = cluster
+  const { controller, leader, other } = assignRoles(cluster)
+  sim.finish(cluster.call('PUT', 'topics/two', { partitions: 2 }))
+  const keys: string[] = []
+  for (const key of 'abcdefgh')
+    keys[sim.finish(cluster.call('POST', 'topics/two/records', [{ key, value: 0 }])).partitions[0].partition] = key
+  sim.finish(moveLeader(cluster, kind === 'local' ? leader : other, controller, 'two', 0))
+  sim.finish(moveLeader(cluster, leader, controller, 'two', 1))
+  sim.finish(moveLeader(cluster, other, controller))
+  sim.pass(100)
+  const { id } = sim.image!.topicNamed('two')!
+  const front = cluster.frontOf(leader)
+  spyOn(front.broker.route(id)!.replica(1)!, 'append').mockReturnValue({ kind: 'lead-ended' })
+  const records = keys.map((key) => ({ key, value: 'job' }))
+  const failed = cluster.call('POST', 'topics/two/records?acks=0', records, {}, front).catch(String)
+  expect(sim.finish(failed)).toMatch(/"code":"no-leader","outcome":"unknown"/)
+  sim.pass(500)
+  const stored = sim.finish(cluster.call('GET', 'topics/two/records?from=earliest')).records
+  expect(stored.filter(({ value }: Json) => value === 'job')).toHaveLength(1)
+})
+
 test('a leader ends its hold if no move follows, and does not hold again at once', () => {
   const cluster = start()
   const { sim } = cluster

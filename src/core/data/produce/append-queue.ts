@@ -48,6 +48,8 @@ export class AppendQueue {
   /** Number of records that this request has stored. */
   storedCount = 0
   hasAppended = false
+  /** True if `acks` is 0 and a batch was appended or forwarded without being counted in `storedCount`. */
+  hasUncounted = false
   /** Set once a record has its own idempotency key. */
   deduplicator: RecordDeduplicator | null = null
   /** The acknowledged records, with one entry for each partition. */
@@ -283,6 +285,7 @@ export class AppendQueue {
     buffer.batches!.shift()
     const bytes = batchBytesOf(batch, 0)
     this.#backlogBytes += bytes
+    if (this.acks === '0') this.hasUncounted = true
     const unsettled: PendingCommit = { firstRecord, at: 0, forget: doNothing }
     this.#addPending(unsettled)
     const offered = offering.then((result) => {
@@ -346,7 +349,10 @@ export class AppendQueue {
       this.#recordStored(result, firstRecord, isDuplicate, appended.repeats)
       return
     }
-    if (acks === '0') return
+    if (acks === '0') {
+      this.hasUncounted = true
+      return
+    }
     const wait = new CommitWait(this, buffer, result, firstRecord, bytes)
     wait.isDuplicate = isDuplicate
     wait.repeats = appended.repeats

@@ -117,6 +117,8 @@ export interface ProduceOutcome {
   refusal: ProduceRefusal | null
   /** Index within the request of the first record that was not stored. Null if there was no error. */
   firstUnaccepted: number | null
+  /** Set if the request failed, and may have stored records that `count` omits because it did not wait for them. */
+  hasUncounted?: true
   /** True if Kafka producers would write the same keys to other partitions. */
   splitsKeys?: boolean
   /** Set if records have their own idempotency keys. A streaming request has no `records`. */

@@ -318,6 +318,7 @@ export class ProduceSession {
       refusal,
       firstUnaccepted: refusal === null ? null : firstNotStored,
     }
+    if (refusal !== null && this.#queue.hasUncounted) outcome.hasUncounted = true
     if (this.#buffers.splitsKeys) outcome.splitsKeys = true
     const placement = refusal === null && deduplicator === null ? this.#placement?.resolve() : null
     if (placement) outcome.placement = placement

@@ -47,7 +47,9 @@ export class MoveRetrier {
     return response
   }
 
-  #mayRepeat({ operation }: Route, { request, headers }: HttpRequestContext): boolean {
+  #mayRepeat({ operation }: Route, { request, headers, queryText }: HttpRequestContext): boolean {
+    // Such a request does not wait for its appends, so nothing proves that it had no effect.
+    if (QueryParams.valueIn(queryText, 'acks') === '0') return false
     // The forwarding broker repeats a forwarded request. Stored batches belong to the log once they are read.
     if (headers[FORWARDED_HEADER] !== undefined || operation?.id === 'produceBatches') return false
     return !request.bodyUsed || (headers['content-encoding'] === undefined && this.#bodies.hasKept(request))
