@@ -30,8 +30,8 @@ const GROWTH_SHARE = 0.1
 export interface CollectedRuntime {
   collect(): void
   collectFully(): void
-  /** The resident memory, and the size of the heap without its buffers. */
-  memory(): { readonly rss: number; readonly heapTotal: number }
+  /** The resident memory, and the size of the heap without its buffers. Null if they cannot be read now. */
+  memory(): { readonly rss: number; readonly heapTotal: number } | null
   /** The CPU time that the process has used so far. */
   cpuMs(): number
 }
@@ -39,7 +39,13 @@ export interface CollectedRuntime {
 const BUN_RUNTIME: CollectedRuntime = {
   collect: () => Bun.gc(false),
   collectFully: () => Bun.gc(true),
-  memory: () => process.memoryUsage(),
+  memory() {
+    try {
+      return process.memoryUsage()
+    } catch {
+      return null // Bun reads a file in /proc, which fails if no descriptor is free.
+    }
+  },
   cpuMs() {
     const { user, system } = process.cpuUsage()
     return (user + system) / 1_000
@@ -55,14 +61,17 @@ export function createCollectionCheck(memoryBytes: number, runtime = BUN_RUNTIME
   let allowance = 0
   const usualBytes = Math.min(memoryBytes, USUAL_MEMORY_BYTES)
   let lowestRss = 0
-  return (nowMs) => {
-    const { rss, heapTotal } = runtime.memory()
+  const collectNearLimit = (rss: number, heapTotal: number): void => {
     const rssMax = heapTotal <= SMALL_HEAP_BYTES ? SMALL_HEAP_SHARE * usualBytes : ANY_HEAP_SHARE * memoryBytes
     lowestRss = Math.min(lowestRss, rss)
     if (rss > Math.max(rssMax, lowestRss + GROWTH_SHARE * usualBytes)) {
       runtime.collectFully()
       lowestRss = rss
     }
+  }
+  return (nowMs) => {
+    const memory = runtime.memory()
+    if (memory !== null) collectNearLimit(memory.rss, memory.heapTotal)
     const cpuMs = runtime.cpuMs()
     const elapsedMs = nowMs - previous.atMs
     const isBusy = cpuMs - previous.cpuMs > BUSY_CPU_SHARE * elapsedMs
