@@ -277,7 +277,11 @@ test('the overview reports dead records, and the queue page retries the selected
   expect(await page.getByText('The cluster is healthy.').count()).toBe(0)
   expect(await page.locator('.mark-count').count()).toBe(0)
   await page.getByRole('link', { name: 'View dead jobs' }).click()
-  await rows().nth(4).waitFor()
+  // The overview has rows too, until the next view replaces it.
+  await rows()
+    .filter({ has: page.getByRole('checkbox') })
+    .nth(4)
+    .waitFor()
   expect(await rows().first().innerText()).toContain('no <b>such</b> user')
   await rows().first().getByRole('checkbox').check()
   await page.getByRole('button', { name: 'Retry selected (1)' }).click()
