@@ -3,6 +3,7 @@
 import { expect, test } from 'bun:test'
 import {
   ESSENTIAL_TESTS,
+  GATE_TESTS,
   isInTier,
   matchesAny,
   PARTS,
@@ -23,6 +24,7 @@ test.each([
   ['sim/a', 'full'],
   ['e2e/smoke', 'default full'],
   ['client/guards', 'full'],
+  ['compat/rolling-upgrade', ''],
 ])('%s runs in the tiers: %s', (name, expected) => {
   const tiers = (['quick', 'default', 'full'] as const).filter((tier) => isInTier(tier, `test/${name}.test.ts`))
   expect(tiers.join(' ')).toBe(expected)
@@ -30,7 +32,7 @@ test.each([
 
 test('every pattern of the tiers matches a test file', () => {
   const files = [...new Bun.Glob('**/*.test.ts').scanSync(import.meta.dir)].map((file) => `test/${file}`)
-  const patterns = [...Object.values(ESSENTIAL_TESTS).flat(), ...SEARCH_TESTS]
+  const patterns = [...Object.values(ESSENTIAL_TESTS).flat(), ...SEARCH_TESTS, ...GATE_TESTS]
   expect(patterns.filter((pattern) => !files.some((file) => matchesAny(file, [pattern])))).toEqual([])
 })
 

@@ -45,8 +45,11 @@ export const SEARCH_TESTS: readonly string[] = [
   'core/storage/log/{flipped-bits,recovery}',
 ]
 
+/** No tier runs these slow tests, because a suite of the release gate runs them with more cases. */
+export const GATE_TESTS: readonly string[] = ['compat/rolling-upgrade', 'sim/cluster/fault-pairs']
+
 export function isInTier(tier: Tier, file: string): boolean {
-  return TIERS.indexOf(findSmallestTier(file)) <= TIERS.indexOf(tier)
+  return !matchesAny(file, GATE_TESTS) && TIERS.indexOf(findSmallestTier(file)) <= TIERS.indexOf(tier)
 }
 
 function findSmallestTier(file: string): Tier {

@@ -60,7 +60,7 @@ const program = new Command('scripts/test')
   )
   .argument('[paths...]', 'run every test of these modules, test folders or test files instead')
   .addOption(new Option('--quick', 'run only the type checks and the essential unit tests').conflicts('full'))
-  .option('--full', 'run every test, as CI does')
+  .option('--full', 'run the tests that CI runs')
   .addOption(new Option('--part <names...>', 'run only these parts of the tier').choices(PARTS))
   .option('--list', 'list the steps and test files instead of running them')
   .addOption(
@@ -367,7 +367,7 @@ function printSkips(): void {
 
 /** Prints what only the full tier runs, with the number of test files in each folder. */
 function printOmissions(): void {
-  const omitted = ALL_FILES.filter((file) => !FILES.includes(file))
+  const omitted = ALL_FILES.filter((file) => isInTier('full', file) && !FILES.includes(file))
   const folders = [...Map.groupBy(omitted, (file) => file.split('/')[1])].map(
     ([folder, { length }]) => `${length} in test/${folder}`,
   )
