@@ -95,7 +95,11 @@ describe('fetching from a remote leader', () => {
       disturb(rig)
       const session = opened(rig)
       if (isOpen) expect(rig.run(session.waitForInFlight(fromMs + 2_000))).toBe(false)
-      return [session.positions[0].problem!.kind, Math.round((rig.clock.monotonic() - fromMs) / 1_000)]
+      const { kind } = session.positions[0].problem!
+      expect([session.retryBusy(), session.positions[0].problem === null]).toEqual(
+        Array(2).fill(isOpen && kind === 'busy'),
+      )
+      return [kind, Math.round((rig.clock.monotonic() - fromMs) / 1_000)]
     }
 
     const range = { turn: 0, fromOffset: 0, nextOffset: 1, untilOffset: null, startOffset: 0, highWatermark: 1 }

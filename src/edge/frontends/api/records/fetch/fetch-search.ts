@@ -196,7 +196,14 @@ class RecordSearch {
       const refusal = session.problemOfAll
       if (refusal !== null) return this.#end({ problem: refusalToProblem(refusal).body() })
       if (scannedBytes === 0 && session.ready() === null && !session.isComplete) {
-        if (!session.isPending || !(await session.waitForInFlight(broker.monotonicMs() + REMOTE_READ_TIMEOUT_MS))) break
+        if (!session.isPending) break
+        const hasArrived = await session.waitForInFlight(broker.monotonicMs() + REMOTE_READ_TIMEOUT_MS)
+        if (!hasArrived && !session.retryBusy()) {
+          // A partition that has timed out counts as complete, but the search has not read it.
+          const timeout = session.positions.find(({ awaitsLeader }) => awaitsLeader === true)?.problem ?? null
+          if (timeout !== null) return this.#end({ problem: refusalToProblem(timeout).body() })
+          break
+        }
       }
       const nowMs = broker.monotonicMs()
       if (nowMs - this.#lastProgressMs >= PROGRESS_INTERVAL_MS) {
