@@ -14,7 +14,7 @@ export const CROWD_FLAGS = ['--kafka-port', '0']
 const TICK_MS = 50
 const HEALTHY_TOPIC = 'healthy'
 /** These pools may keep their contents after the clients have left. */
-const CACHES = ['recent-writes', 'archive', 'place-reads']
+const CACHES = ['recent-writes', 'archive']
 
 export interface CrowdShape {
   readonly clients: number
@@ -126,6 +126,9 @@ export class CrowdStage {
       await Promise.all(observers)
       for (const client of clients) client.close()
     }
+    // A member keeps its fetch open between polls, with the batches that have arrived.
+    for (const { name } of seats.filter((_, r) => rows[r].needs === 'member').flat())
+      await this.#brokers[0].call('DELETE', `/v1/groups/${name}/members/m`)
     const statuses: Record<number, number> = {}
     for (const { status } of clients) statuses[status] = (statuses[status] ?? 0) + 1
     return { ...report, peakMib: this.#brokers.map(peakMibOf), statuses }
@@ -171,7 +174,10 @@ export class CrowdStage {
     } while (!report.isOver)
   }
 
-  /** A transfer that exceeds a pool runs alone, beside the spare quarter. */
+  /**
+   * A record must be served however small its pool is, so it may run alone beside the shares for small transfers. A pool
+   * of at least twice the record's cost gets no such exemption.
+   */
   #allowedBytes(limitBytes: number): number {
     return Math.max(limitBytes, limitBytes / 2 + JOB_COPIES * this.recordBytes)
   }
