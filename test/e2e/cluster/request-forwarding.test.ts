@@ -106,10 +106,11 @@ test('forwarded request bodies share a memory limit, and stalled uploads time ou
         return new Promise((resolve) => entry.socket.write(Buffer.alloc(sent), () => resolve()))
       }
       try {
-        await Promise.all(Array.from({ length: 3 }, () => nearlyAll(16 << 20, (16 << 20) - 1)))
+        // A stalled body of this size keeps its memory for half a minute, although others wait.
+        await Promise.all(Array.from({ length: 28 }, () => nearlyAll(2 << 20, 10)))
         let refusal!: Response
         await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-          refusal = await fetch(records, { method: 'POST', body: new Uint8Array(10 << 20) })
+          refusal = await fetch(records, { method: 'POST', body: new Uint8Array(512 << 10) })
           return refusal.status !== 200
         })
         expect([refusal.status, ((await refusal.json()) as ProblemBody).code]).toEqual([503, 'busy'])

@@ -7,8 +7,9 @@ import { connect, type Socket } from 'node:net'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
 /** Number of `BODY_BYTES` uploads that exhaust the budget for large bodies. */
-const UPLOADS = 4
-const BODY_BYTES = 14 << 20
+const UPLOADS = 28
+/** A stalled body of this size keeps its memory for half a minute, although others wait. */
+const BODY_BYTES = 2 << 20
 const SMALL_BYTES = 100
 /** A body size above the limit for small bodies. */
 const LARGE_BYTES = 512 << 10
@@ -71,6 +72,9 @@ const RECORD = JSON.stringify({ value: 'v'.repeat(128 << 10) })
 const BODY_RECORDS = 110
 const BODY = Buffer.from(`[${Array.from({ length: BODY_RECORDS }, () => RECORD).join()}]`)
 
+/** Number of such bodies that the budget can hold. */
+const FITTING_BODIES = 4
+
 /** Number of pieces per body. All uploads send their pieces in lockstep. */
 const PIECES = 14
 const PIECE_BYTES = Math.ceil(BODY.length / PIECES)
@@ -113,11 +117,11 @@ async function fetchHighWatermark(): Promise<number> {
 
 test('if concurrent large bodies exceed the budget, stores those that fit and rejects the rest without storing records', async () => {
   const before = await fetchHighWatermark()
-  const uploads = Array.from({ length: 3 * UPLOADS }, () => new PiecewiseUpload())
+  const uploads = Array.from({ length: 3 * FITTING_BODIES }, () => new PiecewiseUpload())
   for (let piece = 0; piece < PIECES; piece++) await Promise.all(uploads.map((upload) => upload.send(piece)))
   const statuses = await Promise.all(uploads.map(({ status }) => status))
   const taken = statuses.filter((status) => status === '200').length
-  expect(taken).toBeGreaterThanOrEqual(UPLOADS - 1)
+  expect(taken).toBeGreaterThanOrEqual(FITTING_BODIES - 1)
   expect(statuses.filter((status) => !['200', '503', CLOSED].includes(status))).toEqual([])
   expect(await fetchHighWatermark()).toBe(before + taken * BODY_RECORDS)
 })
