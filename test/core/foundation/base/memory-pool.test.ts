@@ -85,6 +85,36 @@ test('a transfer holds nothing while it waits, and an abandoned wait unblocks th
   expect([pool.usedBytes, events]).toEqual([40 * MIB, ['c1']])
 })
 
+test('a pool counts what a reservation keeps or hands on, apart from pieces within the allowance', async () => {
+  const { pool, hold } = createPool()
+  const memory = hold('a', 20)
+  hold('b', 8)
+  expect([memory.roomBytes, memory.tryGrow(MIB), await pool.reserve('c').wait(1, () => true)]).toEqual([
+    40 * MIB,
+    true,
+    true,
+  ])
+  memory.shrink(30 * MIB)
+  expect(pool.usedBytes).toBe(28 * MIB)
+  expect([memory.tryResize(10 * MIB), pool.usedBytes]).toEqual([true, 18 * MIB])
+  expect([memory.split(100).bytes, pool.usedBytes]).toEqual([0, 18 * MIB])
+  expect([memory.split(4 * MIB).bytes, memory.bytes, pool.usedBytes]).toEqual([4 * MIB, 6 * MIB, 18 * MIB])
+  memory.split(6 * MIB - 100)
+  expect([memory.bytes, pool.usedBytes]).toEqual([100, 18 * MIB - 100])
+})
+
+test('a reservation can grow within the spare share, and a pool reports itself as full while one waits', () => {
+  const { pool, hold, wait } = createPool()
+  hold('a', 48)
+  expect([hold('b', 3).roomBytes, pool.reportedBytes]).toEqual([4 * MIB, 51 * MIB])
+  wait('a1', 10)
+  expect(pool.reportedBytes).toBe(64 * MIB)
+})
+
+test('a very small pool has a smaller allowance', () => {
+  expect(new MemoryPool(6_400, new SimClock()).allowanceBytes).toBe(100)
+})
+
 test('stalled clients are closed only while their memory is needed, and only as many as needed', () => {
   const { clock, events, hold, wait, lend } = createPool()
   for (const name of 'xyz') lend(name, hold('a', 16))

@@ -8,6 +8,7 @@ import { SimClock } from '../../../sim/clock.ts'
 
 test.each([
   ['read', 0, Infinity, null, 5],
+  ['long poll', 0, Infinity, null, 35],
   ['read', 20, 15, 'absent', 15],
   ['read', 20, Infinity, null, 21],
   ['read', Infinity, Infinity, 'busy', 65],
@@ -29,7 +30,10 @@ test.each([
       forget() {},
     }
     const context = { peers, locator: { addListener() {}, removeListener() {} }, timers: new Timers(clock) }
-    const request = { timeoutMs: 5_000, operation: { kind, wait: null } }
+    const request = {
+      timeoutMs: 5_000,
+      operation: kind === 'long poll' ? { kind: 'read', wait: { ms: 30_000 } } : { kind, wait: null },
+    }
     const result = clock.run(forwardKeyRequest(context, 1, request, [], new Cancellation()))
     expect([result?.kind ?? null, Math.round(elapsedS())]).toEqual(end)
   },
