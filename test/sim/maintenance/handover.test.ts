@@ -346,6 +346,21 @@ test('a leader ends its hold if no move follows, and does not hold again at once
   expect(time(cluster, post(cluster, leader))).toBeLessThan(100)
 })
 
+test('a leader ends its hold after seven seconds, even if the controller keeps renewing it', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const leader = leaderOf(cluster)
+  const { broker, clock } = sim.brokerOf(leader)!.life!
+  const replica = broker!.route(sim.image!.topicNamed('t')!.id)!.replica(0)!
+  const timers = new Timers(clock)
+  const isHolding = Array.from({ length: 8 }, () => {
+    void replica.holdWrites(timers)
+    sim.pass(1_100)
+    return replica.handover !== null
+  })
+  expect(isHolding).toEqual([...Array(6).fill(true), false, false])
+})
+
 test('a broker hands over its leaderships even if it has no time to drain', () => {
   const cluster = start()
   const leader = leaderOf(cluster)

@@ -91,12 +91,12 @@ test.each([
   ['disconnects', (rig: Rig, nodeId: number) => rig.handover.onDown({ nodeId } as never)],
   ['cannot be reached', (rig: Rig, nodeId: number) => rig.disconnected.add(nodeId)],
   ['is fenced or impaired', (rig: Rig, nodeId: number) => rig.unhealthy.add(nodeId)],
-])('stops waiting for a leader that %s, but not for the others', (_, fail) => {
-  const rig = new Rig().run([moveOf(2), moveOf(3)])
-  fail(rig, 2)
+])('stops waiting if a broker %s, but only if it is the leader', (_, fail) => {
+  const rig = new Rig().run([moveOf(2)])
+  fail(rig, 3)
   rig.pass(300)
   expect(rig.isDecided).toBe(false)
-  fail(rig, 3)
+  fail(rig, 2)
   rig.pass(300)
   expect([rig.isDecided, rig.warn.mock.calls]).toEqual([true, []])
 })
