@@ -111,6 +111,12 @@ test('a reservation can grow within the spare share, and a pool reports itself a
   expect(pool.reportedBytes).toBe(64 * MIB)
 })
 
+test('bytes in the spare share make no room in the general share', () => {
+  const { hold } = createPool()
+  hold('a', 46)
+  expect(hold('b', 3).tryGrow(5 * MIB)).toBe(false)
+})
+
 test('a very small pool has a smaller allowance', () => {
   expect(new MemoryPool(6_400, new SimClock()).allowanceBytes).toBe(100)
 })
