@@ -138,10 +138,13 @@ export class PeerDataTransport implements PeerListener {
     return this.#outboxes.has(nodeId)
   }
 
-  /** Whether many records are moving to or from a broker, so that a late request or response is probably behind them. */
-  isBacklogged(nodeId: number): boolean {
+  /**
+   * Whether many records are moving to or from a broker, or have been since `sinceMs`, so that a late request or response
+   * is probably behind them.
+   */
+  isBacklogged(nodeId: number, sinceMs = this.#context.timers.nowMs()): boolean {
     const untilMs = this.#outboxes.get(nodeId)?.backloggedUntilMs ?? -Infinity
-    return this.#context.timers.nowMs() < untilMs || this.#context.peers.isCongested(nodeId)
+    return sinceMs < untilMs || this.#context.peers.isCongested(nodeId)
   }
 
   /** The most memory that the reads through any one broker have reserved. */

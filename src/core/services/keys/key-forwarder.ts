@@ -13,9 +13,8 @@ import type { Cancellation } from './key-request-context.ts'
 const RESPONSE_GRACE_MS = 250
 /** How long to wait for the old leader's response to a write after a leader change. */
 const OLD_LEADER_TIMEOUT_MS = 1_000
-/** How much longer a read may wait behind other readers, and the interval at which it checks that it still does. */
+/** How much longer a read may wait behind other readers. A lost connection or a new leader ends that wait. */
 const BACKLOG_WAIT_MS = 60_000
-const BACKLOG_STEP_MS = 2_000
 
 export interface KeyForwarderContext {
   readonly peers: PeerDataTransport
@@ -47,11 +46,9 @@ export function forwardKeyRequest(
     }
     const abandon = (): void => endWith(null)
     const expire = (): void => {
-      const nowMs = timers.nowMs()
-      if (isKeyWrite(operation) || !(peers.isBacklogged(to) || isTimerLate(dueAtMs, nowMs))) return abandon()
-      if (nowMs >= deadlineMs + BACKLOG_WAIT_MS) return endWith({ kind: 'busy', topic: '' })
-      dueAtMs = nowMs + BACKLOG_STEP_MS
-      timer = timers.at(dueAtMs, { expire })
+      const isQueued = peers.isBacklogged(to, deadlineMs - timeoutMs) || isTimerLate(deadlineMs, timers.nowMs())
+      if (isKeyWrite(operation) || !isQueued) return abandon()
+      timer = timers.at(deadlineMs + BACKLOG_WAIT_MS, { expire: () => endWith({ kind: 'busy', topic: '' }) })
     }
     const id = peers.registerRequest(to, {
       onResponse: (item, bytes) => settle(resultOf(item, bytes, codec)),
@@ -59,8 +56,7 @@ export function forwardKeyRequest(
     })
     const waitMs = operation.kind === 'read' ? (operation.wait?.ms ?? 0) : 0
     const deadlineMs = timers.nowMs() + waitMs + timeoutMs + RESPONSE_GRACE_MS
-    let dueAtMs = deadlineMs
-    let timer = timers.at(dueAtMs, { expire })
+    let timer = timers.at(deadlineMs, { expire })
     const listener = {
       topicId,
       topicChanged(): void {

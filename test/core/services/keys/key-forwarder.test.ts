@@ -10,7 +10,7 @@ test.each([
   ['read', 0, Infinity, null, 5],
   ['long poll', 0, Infinity, null, 35],
   ['read', 20, 15, 'absent', 15],
-  ['read', 20, Infinity, null, 21],
+  ['read', 1, 15, 'absent', 15],
   ['read', Infinity, Infinity, 'busy', 65],
   ['write', Infinity, Infinity, null, 5],
 ])(
@@ -20,7 +20,7 @@ test.each([
     const startMs = clock.monotonic()
     const elapsedS = () => (clock.monotonic() - startMs) / 1_000
     const peers = {
-      isBacklogged: () => elapsedS() < backlogS,
+      isBacklogged: (_, sinceMs) => sinceMs - startMs < 1_000 * backlogS,
       registerRequest(_, listener) {
         const response = { kind: 'key-result', result: { kind: 'absent' } }
         if (responseS < Infinity) clock.after(1_000 * responseS, () => listener.onResponse(response, new Uint8Array(0)))
