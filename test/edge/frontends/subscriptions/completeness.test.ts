@@ -1,10 +1,10 @@
 // Tests when a subscription says that it has caught up, or that its search may have missed records.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { isSegmentPath } from '../../../../src/core/storage/log/index.ts'
 import { RequestAuthenticator } from '../../../../src/edge/auth/index.ts'
 import { createSubscriptions } from '../../../conformance/target.ts'
-import { BrokerRig } from '../../../support/broker-rig.ts'
+import { BrokerRig, buildFetchRequest } from '../../../support/broker-rig.ts'
 import { ANONYMOUS_CALLER, FakeSocket, SubscriptionRig } from './subscription-rig.ts'
 
 /**
@@ -93,4 +93,29 @@ test('a reader of the state has not caught up before the state is complete', () 
     { op: 'state-complete' },
     { op: 'position', caughtUp: true },
   ])
+})
+
+test('a subscriber has not caught up while it skips the records of other keys', () => {
+  const rig = new SubscriptionRig()
+  rig.createTopic('t')
+  for (let count = 0; count < 20; count++) rig.produce('t', ['x'.repeat(200_000)])
+  rig.connect().ask({ op: 'produce', id: 'p', topic: 't', records: [{ key: 'm', value: 1 }] })
+  const socket = rig.connect()
+  socket.ask({ op: 'subscribe', id: 's', topics: ['t'], from: 'earliest', keys: ['m'] })
+  rig.pass(1_000)
+  expect(flagsOf(socket)).toEqual(['subscribed false', 'records true'])
+})
+
+test('a subscriber has not caught up while its broker lacks a leader lease', () => {
+  const rig = new SubscriptionRig()
+  rig.createTopic('t')
+  const { host } = rig.clock.run(rig.broker.openFetch(buildFetchRequest('t')))
+  using hasLease = spyOn(host, 'hasLease').mockReturnValue(false)
+  const socket = rig.connect()
+  socket.ask({ op: 'subscribe', id: 's', topics: ['t'], from: 'latest' })
+  rig.pass(1_000)
+  expect(flagsOf(socket)).toEqual(['subscribed false'])
+  hasLease.mockReturnValue(true)
+  rig.pass(15_000)
+  expect(flagsOf(socket).at(-1)).toBe('position true')
 })
