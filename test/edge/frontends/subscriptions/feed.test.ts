@@ -178,3 +178,18 @@ test('a shared log reader tells a subscriber that it has caught up, although no 
   rig.settle()
   expect(member).toMatchObject({ hasReportedEnd: true, taken: 0 })
 })
+
+test('a reader is not at the end before it has reported the reset of every partition', () => {
+  const rig = new SubscriptionRig()
+  rig.createTopic('t', 2)
+  const reader = createReader(rig)
+  for (const partition of [0, 1]) {
+    rig.produce('t', [1, 2], partition)
+    rig.clock.run(rig.broker.trim('t', partition, 2))
+  }
+  const steps = [0, 1].map(() => [rig.clock.run(Promise.resolve(reader.next()))?.kind, reader.isAtEnd])
+  expect(steps).toEqual([
+    ['reset', false],
+    ['reset', true],
+  ])
+})
