@@ -463,3 +463,15 @@ test('compaction rewrites a batch of several records that is already above the u
   rig.settle()
   expect(withLimits({ BATCH_BYTES_MAX: 100 }, () => compact(rig))).toBe('done')
 })
+
+test('compacts a log that was trimmed near the end of a batch with many keys', () => {
+  const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, cleanup: 'compact' })
+  const model = new KeyedLogModel()
+  for (const prefix of ['a', 'b']) {
+    model.append(rig, { records: Array.from({ length: 500 }, (_, i) => ({ key: `${prefix}${i}`, value: 'v' })) })
+    rig.settle()
+  }
+  rig.clock.run(rig.log.trim(490))
+  rig.clock.run(rig.log.compactor.run({ upTo: 500, identityMs: 0 }))
+  expect([rig.log.compactor.cleanEnd, rig.readAll().values.size]).toEqual([500, 510])
+})
