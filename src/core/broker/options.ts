@@ -73,6 +73,8 @@ export interface BrokerSettings {
   budgets?: Partial<StateBudgets & MemoryBudgets>
   /** Overrides the block size and the hash size of the skip index, for tests. */
   skipIndexShape?: SkipIndexShape
+  /** Overrides the size of the pieces of a batch map, for tests. */
+  batchPieceBytes?: number
   /** Overrides the maximum number of indexed keys in one partition, for tests. */
   indexedKeysPerPartitionMax?: number
   indexedKeysMax?: number

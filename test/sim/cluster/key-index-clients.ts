@@ -88,6 +88,8 @@ export class KeyIndexClients {
   readonly clients: SimBrokerClient[]
   /** Number of operations that have a known outcome. */
   completed = 0
+  /** Whether a produced batch has two records, so that its leader maps it and then reads only a piece. */
+  writesPairs = false
   readonly #cluster: ClusterSimulation
   readonly #random: SimRandom
   readonly #replication: { replicationFactor?: number; minInSyncReplicas?: number }
@@ -315,7 +317,11 @@ export class KeyIndexClients {
     const start = ++this.#time
     const operation = { start, end: Infinity, writes: `v${start}` }
     key.operations.push(operation)
-    addRecordsToSession(session, [{ key: key.name, value: this.#padded(operation.writes) }])
+    const values = [...(this.writesPairs ? [operation.writes] : []), this.#padded(operation.writes)]
+    addRecordsToSession(
+      session,
+      values.map((value) => ({ key: key.name, value })),
+    )
     const { refusal } = await session.finish()
     if (!site.isDead && refusal === null && acks === 'all') operation.end = ++this.#time
     site.note(`${key.name} produced ${JSON.stringify([operation, acks, refusal])}`)

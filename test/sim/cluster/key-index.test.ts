@@ -23,6 +23,7 @@ function failureOf(seed: number, failover: Failover, bug?: InjectedBug): string 
   const cluster = new ClusterSimulation(swarm, {})
   const replication = { replicationFactor: 2, minInSyncReplicas: 1 }
   const workload = new KeyIndexClients(cluster, new SimRandom(seed, 'key writers'), replication)
+  workload.writesPairs = true
   const run = (): void => {
     cluster.form()
     cluster.until('three brokers vote', 30_000, () => cluster.brokers[0].life!.broker!.member.voters.length === 3)

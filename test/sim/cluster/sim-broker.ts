@@ -219,6 +219,7 @@ export class SimBroker {
         ...(shape.hasScrub === true && { scrub: { intervalMs: 1_000, bytesPerS: 8 << 20 } }),
         skipIndexShape: { blockBytes: sizes.pick([16, 64, 256]), hashBits: sizes.pick([4, 23]) },
         budgets: { skipIndexBytesMax: sizes.pick([10_000, 1_000_000]) },
+        batchPieceBytes: 8,
         autoCreateTopics: true,
         topicDefaults: {
           partitions: 1,

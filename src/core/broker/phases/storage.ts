@@ -11,7 +11,7 @@ import {
 import type { ClusterImage } from '../../cluster/metadata/index.ts'
 import { VitalsMeter, ClusterClock } from '../../cluster/membership/index.ts'
 import { Timers, JumpResistantClock } from '../../foundation/timers/index.ts'
-import { type LogContext, RecentWritesCache, SkipIndexPool } from '../../storage/log/index.ts'
+import { BatchMapPool, type LogContext, RecentWritesCache, SkipIndexPool } from '../../storage/log/index.ts'
 import type { Meter } from '../../foundation/ports/index.ts'
 import { DataFolder, type DataFolderIdentity, DiskSpaceMonitor, GroupCommit } from '../../storage/volume/index.ts'
 import { BrokerLifecycle } from '../broker-lifecycle.ts'
@@ -76,6 +76,7 @@ export async function openStorage(options: BrokerOptions, image: () => ClusterIm
     space,
     recent,
     skipIndexes,
+    batchMaps: new BatchMapPool(budgets.batchMapBytesMax, codec, settings.batchPieceBytes),
     diskReads,
     directBytesMin: options.directBytesMin,
   }

@@ -107,6 +107,12 @@ export const MEMORY_BUDGETS = {
     holds: 'Recently written batches',
     whenFull: 'The oldest are evicted',
   },
+  batchMapBytesMax: {
+    limit: 'BATCH_MAP_BYTES_MAX',
+    share: 1 / 128,
+    holds: 'Maps of large batches, for reads of keys',
+    whenFull: 'The oldest are evicted',
+  },
   responseBufferBytesMax: {
     limit: 'RESPONSE_BUFFER_BYTES_MAX',
     share: 1 / 64,

@@ -5,7 +5,7 @@ import type { KeyWriteResult, ProduceRefusal } from '../../data/contracts/index.
 import type { TopicRoutingTable } from '../../data/replicas/index.ts'
 import type { KeyPutRequest } from './key-write.ts'
 
-/** Batches stay small, because a read of one result reads its whole batch. */
+/** Batches stay small, because the first read of a result loads its whole batch. */
 const SHARED_BATCH_BYTES_MAX = 16 * 1024
 /** The errors that store nothing and may concern only some results of a batch. */
 const RETRIED_ALONE: ReadonlySet<string> = new Set(['precondition-failed', 'too-many-keys', 'misplaced-key'])

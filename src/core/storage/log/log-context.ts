@@ -3,6 +3,7 @@
 import type { WeightedSemaphore } from '../../foundation/base/index.ts'
 import type { Clock, Codec, Disk, EventLogger } from '../../foundation/ports/index.ts'
 import type { DiskSpaceMonitor, GroupCommit } from '../volume/index.ts'
+import type { BatchMapPool } from './pieces/pool.ts'
 import type { RecentWritesCache } from './recent-writes.ts'
 import type { SkipIndexPool } from './skip/pool.ts'
 
@@ -19,6 +20,8 @@ export interface LogContext {
   readonly diskReads?: WeightedSemaphore
   /** The memory for skip indexes. Without it, filtered reads scan. */
   readonly skipIndexes?: SkipIndexPool
+  /** The memory for batch maps. Without it, the read of a record loads its whole batch. */
+  readonly batchMaps?: BatchMapPool
   /** Overrides the size from which batches are written and cached without a copy, for tests. */
   readonly directBytesMin?: number | undefined
 }

@@ -2,6 +2,7 @@
 
 import { BufferOwners } from '../../../../src/core/foundation/base/index.ts'
 import {
+  type BatchMapPool,
   Log,
   RecentWritesCache,
   type LogConfig,
@@ -130,6 +131,7 @@ export class LogRig implements LogListener {
    */
   recentBytesMax = 0
   skipIndexes: SkipIndexPool | null = null
+  batchMaps: BatchMapPool | null = null
 
   constructor(disk: SimDisk, config: LogConfig = TEST_LOG_CONFIG, port: TestDiskFactory = openUnjournaledDisk) {
     this.disk = disk
@@ -157,6 +159,7 @@ export class LogRig implements LogListener {
     if (this.recentBytesMax > 0)
       this.world = { ...this.world, recent: new RecentWritesCache(this.recentBytesMax, this.commits.buffers) }
     if (this.skipIndexes !== null) this.world = { ...this.world, skipIndexes: this.skipIndexes }
+    if (this.batchMaps !== null) this.world = { ...this.world, batchMaps: this.batchMaps }
     this.log = this.clock.run(Log.open(TEST_LOG_FOLDER, this.config, this.world, this))
     this.durableEnd = this.log.durableEnd
     this.epoch = this.log.latestEpoch + 1

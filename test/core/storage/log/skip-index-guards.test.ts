@@ -297,7 +297,7 @@ test('a read that is in flight while its index is dropped, or that follows the c
   const rig = new SkipRig().fill(20)
   rig.cool()
   const loading = rig.load(ABSENT)
-  rig.log.segments.list[0].dropSkipIndex()
+  rig.log.segments.list[0].dropRecordIndexes()
   rig.clock.run(loading)
   rig.clock.run(rig.log.close())
   rig.reads(ABSENT)

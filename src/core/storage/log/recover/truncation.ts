@@ -33,7 +33,7 @@ export async function finishTruncation(
     last.file().truncate(fields.segmentBytes)
     last.bytes = fields.segmentBytes
     last.clearCache()
-    last.dropSkipIndex()
+    last.dropRecordIndexes()
     last.warmTo = Math.min(last.warmTo, last.bytes)
     last.index.truncateTo(last.bytes)
     last.lastAppendedAt = Number.NaN

@@ -193,7 +193,7 @@ export class LogRepair {
       await commits.syncNow([segment.file()], [])
     }
     segment.clearCache()
-    segment.dropSkipIndex()
+    segment.dropRecordIndexes()
     const addedBytes = position + bytes.length - segment.bytes
     if (addedBytes > 0) {
       space?.noteWritten(addedBytes)
