@@ -23,9 +23,11 @@ import {
   KafkaAttribute,
 } from './batch-format.ts'
 import {
+  BASE64_SUFFIX,
   type ByteRange,
   bytesOf,
   isJsonString,
+  isText,
   mayBeSpecialName,
   NULL_VALUE_HEADER,
   startsLikeContainer,
@@ -35,6 +37,8 @@ import {
   writeText,
 } from './record-mapping.ts'
 import { isLongJsonLine } from './long-json.ts'
+import { copyPlainHeaders, measurePlainHeaders } from './plain-headers.ts'
+import { decodeBase64, SHORT_BASE64_BYTES_MAX } from './short-base64.ts'
 
 /** The zigzag form of the length -1. */
 const NULL_LENGTH = 1
@@ -47,6 +51,7 @@ const CHUNK_BYTES = 288 * 1024
 /** The cost of each part of a conversion, in bytes that could be copied instead. */
 const Work = { record: 256, header: 256, escape: 4096, parsedByte: 8 } as const
 const encoder = new TextEncoder()
+const decoded = new Uint8Array(SHORT_BASE64_BYTES_MAX)
 
 /** The header fields of a Kafka batch. */
 interface BatchSummary {
@@ -97,7 +102,7 @@ export class OutboundBatchWriter {
   #bytes = takeBuffer(CHUNK_BYTES)
   #at = 0
   #open: (BatchSummary & { readonly start: number }) | null = null
-  /** The encoded headers of the current record. */
+  /** The encoded headers of the current record. For plain headers, only their size and count are set. */
   #headers = new Uint8Array(1024)
   #headersEnd = 0
   #headerCount = 0
@@ -126,14 +131,18 @@ export class OutboundBatchWriter {
     this.#isValueNull = (record.attributes & RecordAttribute.tombstone) !== 0
     this.#headersEnd = 0
     this.#headerCount = 0
-    if (record.headerCount > 0) this.#encodeHeaders(record)
-    if ((record.attributes === RecordAttribute.json) !== startsLikeContainer(record))
-      this.#preserveValueType(record, text)
+    const mayChangeType = (record.attributes === RecordAttribute.json) !== startsLikeContainer(record)
+    const plainBytes = record.headerCount > 0 && !mayChangeType ? measurePlainHeaders(record) : -1
+    if (plainBytes >= 0) {
+      this.#headersEnd = plainBytes
+      this.#headerCount = record.headerCount
+    } else if (record.headerCount > 0) this.#encodeHeaders(record)
+    if (mayChangeType) this.#preserveValueType(record, text)
     const { keyStart, keyEnd, valueStart, valueEnd } = record
     const contentBytes = keyEnd - keyStart + valueEnd - valueStart + this.#headersEnd
     const bytesMax = contentBytes + RECORD_OVERHEAD_BYTES_MAX
     if (this.#at + bytesMax > this.#bytes.length) this.#startChunk(Math.max(CHUNK_BYTES, bytesMax))
-    this.work += Work.record + contentBytes
+    this.work += Work.record + Work.header * record.headerCount + contentBytes
 
     const batch = this.#batchFor(record, leaderEpoch)
     batch.recordCount++
@@ -154,7 +163,9 @@ export class OutboundBatchWriter {
     at = writeVarint(bytes, at, offsetDelta)
     at = copyBytes(bytes, writeVarint(bytes, at, keyLength), record.key, keyStart, keyEnd)
     at = copyBytes(bytes, writeVarint(bytes, at, valueLength), record.value, valueStart, valueEnd)
-    this.#at = copyBytes(bytes, writeVarint(bytes, at, headerCount), this.#headers, 0, this.#headersEnd)
+    at = writeVarint(bytes, at, headerCount)
+    this.#at =
+      plainBytes >= 0 ? copyPlainHeaders(bytes, at, record) : copyBytes(bytes, at, this.#headers, 0, this.#headersEnd)
   }
 
   /** Returns the written batches in recyclable chunks, and empties the writer. */
@@ -218,7 +229,6 @@ export class OutboundBatchWriter {
     const { headers, headersStart, headersEnd } = record
     const bytesMax = 2 * (headersEnd - headersStart) + RECORD_OVERHEAD_BYTES_MAX
     if (bytesMax > this.#headers.length) this.#headers = new Uint8Array(bytesMax)
-    this.work += Work.header * record.headerCount
     for (let i = 0, at = headersStart; i < record.headerCount; i++) {
       const nameEnd = readVarint(headers, at, headersEnd) + varintEnd
       const nameStart = varintEnd
@@ -230,12 +240,27 @@ export class OutboundBatchWriter {
         this.#headerCount++
         continue
       }
-      this.work += Work.escape + Work.parsedByte * (at - nameStart)
+      this.work += Work.parsedByte * (at - nameStart)
+      if (this.#tryAddBinaryHeader(headers, nameStart, nameEnd, valueStart, at)) continue
+      this.work += Work.escape
       const name = textOf(headers, nameStart, nameEnd)
       if (name === NULL_VALUE_HEADER && record.keyStart < 0 && record.valueEnd === record.valueStart)
         this.#isValueNull = true
       else this.#addHeader(...unescapeHeader(name, textOf(headers, valueStart, at)))
     }
+  }
+
+  /** The usual case of `unescapeHeader`, without strings: a short binary value with an ordinary name. */
+  #tryAddBinaryHeader(bytes: Uint8Array, nameStart: number, nameEnd: number, start: number, end: number): boolean {
+    const suffixAt = nameEnd - BASE64_SUFFIX.length
+    if (suffixAt < nameStart || end - start > SHORT_BASE64_BYTES_MAX) return false
+    for (let i = 0; i < BASE64_SUFFIX.length; i++) if (bytes[suffixAt + i] !== BASE64_SUFFIX[i]) return false
+    const length = decodeBase64(decoded, bytes, start, end)
+    if (length < 0 || isText(decoded, 0, length) || mayBeSpecialName(bytes, nameStart, suffixAt)) return false
+    this.#addHeaderField(bytes, nameStart, suffixAt)
+    this.#addHeaderField(decoded, 0, length)
+    this.#headerCount++
+    return true
   }
 
   #addHeader(name: string, value: ByteRange | null): void {

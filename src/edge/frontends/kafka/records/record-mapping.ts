@@ -12,6 +12,7 @@ import { type RecordFieldSpans, skipJsonSpace } from '../../../../core/storage/r
 
 export const NULL_VALUE_HEADER = 'naru-null-value'
 export const VALUE_TYPE_HEADER = 'naru-value-type'
+export const BASE64_SUFFIX = new TextEncoder().encode(';base64')
 
 const ESCAPED_NAME = /^(.*);(null|base64)$/s
 const [SEMICOLON, QUOTE, OPEN_BRACE, OPEN_BRACKET] = Buffer.from(';"{[')
@@ -20,8 +21,9 @@ const RESERVED_PREFIX = Buffer.from('naru-')
 /** A quick test that is false for nearly every header name to which no convention applies. */
 export function mayBeSpecialName(bytes: Uint8Array, start: number, end: number): boolean {
   if (bytes[start] === RESERVED_PREFIX[0] && bytes[start + 4] === RESERVED_PREFIX[4]) return true
-  for (let at = start; at < end; at++) if (bytes[at] === SEMICOLON) return true
-  return false
+  const nullAt = end - ';null'.length
+  const base64At = end - ';base64'.length
+  return (nullAt >= start && bytes[nullAt] === SEMICOLON) || (base64At >= start && bytes[base64At] === SEMICOLON)
 }
 
 /** Creates no view, whose allocation would cost more than decoding a header. */
