@@ -140,7 +140,7 @@ export class PeerRequestHandler implements PeerRequestServer {
     )
     reads.set(item.id, read)
     this.#reads.set(from, reads)
-    read.start()
+    read.start(item.resumes && reads.get(item.resumes.id))
   }
 
   #replicaFor({ topicId, partition, isNearest }: PeerOpenFetchRequest): ReadableReplica | null {

@@ -15,10 +15,12 @@ const RECORD_BYTES_GUESS = 100
 
 interface Chunk {
   /** Complete batches, or only the header of a large one. */
-  readonly bytes: Uint8Array
+  bytes: Uint8Array
   /** The size of the complete batches. */
   readonly size: number
-  readonly fromOffset: number
+  readonly batchBytesMax: number
+  readonly bytesPerOffset: number
+  fromOffset: number
   readonly nextOffset: number
 }
 
@@ -62,11 +64,14 @@ export class RemoteFetchBuffer {
     if (isHeaderOnly && (bytes.length !== BATCH_HEADER_BYTES || batchBytesOf(bytes, 0) <= bytes.length)) return false
     const last = isHeaderOnly ? 0 : lastBatchOf(bytes)
     if (last < 0 || lastOffsetOf(bytes, last) + 1 !== nextOffset) return false
+    let batchBytesMax = 0
     for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
+      batchBytesMax = Math.max(batchBytesMax, batchBytesOf(bytes, at))
       this.#noteEpoch(baseOffsetOf(bytes, at), leaderEpochOf(bytes, at))
     }
     const size = isHeaderOnly ? batchBytesOf(bytes, 0) : bytes.length
-    this.#chunks.push({ bytes, size, fromOffset, nextOffset })
+    const bytesPerOffset = size / (nextOffset - fromOffset)
+    this.#chunks.push({ bytes, size, batchBytesMax, bytesPerOffset, fromOffset, nextOffset })
     this.#bytes += size
     this.#heldBytes += bytes.length
     return true
@@ -89,6 +94,26 @@ export class RemoteFetchBuffer {
     while (this.#chunks.shift() !== undefined);
     this.#bytes = 0
     this.#heldBytes = 0
+  }
+
+  /** Moves all batches to the empty buffer `other`, which then starts at `offset`, in the first chunk. */
+  moveTo(other: RemoteFetchBuffer, offset: number): void {
+    if (this.isEmpty) return
+    this.#chunks.first()!.fromOffset = offset
+    for (const [i, { from, epoch }] of this.#epochs.entries())
+      if ((this.#epochs[i + 1]?.from ?? Infinity) > offset) other.#noteEpoch(Math.max(from, offset), epoch)
+    for (let i = 0; i < this.#chunks.count; i++) other.#chunks.push(this.#chunks.at(i))
+    other.#bytes = this.#bytes
+    other.#heldBytes = this.#heldBytes
+    this.clear()
+  }
+
+  /** Copies the batches that are views of a much larger message, which they would keep in memory uncounted. */
+  releaseMessages(): void {
+    for (let i = 0; i < this.#chunks.count; i++) {
+      const chunk = this.#chunks.at(i)
+      if (chunk.bytes.length < 0.875 * chunk.bytes.buffer.byteLength) chunk.bytes = new Uint8Array(chunk.bytes)
+    }
   }
 
   /** Whether the first buffered chunk contains the offset. */
@@ -122,7 +147,8 @@ export class RemoteFetchBuffer {
     for (let i = 0; i < this.#chunks.count; i++) {
       const chunk = this.#chunks.at(i)
       if (chunk.nextOffset <= from || chunk.fromOffset >= to) continue
-      bytes += chunk.size
+      const count = Math.min(to, chunk.nextOffset) - Math.max(from, chunk.fromOffset)
+      bytes += Math.max(chunk.batchBytesMax, Math.round(count * chunk.bytesPerOffset))
       endOffset = chunk.nextOffset
     }
     return bytes + Math.max(0, to - endOffset) * RECORD_BYTES_GUESS

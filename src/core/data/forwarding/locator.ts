@@ -93,6 +93,11 @@ export class LeaderLocator {
     return hasFeature(image, 'handover') && isBrokerHealthy(image, nodeId)
   }
 
+  /** Whether every leader can resume a paused fetch. */
+  get resumesFetches(): boolean {
+    return hasFeature(this.#image(), 'pausedFetches')
+  }
+
   /** Lets the listeners of a topic look for its leaders again, oldest first, so that their batches stay in order. */
   notifySoon(topicId: TopicId): void {
     if (this.#due.has(topicId)) return

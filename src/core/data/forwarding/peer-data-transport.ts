@@ -159,10 +159,9 @@ export class PeerDataTransport implements PeerListener {
 
   /**
    * Registers a listener for responses from broker `to`, and returns the request id. It stays registered until
-   * `forget`.
+   * `forget`. Pass `id` to replace the listener of a request.
    */
-  registerRequest(to: number, listener: PeerResponseListener): number {
-    const id = this.#pendingRequests.allocateId()
+  registerRequest(to: number, listener: PeerResponseListener, id = this.newId()): number {
     this.#pendingRequests.add(id, { to, listener })
     return id
   }

@@ -4,6 +4,7 @@ import { GROWING_TIMEOUTS, GrowingTimeout, isTimerLate, type MemoryBudgets } fro
 import type { TopicImage } from '../../cluster/metadata/index.ts'
 import type { ReadMode, FetchRefusal } from '../contracts/index.ts'
 import { LargeBatchLoader } from './large-batch-loader.ts'
+import { PausedFetches } from './paused-fetches.ts'
 import {
   type ResolvedFetchRange,
   type RemoteFetchOptions,
@@ -22,12 +23,17 @@ export class RemoteFetchManager {
   /** How long `open` waits for the response of each leader. */
   readonly #timeout = new GrowingTimeout<number>(GROWING_TIMEOUTS.remoteFetch, () => this.#context.timers.nowMs())
 
-  constructor(context: Omit<RemoteFetchContext, 'fork' | 'largeBatches' | 'memory'>, budgets: MemoryBudgets) {
+  constructor(
+    context: Omit<RemoteFetchContext, 'fork' | 'largeBatches' | 'memory' | 'paused'>,
+    budgets: MemoryBudgets,
+  ) {
     const { peers, timers } = context
+    const memory = new RemoteReadMemory(budgets.placeReadBytesMax, () => timers.nowMs())
     this.#context = {
       ...context,
       largeBatches: new LargeBatchLoader(peers, timers, budgets.placeCacheBytesMax),
-      memory: new RemoteReadMemory(budgets.placeReadBytesMax, () => timers.nowMs()),
+      memory,
+      paused: new PausedFetches({ peers, timers, memory }),
       fork: (topic, partition, mode) => this.#createFetch(topic, partition, mode),
     }
   }

@@ -75,7 +75,7 @@ async function openPosition(
   if (route?.has(partition) !== true) return null
   const entry = { topicId, partition, offset: nextOffset ?? 0, epoch: leaderEpoch }
   const start: FetchStart = nextOffset === null ? { kind: 'earliest' } : { kind: 'cursor', entries: [entry] }
-  const request = { topics: [], partition: null, start, until: null, ...how, isStanding: true }
+  const request = { topics: [], partition: null, start, until: null, ...how, isStanding: true, isPaged: true }
   const position = await host.positionIn(route, partition, request)
   const isDeleted = 'kind' in position && (position.kind === 'unknown-topic' || position.kind === 'unknown-partition')
   return isDeleted ? null : position

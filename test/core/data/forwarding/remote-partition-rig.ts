@@ -144,10 +144,12 @@ export class RemotePartitionRig {
   readonly failures: unknown[] = []
   /** The leader in the metadata of the requesting broker. Null if there is no leader. */
   leaderId: number | null = LEADER_ID
+  /** Overrides the feature level in the metadata of the requesting broker. */
+  featureLevel: number | null = null
   readonly #pipes: ConstructorParameters<typeof RemoteAppendStream>[0]
   readonly #locator: LeaderLocator
 
-  constructor(seed = 1, settings: Partial<BrokerSettings> = {}) {
+  constructor(seed = 1, settings: Partial<BrokerSettings> = {}, placeReadBytesMax = limits.PLACE_READ_BYTES_MAX) {
     const { clock } = this
     this.wire = new SimulatedPeerLink(clock)
     const quiet = { info: () => {}, warn: () => {}, error: () => {} }
@@ -208,7 +210,7 @@ export class RemotePartitionRig {
     this.#locator = new LeaderLocator(REQUESTER_ID, () => this.#image)
     const there = { peers: this.peers, locator: this.#locator, timers: timersThere, waiting: this.waiting }
     this.#pipes = { ...there, windows: new AppendSendWindows(), catchUp: () => Promise.resolve() }
-    this.reads = new RemoteFetchManager(there, memoryBudgetsFor(Infinity))
+    this.reads = new RemoteFetchManager(there, { ...memoryBudgetsFor(Infinity), placeReadBytesMax })
     const spanning = (topic: TopicImage): TopicRoutingTable => new TopicRoutingTable(topic, {}, [])
     const routesThere = {
       forwardsPerPartition: true,
@@ -235,6 +237,7 @@ export class RemotePartitionRig {
     const { image } = this.leader.metadata
     const { leaderId } = this
     return {
+      featureLevel: this.featureLevel ?? image.featureLevel,
       topicById: (id: TopicImage['id']) => {
         const topic = image.topicById(id)
         if (topic === null) return null

@@ -255,7 +255,7 @@ async function tryBuildPollResponse(
   const gathering = new FetchResponseBuilder(session, fetchRequest, path.records, out, share.memory, deadlineMs)
   const bounds = { ...fetchRequest, mayRead: (position: FetchPosition) => poll.mayRead(position) }
   await gathering.fill(bounds)
-  if (session.isPending)
+  if (gathering.awaitsRemoteLeaders(bounds))
     await gathering.fillFromRemoteLeaders(bounds, path.broker.monotonicMs() + REMOTE_FETCH_TIMEOUT_MS)
   if (gathering.lacksMemory) {
     share.release()

@@ -151,11 +151,16 @@ export class FetchResponseBuilder {
     return (this.#isOverdue && this.#largeBatch === null) || this.scannedBytes >= limits.FETCH_SCAN_BYTES_MAX
   }
 
+  /** Whether the response has room for data that is in flight. */
+  awaitsRemoteLeaders({ recordsMax }: FetchResponseLimits): boolean {
+    // The session is asked last, because it then requests more batches from the leaders.
+    return !this.#isFull && this.recordCount < recordsMax && !this.isScanLimitReached && this.#session.isPending
+  }
+
   /** Like `fill`, but waits until `deadlineMs` for data that is in flight from remote leaders. */
   async fillFromRemoteLeaders(bounds: FetchResponseLimits, deadlineMs: number): Promise<void> {
     const start = this.#out.length
-    const isOver = (): boolean => this.#isFull || this.recordCount >= bounds.recordsMax || this.isScanLimitReached
-    while (!isOver() && this.#session.isPending && (await this.#session.waitForInFlight(deadlineMs))) {
+    while (this.awaitsRemoteLeaders(bounds) && (await this.#session.waitForInFlight(deadlineMs))) {
       const bytesMax = bounds.bytesMax - (this.#out.length - start)
       if (bytesMax <= 0) return
       await this.fill({ ...bounds, bytesMax })

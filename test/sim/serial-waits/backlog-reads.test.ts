@@ -1,0 +1,88 @@
+// Counts the bytes that other brokers send while a client drains 16 partitions, and checks that none of them starves.
+
+import { expect, spyOn, test } from 'bun:test'
+import { PeerDataTransport } from '../../../src/core/data/forwarding/index.ts'
+import { CountingCluster, type Json } from './counting-cluster.ts'
+
+const PARTITIONS = 16
+const RECORDS_EACH = 2_000
+const VALUE = 'x'.repeat(200)
+
+type Reader = (cluster: CountingCluster, cursor: string, limit: number) => Promise<Json>
+
+function pagesWith(query: string): Reader {
+  return (cluster, cursor, limit) =>
+    cluster.call('GET', `/v1/topics/t/records?limit=${limit}${query}${cursor && `&cursor=${cursor}`}`)
+}
+
+const READERS: Record<string, Reader> = {
+  pages: pagesWith(''),
+  'long polls': pagesWith('&wait=5s'),
+  'filtered pages': pagesWith('&tags=a'),
+  'pages through a balancer': (cluster, cursor, limit) => {
+    cluster.entry = 1 + (cluster.entry % 3)
+    return READERS.pages(cluster, cursor, limit)
+  },
+  'group polls': async (cluster, cursor, limit) => {
+    if (cursor === '') await cluster.call('PUT', '/v1/groups/g/members/m', { topics: ['t'] })
+    return cluster.call('POST', `/v1/groups/g/members/m/poll?wait=5s&limit=${limit}&commit=${cursor}`)
+  },
+}
+
+async function createTopic(partitions: number, config: object): Promise<CountingCluster> {
+  const cluster = new CountingCluster()
+  await cluster.call('PUT', '/v1/topics/t', { partitions, replicationFactor: 3, config })
+  return cluster
+}
+
+async function fill(cluster: CountingCluster, partition: number, batchRecords: number): Promise<void> {
+  for (let from = 0; from < RECORDS_EACH; from += batchRecords) {
+    const records = Array.from({ length: batchRecords }, (_, i) => ({ key: `${from + i}`, tags: ['a'], value: VALUE }))
+    await cluster.call('POST', `/v1/topics/t/partitions/${partition}/records`, records)
+  }
+}
+
+test.each([
+  [{}, 100],
+  [{}, 2_000],
+  [{ keep: 'unfinished' }, 500],
+  [{ cleanup: 'compact' }, 500],
+])('sends a backlog to a broker only once, with the settings %j and batches of %d', async (config, batchRecords) => {
+  const cluster = await createTopic(PARTITIONS, config)
+  for (let partition = 0; partition < PARTITIONS; partition++) await fill(cluster, partition, batchRecords)
+  using received = spyOn(PeerDataTransport.prototype, 'onMessage')
+  const excessive: Record<string, number> = {}
+  for (const [name, read] of Object.entries(READERS)) {
+    const offsets = Array.from({ length: PARTITIONS }, (): number[] => [])
+    let deliveredBytes = 0
+    received.mockClear()
+    for (let left = PARTITIONS * RECORDS_EACH, cursor = ''; left > 0; left -= 1_000) {
+      const page = await read(cluster, cursor, 1_000)
+      expect([name, page.records.length, page.caughtUp]).toEqual([name, 1_000, left === 1_000])
+      for (const { partition, offset } of page.records) offsets[partition].push(offset)
+      deliveredBytes += JSON.stringify(page.records).length
+      cursor = page.cursor
+    }
+    expect(offsets).toEqual(Array(PARTITIONS).fill([...Array(RECORDS_EACH).keys()]))
+    const ratio = received.mock.calls.reduce((sum, [, bytes]) => sum + bytes.length, 0) / deliveredBytes
+    // Behind a balancer, both brokers that do not lead a partition read it.
+    if (ratio > (name.endsWith('balancer') ? 2 : 1)) excessive[name] = ratio
+  }
+  expect(excessive).toEqual({})
+})
+
+test.each(Object.keys(READERS))('%s reach large records while other partitions have a backlog', async (name) => {
+  const cluster = await createTopic(9, { recordBytesMax: 4 << 20 })
+  for (const partition of [0, 1, 2]) await fill(cluster, partition, 100)
+  const unseen = new Set([3, 4, 5, 6, 7, 8])
+  for (const partition of unseen) {
+    const record = { tags: ['a'], value: 'x'.repeat(partition < 6 ? 1_200_000 : 2_500_000) }
+    await cluster.call('POST', `/v1/topics/t/partitions/${partition}/records`, record)
+  }
+  for (let pages = 0, cursor = ''; pages < 100 && unseen.size > 0; pages++) {
+    const page = await READERS[name](cluster, cursor, 20)
+    for (const { partition } of page.records) unseen.delete(partition)
+    cursor = page.cursor
+  }
+  expect([...unseen]).toEqual([])
+})
