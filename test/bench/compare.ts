@@ -8,6 +8,7 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { binaryPath } from '../support/broker-process.ts'
 import { measureSyncedWriteRate } from './disk-floor.ts'
 import { drawChart } from './runner/chart.ts'
+import { compareBacklogReads, compareCaughtUpPolls, compareGroupBacklog } from './scenarios/backlog.ts'
 import { compareFeeds } from './scenarios/feeds.ts'
 import {
   compareBalancedCluster,
@@ -43,6 +44,7 @@ import { compareReplicatedSingleJobs, compareReplicatedWorkers, compareWorkers }
 import { compareIndexedWrites, measureIndexRestart } from './scenarios/key-index.ts'
 import {
   compareKafkaConsumers,
+  compareKafkaHeaders,
   compareKafkaListener,
   compareReplicatedKafkaListener,
 } from './scenarios/kafka-listener.ts'
@@ -85,6 +87,7 @@ const SCENARIO_GROUPS: Scenarios[] = [
     keys: compareKeys,
     sustained: compareSustainedBatches,
     'kafka-port': compareKafkaListener,
+    'kafka-headers': compareKafkaHeaders,
     'kafka-consumers': compareKafkaConsumers,
   },
   { 'slow-syncs': compareSlowSyncLatency },
@@ -99,6 +102,7 @@ const SCENARIO_GROUPS: Scenarios[] = [
     'kafka-replicas': compareReplicatedKafkaListener,
     failover: compareFailover,
   },
+  { backlog: compareBacklogReads, 'caught-up': compareCaughtUpPolls, 'group-backlog': compareGroupBacklog },
   { start: compareStartup },
   { brokers: compareBrokerCounts },
   { partitions: compareManyPartitions },
@@ -114,10 +118,12 @@ const IN_PROCESS_SCENARIOS = [
   'pages',
   'balanced',
   'keyed-batches',
+  'backlog',
+  'caught-up',
   ...Object.keys(FEATURE_SCENARIOS),
 ]
 /** The scenarios that mean something only beside another version of Naru. */
-const VERSION_SCENARIOS = ['small-reads', 'polls', 'compression']
+const VERSION_SCENARIOS = ['small-reads', 'polls', 'compression', 'backlog', 'caught-up']
 const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, 'keyed-batches', ...Object.keys(FEATURE_SCENARIOS)]
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
 const TARGET_DEFAULTS = {

@@ -52,6 +52,8 @@ export interface LoadSpec {
   /** Whether `batches` are compressed: with snappy by a Kafka client, and with zstd by Naru's. */
   readonly isCompressed: boolean
   readonly batchBytes: number
+  /** The headers that a Kafka client adds to each record of `batches`: a schema id, or a trace context. */
+  readonly headers?: 'binary' | 'text'
   /** The entry file of Naru's client. */
   readonly client: string | undefined
   readonly seconds: number

@@ -1,4 +1,4 @@
-// The performance targets of this version, relative to version 0.5.0, and their table for `scripts/bench --targets`.
+// The performance targets relative to earlier versions, and their table for `scripts/bench --targets`.
 
 import { median, type Results, type Row } from './results.ts'
 import { formatTable, NUMBER_FORMAT } from './tables.ts'
@@ -7,10 +7,19 @@ import { formatTable, NUMBER_FORMAT } from './tables.ts'
 type Target = { readonly ratio: number } | { readonly value: number }
 
 const CPU = 'server CPU µs per record'
+const DRAIN = { [CPU]: { ratio: 0.5 }, 'bytes between brokers per byte': { value: 2 } }
 const CLUSTER_WORKER = { 'jobs/s': { ratio: 1.5 }, 'syncs per 1,000 jobs': { ratio: 0.5 } }
 
 /** The targets by the label and the unit of the row. Every other row must not be worse. */
 export const TARGETS: Readonly<Record<string, Readonly<Record<string, Target>>>> = {
+  // Relative to 0.7.0.
+  'Drain by polls': DRAIN,
+  'Drain by pages': DRAIN,
+  'Drain by polls, with keep': DRAIN,
+  'Drain by pages, with keep': DRAIN,
+  'Records with one binary header': { [CPU]: { ratio: 0.5 } },
+  'Records with three text headers': { [CPU]: { ratio: 0.67 } },
+  // Relative to 0.5.0.
   'Three replicas, one worker, coordinator on the leader': CLUSTER_WORKER,
   'Three replicas, one worker, coordinator elsewhere': CLUSTER_WORKER,
   'A trickle to 500 partitions': { [CPU]: { ratio: 0.5 }, 'consumer bytes per record': { value: 1_000 } },

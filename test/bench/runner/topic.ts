@@ -14,6 +14,8 @@ export interface TopicOptions {
   readonly replicas?: number
   /** Creates a topic with a key index, or a NATS key-value bucket. */
   readonly hasKeys?: boolean
+  /** Naru's `keep` setting. */
+  readonly keep?: 'recent' | 'both'
 }
 
 /** The parts of a run's context that a workload needs. */
@@ -42,7 +44,7 @@ export class BenchTopic {
     this.deployment = deployment
     this.leaders = [deployment.nodes[0]]
     this.#context = context
-    this.#options = { partitions: 1, hasKeys: false, replicas: deployment.nodes.length, ...options }
+    this.#options = { partitions: 1, hasKeys: false, keep: 'recent', replicas: deployment.nodes.length, ...options }
   }
 
   /** Creates a topic, and waits until all of its replicas are in sync. */
@@ -124,8 +126,12 @@ export class BenchTopic {
 
   /** Returns the node id of each partition's leader, or null if the topic is not ready yet. */
   async #createInNaru(): Promise<number[] | null> {
-    const { durability, partitions, replicas, hasKeys } = this.#options
-    const config = { flush: FLUSH_MODES[durability], ...(hasKeys && { keyIndex: 'on' }) }
+    const { durability, partitions, replicas, hasKeys, keep } = this.#options
+    const config = {
+      flush: FLUSH_MODES[durability],
+      ...(hasKeys && { keyIndex: 'on' }),
+      ...(keep !== 'recent' && { keep }),
+    }
     const settings = { partitions, replicationFactor: replicas, config }
     const headers = { 'content-type': 'application/json' }
     const created = await fetch(this.#url, { method: 'PUT', headers, body: JSON.stringify(settings) })

@@ -33,14 +33,44 @@ const ROWS: readonly Row[] = [
   { label: 'Consume 100 B records, compressed', workload: 'consume', spec: COMPRESSED },
   { label: 'Consume 1 KB records', workload: 'consume', spec: { recordBytes: 1_000 } },
 ]
+const HEADER_RECORDS = 1_000_000
+const HEADER_ROWS: Readonly<Record<string, Partial<LoadSpec>>> = {
+  'Records without headers': {},
+  'Records with one binary header': { headers: 'binary' },
+  'Records with three text headers': { headers: 'text' },
+}
 
 export async function compareKafkaListener(run: ComparisonRun): Promise<void> {
   for (const row of ROWS) await measureRow(run, 1, row)
 }
 
+/** Reads the same 100 B values with different headers. */
+export async function compareKafkaHeaders(run: ComparisonRun): Promise<void> {
+  const systems = run.select('beside', 'kafka').map((one) => (one.protocol === 'naru' ? withListener(one) : one))
+  for (const [label, spec] of Object.entries(HEADER_ROWS)) {
+    await using topics = new AsyncDisposableStack()
+    const contenders = await Array.fromAsync(systems, async (system) => {
+      const topic = topics.use(await run.createTopic(system, 1, 'synced'))
+      await topic.run('batches', { ...SMALL, ...spec, records: HEADER_RECORDS, seconds: 60, warmupSeconds: 0 })
+      return { name: system.name, deployment: topic.deployment, topic }
+    })
+    await run.interleaveRates(
+      rateAndCpuMetrics(CONSUMER_SECTION, label, 'record'),
+      contenders,
+      async ({ topic }, timing) => rateAndCpu(await topic.run('consume', { records: HEADER_RECORDS, ...timing })),
+    )
+  }
+}
+
 export async function compareReplicatedKafkaListener(run: ComparisonRun): Promise<void> {
+  await deployListeners(run, run.select('beside'))
+  await measureRow(run, 3, { ...BATCHES, label: 'Three replicas, 1 KB batches' })
+}
+
+/** Starts three brokers of each version with their Kafka listeners, and returns those systems. */
+export async function deployListeners(run: ComparisonRun, versions: readonly System[]): Promise<System[]> {
   // A topic that is created before all brokers have joined would get fewer replicas.
-  const clusters = await Array.fromAsync(run.select('beside'), (naru) => run.deploy(withListener(naru), 3, 'synced'))
+  const clusters = await Array.fromAsync(versions, (naru) => run.deploy(withListener(naru), 3, 'synced'))
   for (const { clusterPort } of clusters.flatMap(({ nodes }) => nodes))
     await waitFor('a broker', () =>
       fetch(`http://${HOST}:${clusterPort}/readyz`).then(
@@ -48,7 +78,7 @@ export async function compareReplicatedKafkaListener(run: ComparisonRun): Promis
         () => null,
       ),
     )
-  await measureRow(run, 3, { ...BATCHES, label: 'Three replicas, 1 KB batches' })
+  return clusters.map(({ system }) => system)
 }
 
 /** Measures a consumer of many quiet partitions, and several groups on one topic. */

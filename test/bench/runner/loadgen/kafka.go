@@ -21,6 +21,15 @@ const (
 
 var crc32c = crc32.MakeTable(crc32.Castagnoli)
 
+var kafkaHeaders = map[string][]kgo.RecordHeader{
+	"binary": {{Key: "__value_schema_id", Value: []byte("\x01\x9f\x3c\xe2\x07\x51\xb8\x4d\x6a\x83\x1e\xc4\x70\x2b\xf5\x99\x0d")}},
+	"text": {
+		{Key: "traceparent", Value: []byte("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")},
+		{Key: "content-type", Value: []byte("application/json")},
+		{Key: "source", Value: []byte("checkout-service")},
+	},
+}
+
 type kafkaDriver struct{}
 
 func newKafkaClient(options ...kgo.Opt) *kgo.Client {
@@ -93,7 +102,10 @@ func (kafkaDriver) producer() (func([]byte), func()) {
 		kgo.MaxBufferedRecords((32<<20)/spec.RecordBytes),
 	)
 	onAcknowledged := func(_ *kgo.Record, err error) { check(err) }
-	add := func(value []byte) { client.Produce(context.Background(), kgo.SliceRecord(value), onAcknowledged) }
+	headers := kafkaHeaders[spec.Headers]
+	add := func(value []byte) {
+		client.Produce(context.Background(), &kgo.Record{Value: value, Headers: headers}, onAcknowledged)
+	}
 	return add, func() { check(client.Flush(context.Background())) }
 }
 

@@ -73,12 +73,20 @@ func consumeInGroups(driver) loadResult {
 		readers.Wait()
 		return int(total.Load())
 	}
-	// A member can seek only after it has its partition.
-	read(1, time.Now().Add(workloadTimeout))
+	starts := map[int32]kgo.EpochOffset{}
+	for partition := range int32(spec.Partitions) {
+		starts[partition] = kgo.EpochOffset{Epoch: -1, Offset: 0}
+	}
+	// A member can seek only in the partitions from which it has received records.
+	firstRecords := 1
+	if spec.Partitions > 1 {
+		firstRecords = spec.Records
+	}
+	read(firstRecords, time.Now().Add(workloadTimeout))
 	start, records := startMeasuring(), 0
 	for deadline := start.Add(duration(spec.Seconds)); time.Now().Before(deadline); {
 		for _, client := range clients {
-			client.SetOffsets(map[string]map[int32]kgo.EpochOffset{spec.Topic: {0: {Epoch: -1, Offset: 0}}})
+			client.SetOffsets(map[string]map[int32]kgo.EpochOffset{spec.Topic: starts})
 		}
 		records += read(spec.Records, deadline)
 	}

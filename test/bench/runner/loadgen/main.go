@@ -27,7 +27,7 @@ func (t target) address() string {
 
 type loadSpec struct {
 	System, Workload, Topic string
-	Queue                   string
+	Queue, Headers          string
 	Targets                 []target
 	Concurrency             int
 	RecordBytes             int
