@@ -2,7 +2,7 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { PeerDataTransport } from '../../../src/core/data/forwarding/index.ts'
-import { CountingCluster, type Json } from './counting-cluster.ts'
+import { CountingCluster, type Json, LEADER, OTHER } from './counting-cluster.ts'
 
 const PARTITIONS = 16
 const RECORDS_EACH = 2_000
@@ -71,18 +71,48 @@ test.each([
   expect(excessive).toEqual({})
 })
 
-test.each(Object.keys(READERS))('%s reach large records while other partitions have a backlog', async (name) => {
-  const cluster = await createTopic(9, { recordBytesMax: 4 << 20 })
-  for (const partition of [0, 1, 2]) await fill(cluster, partition, 100)
-  const unseen = new Set([3, 4, 5, 6, 7, 8])
-  for (const partition of unseen) {
-    const record = { tags: ['a'], value: 'x'.repeat(partition < 6 ? 1_200_000 : 2_500_000) }
-    await cluster.call('POST', `/v1/topics/t/partitions/${partition}/records`, record)
+test('pages through another broker have the records of the leader while transactions end', async () => {
+  const cluster = await createTopic(1, {})
+  cluster.placeLeaders()
+  const cursors = { committed: '', uncommitted: '' }
+  const comparePages = async (): Promise<void> => {
+    cluster.pass(100)
+    for (const isolation of ['committed', 'uncommitted'] as const) {
+      const [remote, local] = await Array.fromAsync([OTHER, LEADER], (entry) =>
+        pagesWith(`&isolation=${isolation}`)(Object.assign(cluster, { entry }), cursors[isolation], 2),
+      )
+      expect(remote.records).toEqual(local.records)
+      // A full page passes a marker after its last record only if both came in one read.
+      expect(remote.partitions).toEqual([{ ...local.partitions[0], nextOffset: expect.any(Number) }])
+      cursors[isolation] = remote.cursor
+    }
   }
-  for (let pages = 0, cursor = ''; pages < 100 && unseen.size > 0; pages++) {
-    const page = await READERS[name](cluster, cursor, 20)
-    for (const { partition } of page.records) unseen.delete(partition)
-    cursor = page.cursor
+  for (const ending of ['commit', 'abort', 'abort', 'commit', 'abort', 'commit']) {
+    const { transaction } = await cluster.call('POST', '/v1/transactions', {})
+    for (const query of ['', `?transaction=${transaction}`])
+      await cluster.call('POST', `/v1/topics/t/records${query}`, Array(3).fill({ value: ending }))
+    await comparePages()
+    await cluster.call('POST', `/v1/transactions/${transaction}/${ending}`)
+    await comparePages()
   }
-  expect([...unseen]).toEqual([])
 })
+
+test.each([...Object.keys(READERS).map((name) => [name, 0] as const), ['pages', 11_000], ['group polls', 11_000]])(
+  '%s at intervals of %d ms reach large records while other partitions have a backlog',
+  async (name, intervalMs) => {
+    const cluster = await createTopic(9, { recordBytesMax: 4 << 20 })
+    for (const partition of [0, 1, 2]) await fill(cluster, partition, 100)
+    const unseen = new Set([3, 4, 5, 6, 7, 8])
+    for (const partition of unseen) {
+      const record = { tags: ['a'], value: 'x'.repeat(partition < 6 ? 1_200_000 : 2_500_000) }
+      await cluster.call('POST', `/v1/topics/t/partitions/${partition}/records`, record)
+    }
+    for (let pages = 0, cursor = ''; pages < 100 && unseen.size > 0; pages++) {
+      const page = await READERS[name](cluster, cursor, 20)
+      for (const { partition } of page.records) unseen.delete(partition)
+      cluster.pass(intervalMs)
+      cursor = page.cursor
+    }
+    expect([...unseen]).toEqual([])
+  },
+)

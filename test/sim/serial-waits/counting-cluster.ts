@@ -84,6 +84,10 @@ export class CountingCluster {
     return /[/-]json/.test(response.headers.get('content-type') ?? '') ? response.json() : response.bytes()
   }
 
+  pass(ms: number): void {
+    this.#cluster.pass(ms)
+  }
+
   /** Counts the waits of `request` on an otherwise idle cluster. */
   async count(kind: WaitKind, request: () => Promise<unknown>): Promise<number> {
     const { world } = this.#cluster

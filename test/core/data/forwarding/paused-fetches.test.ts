@@ -10,7 +10,7 @@ import { BatchBuilder, RecordFieldSpans } from '../../../../src/core/storage/rec
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { buildFetchRequest, decodeBatchRecords } from '../../../support/broker-rig.ts'
-import { RemotePartitionRig } from './remote-partition-rig.ts'
+import { buildValueBatch, RemotePartitionRig } from './remote-partition-rig.ts'
 
 type Fields = Partial<FetchRequest>
 
@@ -177,4 +177,21 @@ test.each([
   // An active fetch takes precedence.
   rig.open(0)
   if (memoryBytes < Infinity) expect(rig.held[0]).toBe(1)
+})
+
+test('waits for a first partition that sends no batches for one second, and not again on the next page', () => {
+  const rig = new RemotePartitionRig().create('t', 2)
+  for (const replica of rig.leader.routes.route(rig.topic('t').id)!.replicas) {
+    replica.append(buildValueBatch(['v']), null)
+    replica.readBorrowed = () => ({ kind: 'nothing' })
+  }
+  rig.pass(10)
+  const waitedSeconds = [false, true, true].map((isPaged) => {
+    const session = rig.run(rig.fetchPath.open(buildFetchRequest('t', { isPaged }))) as FetchSession
+    const startMs = rig.clock.monotonic()
+    rig.run(Promise.resolve(session.waitForFirstPartition()))
+    session.close()
+    return Math.round((rig.clock.monotonic() - startMs) / 1_000)
+  })
+  expect(waitedSeconds).toEqual([0, 1, 0])
 })

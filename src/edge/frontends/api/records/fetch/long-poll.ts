@@ -19,6 +19,7 @@ export class LongPoll {
   readonly #bytesMin: number
   readonly #call: HttpRequestContext
   readonly #hasStatusChange: () => boolean
+  #hasWaited = false
   #release: (() => void) | null = null
 
   /**
@@ -44,6 +45,9 @@ export class LongPoll {
   /** Waits until at least `bytesMin` bytes are available or the wait ends for another reason. */
   async wait(): Promise<void> {
     const session = this.#session
+    const warming = this.#hasWaited ? null : session.waitForFirstPartition()
+    this.#hasWaited = true
+    if (warming !== null) await warming
     while (!this.hasEnded && !session.isComplete && session.availableBytes() < this.#bytesMin) {
       if (this.#hasStatusChange()) return
       this.#release ??= this.#hold()
