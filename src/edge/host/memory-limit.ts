@@ -9,6 +9,15 @@ export function availableMemoryBytes(): number {
   return Math.min(totalmem(), cgroupMemoryLimit(readTextOrEmpty))
 }
 
+/** Returns the resident memory of this process, or null if no descriptor is free to read it. */
+export function residentBytes(): number | null {
+  try {
+    return process.memoryUsage.rss()
+  } catch {
+    return null
+  }
+}
+
 /**
  * Returns the lowest memory limit of this process's cgroup and its ancestors, or Infinity if there is none. Supports
  * cgroup v1 and v2. `read` returns the contents of a file, or an empty string if the file cannot be read.
@@ -30,7 +39,7 @@ export function cgroupMemoryLimit(read: (path: string) => string): number {
   return lowest
 }
 
-function readTextOrEmpty(path: string): string {
+export function readTextOrEmpty(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch {
