@@ -36,6 +36,7 @@ import { startMonitoring } from '../../src/edge/node/monitoring.ts'
 import { SubscriptionServer, type SubscriptionServerOptions } from '../../src/edge/frontends/subscriptions/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
+import { UNLIMITED_HOST } from '../support/unlimited-host.ts'
 
 /** The timeouts for request bodies. They are long, so that a request survives a pause on a busy host. */
 const BODY_TIMEOUTS = { bodyMs: 60_000, uploadIdleMs: 60_000 }
@@ -108,6 +109,7 @@ export function createSubscriptions(
 ) {
   const coordinators = createCoordinatorClients(broker, peers, options.clock ?? systemClock, fail)
   const subscriptions = new SubscriptionServer({
+    host: UNLIMITED_HOST,
     broker,
     coordinators,
     gate,

@@ -36,6 +36,8 @@ import {
   preferNewestListener,
   restrictFolderPermissions,
   createCollectionCheck,
+  createConnectionFinder,
+  residentBytes,
 } from '../host/index.ts'
 import { RequestAuthenticator, TrustedProxies } from '../auth/index.ts'
 import { type HttpServer, startHttpServer, resolveOtlpSettings, SpanExporter, Tracer } from '../server/index.ts'
@@ -248,6 +250,11 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
       events,
       meter: metrics,
       coordinators,
+      host: {
+        memoryBytes: availableMemoryBytes(),
+        residentBytes,
+        findConnections: createConnectionFinder(server.port),
+      },
     },
     config,
   )
@@ -512,7 +519,7 @@ async function startBroker(
 function startSubscriptions(
   parts: Pick<
     SubscriptionServerOptions,
-    'broker' | 'gate' | 'quotas' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'coordinators'
+    'broker' | 'gate' | 'quotas' | 'audit' | 'proxies' | 'clock' | 'events' | 'meter' | 'coordinators' | 'host'
   >,
   config: Config,
 ): SubscriptionServer {

@@ -18,7 +18,7 @@ import {
 import { Problem } from '../wire/index.ts'
 
 type RawSocket = Bun.ServerWebSocket<SubscriptionSocketData | PeerSocketData>
-type Handler = Pick<Bun.WebSocketHandler<unknown>, 'open' | 'message' | 'drain' | 'ping' | 'close'>
+type Handler = Pick<Bun.WebSocketHandler<unknown>, 'open' | 'message' | 'drain' | 'ping' | 'pong' | 'close'>
 
 export class WebSocketRouter {
   readonly websocket: Bun.WebSocketHandler<unknown>
@@ -37,6 +37,7 @@ export class WebSocketRouter {
       message: (raw, message) => handlerFor(raw).message!(raw, message),
       drain: (raw) => handlerFor(raw).drain?.(raw),
       ping: (raw, data) => handlerFor(raw).ping?.(raw, data),
+      pong: (raw, data) => handlerFor(raw).pong?.(raw, data),
       close: (raw, code, reason) => handlerFor(raw).close!(raw, code, reason),
     }
     this.websocket = handler as Bun.WebSocketHandler<unknown>

@@ -96,3 +96,24 @@ test('stalled clients stay within the budgets, fail no other client, and return 
     await cluster.end()
   }
 })
+
+test('stalled WebSocket frames are counted, and give way to other writers', async () => {
+  const { stage, cluster } = await startStage({
+    brokers: 1,
+    memoryBytes: 128 * MIB,
+    recordBytes: 2_000_000,
+    recordCount: 1,
+  })
+  try {
+    const writers = ROWS.filter(({ name }) => name === 'WebSocket produce')
+    const { healthyErrors } = await stage.run(writers, {
+      clients: 40,
+      bytesPerS: 0,
+      isOver: (_, clients) => clients.filter(({ isClosed }) => isClosed).length >= 20,
+    })
+    expect(healthyErrors).toEqual([])
+    await stage.waitUntilReturned()
+  } finally {
+    await cluster.end()
+  }
+})

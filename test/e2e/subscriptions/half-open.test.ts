@@ -11,6 +11,7 @@ import { MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 import { SubscriptionServer } from '../../../src/edge/frontends/subscriptions/index.ts'
 import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { WebSocketOpcode, RawWebSocketClient } from './raw-frames.ts'
+import { UNLIMITED_HOST } from '../../support/unlimited-host.ts'
 
 const scratch = createScratchFolder('half-open')
 const silentEvents = { info: () => {}, warn: () => {}, error: () => {} }
@@ -35,6 +36,7 @@ const broker = await Broker.start({
 const gate = new RequestAuthenticator(broker, systemClock, null)
 const anonymousCaller = gate.authenticate(undefined) as AuthenticatedCaller
 const subscriptions = new SubscriptionServer({
+  host: UNLIMITED_HOST,
   broker,
   gate,
   coordinators: createCoordinatorClients(broker, NO_PEER_NETWORK, systemClock, () => {}),

@@ -44,12 +44,15 @@ export class SlowClient {
     return `${this.#row.name}: status ${this.status}, ${this.receivedBytes} bytes, ending in ${this.#tail}`
   }
 
+  /** True if a reader has received a record, or a WebSocket writer has stored one. */
   get hasRecord(): boolean {
+    if (this.#row.direction === 'in') return this.#tail.includes('"op":"produced"')
     return this.receivedBytes >= this.#seat.value.length
   }
 
   /** True if the broker has responded, and expects the client to ask again. */
   get isRefused(): boolean {
+    if (this.#row.direction === 'in') return this.isClosed || this.#tail.includes('"busy"')
     return this.status === 503 || (this.#row.mayBeEmpty === true && this.#isEmpty)
   }
 

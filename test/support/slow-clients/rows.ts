@@ -135,7 +135,7 @@ export const ROWS: readonly Row[] = [
   socketRow('WebSocket receive', { needs: 'queue' }, ({ queue }) =>
     operation({ op: 'receive', topic: READ_TOPIC, queue, credit: 1, leaseMs: 3_600_000 }),
   ),
-  socketRow('WebSocket produce', { direction: 'in', recordBytesMax: FRAME_RECORD_BYTES_MAX }, ({ value }) => [
+  socketRow('WebSocket produce', { direction: 'in', recordBytesMax: 2_000_000 }, ({ value }) => [
     Buffer.from(`{"op":"produce","id":"p","topic":"${WRITE_TOPIC}","records":[{"value":`),
     value,
     Buffer.from('}]}'),

@@ -47,6 +47,12 @@ export const MEMORY_BUDGETS = {
     holds: 'Request bodies and their records',
     whenFull: 'Writers wait',
   },
+  socketInputBytesMax: {
+    limit: 'SOCKET_INPUT_BYTES_MAX',
+    share: 1 / 24,
+    holds: 'Incoming WebSocket frames',
+    whenFull: 'They borrow free memory, then writers wait',
+  },
   decompressionBytesMax: {
     limit: 'DECOMPRESSION_BYTES_MAX',
     share: 1 / 16,

@@ -140,6 +140,11 @@ export const LOG_EVENT_CATALOGUE = {
     'A WebSocket or event stream failed because of an internal error. Include this log line in a bug report.',
     'error',
   ),
+  'socket-memory-short': warn(
+    'The broker is closing WebSockets that hold memory for large incoming frames. Send smaller frames, use fewer ' +
+      'sockets, or give the broker more memory. Logged at most once a minute.',
+    'sockets bytes',
+  ),
   'origin-rejected': warn(
     'A request from a web page was rejected because its origin is not allowed. To allow it, add the origin to ' +
       '--allow-origins. Logged once per origin, for up to 100 origins.',

@@ -16,6 +16,7 @@ import type { SocketMemberRegistry } from './member/member-registry.ts'
 import type { SubscriptionHeartbeatTimer } from './heartbeat-timer.ts'
 import type { SocketFlushScheduler } from './flush-scheduler.ts'
 import type { SlowConsumerTracker } from './slow-consumer-tracker.ts'
+import type { FrameMemory } from './socket/frame-memory.ts'
 
 export interface SubscriptionContext {
   readonly broker: Broker
@@ -28,6 +29,7 @@ export interface SubscriptionContext {
   readonly nodeId: number
   /** The memory budget for produce operations, which they share with HTTP request bodies. */
   bodyMemory: BodyMemoryBudget
+  readonly frames: FrameMemory
   readonly drafts: SharedChunkEncodingResources
   readonly copies: SharedCopies
   readonly feeds: SharedFeedRegistry

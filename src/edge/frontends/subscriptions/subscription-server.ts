@@ -11,6 +11,7 @@ import type {
   RequestAuthenticator,
   TrustedProxies,
 } from '../../auth/index.ts'
+import type { RemoteAddress } from '../../host/index.ts'
 import {
   fetchSessionCursor,
   COMMON_RESPONSE_HEADERS,
@@ -36,6 +37,7 @@ import { SocketMemberRegistry } from './member/member-registry.ts'
 import { SubscriptionHeartbeatTimer } from './heartbeat-timer.ts'
 import { SocketFlushScheduler } from './flush-scheduler.ts'
 import { SlowConsumerTracker } from './slow-consumer-tracker.ts'
+import { FrameMemory, type FrameMemoryHost } from './socket/frame-memory.ts'
 import { createWebSocketSettings } from './socket/socket-settings.ts'
 import { SubscriptionSocket } from './socket/socket.ts'
 import { negotiateSubprotocol } from './socket/upgrade.ts'
@@ -60,6 +62,7 @@ export interface SubscriptionServerOptions {
   /** A socket is closed if it receives nothing, not even a pong, for this many seconds. Bun requires at least 8. */
   readonly idleS: number
   readonly events: EventLogger
+  readonly host: FrameMemoryHost
 }
 
 export interface SubscriptionSocketData {
@@ -68,12 +71,14 @@ export interface SubscriptionSocketData {
   readonly clientAddress?: string | undefined
   /** True if the client negotiated the subprotocol that carries stored batches. */
   readonly acceptsBatches?: boolean
+  /** The other end of the connection, which may be a proxy. */
+  readonly remote?: RemoteAddress | null
   socket: SubscriptionSocket | null
 }
 
 /** The part of Bun's server that upgrades a request to a WebSocket. */
 export interface SubscriptionUpgradeServer {
-  requestIP?(request: Request): { readonly address: string } | null
+  requestIP?(request: Request): RemoteAddress | null
   upgrade(request: Request, options: { data: SubscriptionSocketData; headers?: Record<string, string> }): boolean
 }
 
@@ -107,6 +112,7 @@ export class SubscriptionServer {
     const turn = (): Promise<void> => yieldToEventLoop(clock)
     const pool = new MemoryPool(broker.budgets.pushBufferedBytesMax, clock, slowMs)
     const slow = new SlowConsumerTracker()
+    const frames = new FrameMemory(broker.budgets.socketInputBytesMax, options.host, clock, options.events)
     const onFailure = (error: unknown): void => reportSubscriptionFailure(options.events, error)
     this.#context = {
       broker,
@@ -118,6 +124,7 @@ export class SubscriptionServer {
       recorder: new OperationRecorder('websocket', options),
       nodeId,
       bodyMemory: new BodyMemoryBudget(new DeadlineList()),
+      frames,
       drafts: new SharedChunkEncodingResources(
         new RecordsJsonWriter(broker.codec),
         limits.SOCKET_FRAME_BYTES_MAX - FRAME_MARGIN_BYTES,
@@ -143,6 +150,8 @@ export class SubscriptionServer {
     meter.gauge('naru_push_slow_bytes', () => slow.bytes)
     meter.gauge('naru_budget_used_bytes', () => pool.reportedBytes, { pool: 'push' })
     meter.gauge('naru_budget_limit_bytes', () => pool.limitBytes, { pool: 'push' })
+    meter.gauge('naru_budget_used_bytes', () => frames.usedBytes, { pool: 'socket-frames' })
+    meter.gauge('naru_budget_limit_bytes', () => frames.limitBytes, { pool: 'socket-frames' })
     meter.gauge('naru_push_members', () => this.#context.members.count)
     meter.gauge('naru_push_subscriptions', () => this.#subscriptionCount())
   }
@@ -163,8 +172,9 @@ export class SubscriptionServer {
     if (refusal !== null) return refusal
     const headers = protocol === '' ? {} : { headers: { 'sec-websocket-protocol': protocol } }
     const { proxies } = this.#options
-    const clientAddress = proxies?.resolveClientAddress(server.requestIP?.(request)?.address ?? '', request.headers)
-    const data = { caller, clientAddress, acceptsBatches: protocol === BATCHES_SUBPROTOCOL, socket: null }
+    const remote = server.requestIP?.(request) ?? null
+    const clientAddress = proxies?.resolveClientAddress(remote?.address ?? '', request.headers)
+    const data = { caller, clientAddress, acceptsBatches: protocol === BATCHES_SUBPROTOCOL, remote, socket: null }
     if (server.upgrade(request, { data, ...headers })) return null
     return new Problem('malformed', 'This endpoint requires a WebSocket upgrade request')
   }
@@ -241,15 +251,16 @@ export class SubscriptionServer {
     return {
       ...createWebSocketSettings(idleS),
       open: (raw) => {
-        const { caller, clientAddress, acceptsBatches } = raw.data
-        const socket = new SubscriptionSocket(this.#context, caller, raw, clientAddress, acceptsBatches)
+        const { caller, clientAddress, acceptsBatches, remote } = raw.data
+        const socket = new SubscriptionSocket(this.#context, caller, raw, clientAddress, acceptsBatches, remote)
         raw.data.socket = socket
         this.#sockets.add(socket)
         this.#context.pulse.start()
       },
       message: (raw, message) => raw.data.socket!.onMessage(typeof message === 'string' ? message : null),
       drain: (raw) => raw.data.socket!.onDrained(),
-      ping: (raw) => raw.data.socket!.onPing(),
+      ping: (raw, data) => raw.data.socket!.onPing(data.length),
+      pong: (raw, data) => raw.data.socket!.onPong(data.length),
       close: (raw) => {
         this.#onSocketClosed(raw.data.socket!)
       },

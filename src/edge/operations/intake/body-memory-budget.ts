@@ -21,7 +21,7 @@ const SMALL_BODIES_MIN = 8
 /** The fraction of the budget that is reserved for small bodies. */
 const SMALL_SHARE = 1 / 8
 /** How long a client may send nothing before its body can lose its memory. */
-const STALL_MS = 2_000
+export const UPLOAD_STALL_MS = 2_000
 
 const DISPLACED = new Problem(
   'busy',
@@ -152,7 +152,7 @@ export class BodyMemoryReservation {
   #budget: WeightedSemaphore
   #bytes = 0
   /** How long the client may now be silent. Each byte that it sends adds time at the minimum rate. */
-  #allowedMs = STALL_MS
+  #allowedMs = UPLOAD_STALL_MS
 
   constructor(memory: BodyMemoryBudget) {
     this.memory = memory
@@ -203,7 +203,7 @@ export class BodyMemoryReservation {
     const chunk = await this.waitForClient(body.next(withinMs), 0, () => body.shortenDeadline())
     if (chunk === DISPLACED) void body.drain()
     else if (chunk instanceof Uint8Array)
-      this.#allowedMs = Math.min(STALL_MS, Math.max(0, dueAtMs - performance.now()) + transferMs(chunk.length))
+      this.#allowedMs = Math.min(UPLOAD_STALL_MS, Math.max(0, dueAtMs - performance.now()) + transferMs(chunk.length))
     return chunk
   }
 

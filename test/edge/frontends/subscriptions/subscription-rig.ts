@@ -14,6 +14,7 @@ import { ServerMessageSchema } from '../../../../src/edge/frontends/subscription
 import { SimClock } from '../../../sim/clock.ts'
 import { SimDisk } from '../../../sim/disk.ts'
 import { SimRandom } from '../../../sim/random.ts'
+import { UNLIMITED_HOST } from '../../../support/unlimited-host.ts'
 
 const HEARTBEAT_MS = 15_000
 export const SLOW_READER_TIMEOUT_MS = 30_000
@@ -68,6 +69,7 @@ export class SubscriptionRig {
     this.broker = this.clock.run(starting)
     this.gate = new RequestAuthenticator(this.broker, this.clock, null)
     this.subscriptions = new SubscriptionServer({
+      host: UNLIMITED_HOST,
       broker: this.broker,
       gate: this.gate,
       coordinators: createCoordinatorClients(this.broker, NO_PEER_NETWORK, this.clock, (error) =>

@@ -90,7 +90,9 @@ class SocketProduce {
     const bytes = this.#op.records.length
     this.#intake.receive(bytes)
     try {
-      const reserved = this.#intake.share.acquire(bytes)
+      const { share } = this.#intake
+      const mayWait = bytes <= share.memory.smallBytesMax || !this.#context.frames.isExhausted
+      const reserved = mayWait ? share.acquire(bytes) : share.tryExtend(bytes)
       const ordered = typeof reserved === 'boolean' ? this.#read(reserved) : reserved.then(this.#read.bind(this))
       return ordered?.catch(this.#fail.bind(this))
     } catch (error) {

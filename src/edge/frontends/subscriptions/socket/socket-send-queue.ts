@@ -19,6 +19,7 @@ export interface RawClientSocket {
   close(code: number, reason: string): void
   /** Closes the connection at once, and frees the buffered data. */
   terminate(): void
+  ping(): unknown
   pause(): void
   resume(): void
 }

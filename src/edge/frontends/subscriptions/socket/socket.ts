@@ -4,7 +4,8 @@
 //
 // Memory is bounded in both directions. No chunk is sent while the socket is buffering, and a client that reads nothing
 // for `slowMs` is disconnected with code 1013 and can resume from its cursor. The broker stops reading from the socket
-// while too many bytes of operations are in flight or too many responses are unread.
+// while too many bytes of operations are in flight or too many responses are unread. `FrameMemory` bounds the frames
+// that are still arriving.
 
 import { limits, type MemoryReader, type MemoryReservation } from '../../../../core/foundation/base/index.ts'
 import type { JoinCommand } from '../../../../core/services/groups/index.ts'
@@ -59,12 +60,14 @@ import {
   validateNewSubscription,
   recordTooLargeForFrameError,
 } from './socket-ops.ts'
+import type { RemoteAddress } from '../../../host/index.ts'
+import type { FrameBuffer, FrameSender } from './frame-buffer.ts'
 import { ProduceOrder } from './produce-order.ts'
 import { handleSocketProduce, type ProduceResponder } from './socket-produce.ts'
 import { Permit } from '../../../operations/index.ts'
 
 export class SubscriptionSocket
-  implements GroupMemberMessageSink, QueueDeliverySink, SlowConsumerConnection, ProduceResponder
+  implements GroupMemberMessageSink, QueueDeliverySink, SlowConsumerConnection, ProduceResponder, FrameSender
 {
   readonly transport = 'ws'
   readonly acceptsBatches: boolean
@@ -72,6 +75,7 @@ export class SubscriptionSocket
   readonly #auth: SocketAuthContext
   readonly #raw: RawClientSocket
   readonly #sendQueue: SocketSendQueue
+  readonly #frameBuffer: FrameBuffer
   readonly #subscriptions = new Map<string, ActiveSubscription>()
   readonly #produceOrder = new ProduceOrder()
   /** The operation that opened each subscription, and its permit. */
@@ -103,11 +107,13 @@ export class SubscriptionSocket
     raw: RawClientSocket,
     address = raw.remoteAddress,
     acceptsBatches = false,
+    remote: RemoteAddress | null = null,
   ) {
     this.acceptsBatches = acceptsBatches
     this.#context = context
     this.#auth = new SocketAuthContext(context, caller, address, () => this.reauthorize())
     this.#raw = raw
+    this.#frameBuffer = context.frames.open(this, remote)
     this.#sendQueue = new SocketSendQueue(
       raw,
       context.flushes,
@@ -124,6 +130,11 @@ export class SubscriptionSocket
   /** Handles an incoming frame. `text` is null for a binary frame. */
   onMessage(text: string | null): void {
     if (this.#isClosed) return
+    this.#accept(text)
+    if (text !== null) this.#context.frames.noteMessage(this.#frameBuffer, Buffer.byteLength(text))
+  }
+
+  #accept(text: string | null): void {
     const op = text === null ? null : parseClientOp(text)
     if (op === null || text === null)
       return this.#close(SocketCloseCode.badFrame, 'each frame must be a text frame with one JSON object')
@@ -176,13 +187,31 @@ export class SubscriptionSocket
     this.#sendQueue.isStalled = false
     this.#releaseBuffered()
     this.#context.slow.delete(this)
-    this.#updateBackpressure()
+    this.updateBackpressure()
     for (const subscription of this.#subscriptions.values()) subscription.resume()
   }
 
   /** Bun answers pings by itself, so unread pongs never stall the send queue. They must not fill the room for a large job. */
-  onPing(): void {
+  onPing(bytes: number): void {
+    this.#frameBuffer.noteFrame(bytes)
     if (!this.#sendQueue.isStalled && this.#raw.getBufferedAmount() > UNREAD_RESPONSE_BYTES_MAX) this.disconnect()
+  }
+
+  onPong(bytes: number): void {
+    this.#frameBuffer.notePong(bytes)
+  }
+
+  ping(): void {
+    this.#raw.ping()
+  }
+
+  get hasWorkInProgress(): boolean {
+    return this.#inFlightCount > 0 || this.#hasUnfinishedWork
+  }
+
+  closeForMemory(): void {
+    this.#raw.resume()
+    this.#close(SocketCloseCode.slow, 'the broker needs the memory of large frames: reconnect')
   }
 
   /** Releases the socket's subscriptions and resources. Called when either side closes the connection. */
@@ -190,6 +219,7 @@ export class SubscriptionSocket
     if (this.#isClosed) return
     this.#isClosed = true
     this.#auth.end()
+    this.#context.frames.delete(this.#frameBuffer)
     this.#sendQueue.clear()
     this.#releaseBuffered()
     this.#context.slow.delete(this)
@@ -575,24 +605,25 @@ export class SubscriptionSocket
   #beginOperation(bytes: number): void {
     this.#inFlightCount++
     this.#inFlightBytes += bytes
-    this.#updateBackpressure()
+    this.updateBackpressure()
   }
 
   #endOperation(bytes: number): void {
     this.#inFlightCount--
     this.#inFlightBytes -= bytes
-    this.#updateBackpressure()
+    this.updateBackpressure()
     this.continueDrain()
   }
 
   /**
-   * Pauses reading from the socket while in-flight operations or unread responses use too much memory, and resumes it
+   * Pauses reading from the socket while unfinished frames, in-flight operations or unread responses use too much memory, and resumes it
    * afterwards.
    */
-  #updateBackpressure(): void {
+  updateBackpressure(): void {
     if (this.#isClosed) return
     const { bodyMemory } = this.#context
     const isFull =
+      this.#frameBuffer.isPaused ||
       this.#inFlightBytes > (bodyMemory.isFull ? bodyMemory.smallBytesMax : limits.SOCKET_PRODUCE_BYTES_MAX) ||
       (this.#sendQueue.isStalled && this.#raw.getBufferedAmount() > UNREAD_RESPONSE_BYTES_MAX + this.#stalledBytes)
     if (isFull === this.#isPaused) return
@@ -625,7 +656,7 @@ export class SubscriptionSocket
   #send(frame: string | Uint8Array): void {
     if (this.#isClosed) return
     this.#sendQueue.send(frame)
-    if (this.#sendQueue.isStalled) this.#updateBackpressure()
+    if (this.#sendQueue.isStalled) this.updateBackpressure()
   }
 
   #close(code: number, reason: string): void {
