@@ -36,7 +36,7 @@ async function runOperation(
   const declared = parseContentLength(headers['content-length'])
   const query = QueryParams.parse(queryText, known)
   if (query instanceof Problem) return bodies.refuse(request, declared, query)
-  const share = bodyMemory.reserve()
+  const share = bodyMemory.reserve(address.topic)
   try {
     const binary = operation.body?.binary
     const content = await bodies.readContent(

@@ -185,3 +185,55 @@ describe('slow bodies', () => {
     expect(interrupted).toEqual([])
   })
 })
+
+describe('while one topic fills the budget', () => {
+  const MIB = 1 << 20
+
+  function createCrowdedBudget() {
+    const room = new BodyMemoryBudget(new DeadlineList(), 8 * MIB, 0, 16 * MIB)
+    const crowd = Array.from({ length: 9 }, () => room.reserve('crowd'))
+    for (const share of crowd) expect(share.acquire(MIB)).toBe(true)
+    return { room, crowd }
+  }
+
+  test('the bodies of another topic pass its waiters, and wait only for each other', async () => {
+    const { room } = createCrowdedBudget()
+    const waiting = room.reserve('crowd')
+    expect(waiting.acquire(MIB)).toBeInstanceOf(Promise)
+    const [first, second, third] = [1, 2, 3].map(() => room.reserve('other'))
+    expect([first.acquire(MIB), second.acquire(MIB / 2), second.tryExtend(MIB)]).toEqual([true, true, true])
+    const entered = third.acquire(MIB)
+    expect(entered).toBeInstanceOf(Promise)
+    first.end()
+    second.end()
+    expect(await entered).toBe(true)
+    expect([third.bytes, waiting.bytes, room.usedBytes, room.spare.retries.size]).toEqual([MIB, 0, 10 * MIB, 1])
+  })
+
+  test('many topics together stay within the spare memory', () => {
+    const { room } = createCrowdedBudget()
+    const entered = Array.from({ length: 20 }, (_, i) => room.reserve(`t${i}`).tryExtend(MIB))
+    expect(entered.filter(Boolean)).toHaveLength(14)
+  })
+
+  test('every way to resize a reservation keeps its size, and returns all memory', () => {
+    const step = fc.tuple(
+      fc.nat(3),
+      fc.constantFrom('extend', 'tryExtend', 'set'),
+      fc.constantFrom(0, 9, 99_000, MIB, 3 * MIB),
+    )
+    const property = fc.property(fc.array(step, { maxLength: 30, size: 'max' }), (steps) => {
+      const { room, crowd } = createCrowdedBudget()
+      const shares = ['a', 'a', 'b', 'crowd'].map((topic) => room.reserve(topic))
+      for (const [i, method, bytes] of steps) {
+        const before = shares[i].bytes
+        const isRefused = shares[i][method](bytes) === false
+        expect(shares[i].bytes).toBe(isRefused ? before : method === 'set' ? bytes : Math.max(before, bytes))
+        expect(room.usedBytes).toBe(sum([...crowd, ...shares].map((share) => share.bytes)))
+      }
+      for (const share of [...crowd, ...shares]) share.end()
+      expect(room.usedBytes).toBe(0)
+    })
+    fc.assert(property)
+  })
+})

@@ -12,7 +12,9 @@ import { READ_TOPIC, type Row, type Seat, SQS_QUEUE, WRITE_TOPIC } from './rows.
 /** The flags that a broker needs for all rows. */
 export const CROWD_FLAGS = ['--kafka-port', '0']
 const TICK_MS = 50
-const HEALTHY_TOPIC = 'healthy'
+const [HEALTHY_TOPIC, BATCH_TOPIC] = ['healthy', 'healthy-batches']
+/** An ordinary batch, which is above the allowance of a connection. */
+const BATCH = 'x'.repeat(100_000)
 /** These pools may keep their contents after the clients have left. */
 const CACHES = ['recent-writes', 'archive']
 
@@ -66,7 +68,7 @@ export class CrowdStage {
   async prepare(): Promise<void> {
     const [broker] = this.#brokers
     const config = { recordBytesMax: 10 << 20 }
-    for (const topic of [READ_TOPIC, WRITE_TOPIC, HEALTHY_TOPIC]) {
+    for (const topic of [READ_TOPIC, WRITE_TOPIC, HEALTHY_TOPIC, BATCH_TOPIC]) {
       const settings = { partitions: 1, config: { ...config, keyIndex: 'on' } }
       const { partitions } = await broker.call<TopicView>('PUT', `/v1/topics/${topic}`, settings)
       this.#leaders[topic] = this.#brokers.length === 1 ? 0 : partitions[0].leader! - 1
@@ -182,7 +184,7 @@ export class CrowdStage {
     return Math.max(limitBytes, limitBytes / 2 + JOB_COPIES * this.recordBytes)
   }
 
-  /** Writes, fetches and receives small records. */
+  /** Writes, fetches and receives small records, and writes batches. */
   async #runHealthyClient(
     { url }: BrokerProcess,
     report: { healthyErrors: string[]; healthyMsMax: number; isOver: boolean },
@@ -190,6 +192,7 @@ export class CrowdStage {
     const topic = `${url}/v1/topics/${HEALTHY_TOPIC}`
     const requests: [string, RequestInit][] = [
       [`${topic}/records`, { method: 'POST', body: 'small' }],
+      [`${url}/v1/topics/${BATCH_TOPIC}/records`, { method: 'POST', body: BATCH }],
       [`${topic}/records?from=earliest&limit=10`, {}],
       [`${topic}/queues/work/receive?ack=now`, { method: 'POST' }],
     ]

@@ -47,6 +47,12 @@ export const MEMORY_BUDGETS = {
     holds: 'Request bodies and their records',
     whenFull: 'Writers wait',
   },
+  produceSpareBytesMax: {
+    limit: 'PRODUCE_SPARE_BYTES_MAX',
+    share: null,
+    holds: 'Request bodies, while others fill that budget',
+    whenFull: 'Writers wait',
+  },
   socketInputBytesMax: {
     limit: 'SOCKET_INPUT_BYTES_MAX',
     share: 1 / 24,

@@ -301,7 +301,7 @@ async function withIntake<Value>(
 ): Promise<Value> {
   const { deps, caller } = call
   call.writeProblem = null
-  const intake = new Intake(deps.data.bodyMemory, caller.allowance)
+  const intake = new Intake(deps.data.bodyMemory, caller.allowance, name)
   try {
     intake.receive(records.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0))
     return await store(intake, {

@@ -4,11 +4,13 @@
 //
 // Part of the budget is reserved for small bodies. Otherwise a few stalled large bodies could occupy all of it until
 // their deadlines, and many quick small requests would be rejected. A large body that has stalled, or is below the
-// minimum rate, keeps its memory only while no other request needs it.
+// minimum rate, keeps its memory only while no other request needs it. Faster ones keep it, so the bodies that do not
+// fit beside them take what they lack from `SpareBodyMemory`.
 
 import { WeightedSemaphore, limits } from '../../../core/foundation/base/index.ts'
 import { type DecoderMemory, DecodingError, Problem } from '../../wire/index.ts'
 import { Deadline, type DeadlineList } from './deadlines.ts'
+import { SpareBodyMemory } from './spare-body-memory.ts'
 
 /** How long a request may wait for body memory. */
 const MEMORY_WAIT_MS = 2_000
@@ -54,6 +56,7 @@ export class BodyMemoryBudget {
   readonly smallBytesMax: number
   /** The budgets for small bodies and for all others. */
   readonly budgets: readonly [small: WeightedSemaphore, large: WeightedSemaphore]
+  readonly spare: SpareBodyMemory
   readonly clientWaits = new Set<ClientWait>()
   /** Windows have their own budget, because a streamed upload keeps its window for as long as it is open. */
   readonly #windows: WeightedSemaphore
@@ -63,7 +66,9 @@ export class BodyMemoryBudget {
     deadlines: DeadlineList,
     bytesMax: number = limits.PRODUCE_BYTES_MAX,
     windowBytesMax: number = limits.DECOMPRESSION_BYTES_MAX,
+    spareBytesMax = 0,
   ) {
+    this.spare = new SpareBodyMemory(spareBytesMax)
     this.#deadlines = deadlines
     this.bytesMax = bytesMax
     this.#windows = new WeightedSemaphore('decompression windows', windowBytesMax)
@@ -77,7 +82,7 @@ export class BodyMemoryBudget {
 
   get usedBytes(): number {
     const [small, large] = this.budgets
-    return small.used + large.used
+    return small.used + large.used + this.spare.usedBytes
   }
 
   /** Whether a streamed upload or a WebSocket should wait for its records to be stored before it reads more. */
@@ -85,22 +90,37 @@ export class BodyMemoryBudget {
     return this.budgets[1].isFull || this.budgets[1].hasWaiters
   }
 
-  /** Creates an empty reservation for one request. Its `end` method releases everything that it acquired. */
-  reserve(): BodyMemoryReservation {
-    return new BodyMemoryReservation(this)
+  /**
+   * Creates an empty reservation for one request. Its `end` method releases everything that it acquired. If only the
+   * body names the topic, `topic` is whatever else tells the request from those of other clients.
+   */
+  reserve(topic = ''): BodyMemoryReservation {
+    return new BodyMemoryReservation(this, topic)
   }
 
   /**
    * Reserves memory for a request body. Requests are served in arrival order, except that a body that needs to grow its
    * existing reservation goes first. Returns false if the wait times out, or if another body is already waiting to
    * grow. The caller must then release its reservation. A body larger than the entire budget is admitted when no other
-   * body holds memory.
+   * body holds memory. The wait also ends with false as soon as `takeSpare` succeeds.
    */
-  acquire(budget: WeightedSemaphore, acquired: number, bytes: number): boolean | Promise<boolean> {
+  acquire(
+    budget: WeightedSemaphore,
+    acquired: number,
+    bytes: number,
+    takeSpare?: () => boolean,
+  ): boolean | Promise<boolean> {
     if (acquired > 0 ? budget.tryGrow(acquired, bytes) : budget.tryTake(bytes)) return true
     this.#displaceSlowBodies(budget, bytes)
+    if (takeSpare?.()) return false
     const waiter = acquired > 0 ? budget.waitToGrow(acquired, bytes) : budget.wait(bytes)
-    return waiter === null ? false : this.#waitUntilDeadline(budget, waiter)
+    if (waiter === null) return false
+    const retry = (): void => {
+      if (!waiter.isSettled && takeSpare?.()) waiter.end()
+    }
+    this.spare.retries.add(retry)
+    void waiter.taken.then(() => this.spare.retries.delete(retry))
+    return this.#waitUntilDeadline(budget, waiter)
   }
 
   /** Ends overdue bodies, the most overdue first, until `bytes` fit and nobody waits. */
@@ -150,11 +170,15 @@ export class BodyMemoryBudget {
 export class BodyMemoryReservation {
   readonly memory: BodyMemoryBudget
   #budget: WeightedSemaphore
+  readonly #topic: string
+  /** The bytes from `#budget`, and those from the spare memory. Only a large body has spare bytes. */
   #bytes = 0
+  #spareBytes = 0
   /** How long the client may now be silent. Each byte that it sends adds time at the minimum rate. */
   #allowedMs = UPLOAD_STALL_MS
 
-  constructor(memory: BodyMemoryBudget) {
+  constructor(memory: BodyMemoryBudget, topic: string) {
+    this.#topic = topic
     this.memory = memory
     this.#budget = memory.budgets[0]
   }
@@ -172,14 +196,37 @@ export class BodyMemoryReservation {
       this.#budget = large
       bytes = total
     }
-    const entered = this.memory.acquire(this.#budget, this.#bytes, bytes)
+    if (this.#budget === large) return this.#acquireLarge(bytes)
+    const entered = this.memory.acquire(small, this.#bytes, bytes)
     if (typeof entered !== 'boolean') return this.#awaitAcquired(bytes, entered)
     if (entered) this.#bytes += bytes
     return entered
   }
 
+  #acquireLarge(bytes: number): boolean | Promise<boolean> {
+    let isSpare = false
+    const entered = this.memory.acquire(this.#budget, this.#bytes, bytes, () => (isSpare = this.#takeSpare(bytes)))
+    const count = (isTaken: boolean): boolean => {
+      if (isTaken) this.#bytes += bytes
+      return isTaken || isSpare
+    }
+    return typeof entered === 'boolean' ? count(entered) : entered.then(count)
+  }
+
+  #takeSpare(bytes: number): boolean {
+    const isTaken = bytes > 0 && this.memory.spare.tryTake(this.#topic, bytes)
+    if (isTaken) this.#spareBytes += bytes
+    return isTaken
+  }
+
+  #releaseSpare(): void {
+    const bytes = this.#spareBytes
+    this.#spareBytes = 0
+    if (bytes > 0) this.memory.spare.release(this.#topic, bytes)
+  }
+
   get bytes(): number {
-    return this.#bytes
+    return this.#bytes + this.#spareBytes
   }
 
   /**
@@ -209,21 +256,26 @@ export class BodyMemoryReservation {
 
   /** Grows the reservation to `bytes`, even above the limit. */
   extend(bytes: number): void {
-    if (bytes <= this.#bytes) return
-    if (bytes > this.memory.smallBytesMax) return this.set(bytes)
+    if (bytes <= this.bytes) return
+    if (bytes > this.memory.smallBytesMax || this.#spareBytes > 0) return this.set(bytes)
     this.#budget.take(bytes - this.#bytes)
     this.#bytes = bytes
   }
 
   /** Grows the reservation to `bytes` if the memory is free now. Otherwise returns false and changes nothing. */
   tryExtend(bytes: number): boolean {
-    if (bytes <= this.#bytes) return true
+    if (bytes <= this.bytes) return true
     const budget = bytes > this.memory.smallBytesMax ? this.memory.budgets[1] : this.#budget
     const acquired = budget === this.#budget ? this.#bytes : 0
-    if (!budget.tryGrow(acquired, bytes - acquired)) return false
+    const lackingBytes = bytes - acquired - this.#spareBytes
+    if (
+      !budget.tryGrow(acquired, lackingBytes) &&
+      !(budget === this.memory.budgets[1] && this.#takeSpare(lackingBytes))
+    )
+      return false
     if (budget !== this.#budget) this.#budget.release(this.#bytes)
     this.#budget = budget
-    this.#bytes = bytes
+    this.#bytes = bytes - this.#spareBytes
     return true
   }
 
@@ -238,6 +290,8 @@ export class BodyMemoryReservation {
       this.#bytes = 0
       this.#budget = large
     }
+    if (bytes < this.#spareBytes) this.#releaseSpare()
+    bytes -= this.#spareBytes
     if (bytes > this.#bytes) large.take(bytes - this.#bytes)
     else if (bytes < this.#bytes) large.release(this.#bytes - bytes)
     this.#bytes = bytes
@@ -255,6 +309,7 @@ export class BodyMemoryReservation {
   end(): void {
     if (this.#bytes > 0) this.#budget.release(this.#bytes)
     this.#bytes = 0
+    this.#releaseSpare()
   }
 
   async #awaitAcquired(bytes: number, entered: Promise<boolean>): Promise<boolean> {

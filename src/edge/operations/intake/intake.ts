@@ -72,8 +72,8 @@ export class Intake implements RecordSink {
   /** Set when the records no longer fit in memory. Later records are only validated and measured. */
   #isOverflowing = false
 
-  constructor(memory: BodyMemoryBudget, quota: PrincipalQuota | null) {
-    this.share = memory.reserve()
+  constructor(memory: BodyMemoryBudget, quota: PrincipalQuota | null, topic: string) {
+    this.share = memory.reserve(topic)
     this.#quota = quota
   }
 

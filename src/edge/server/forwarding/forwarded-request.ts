@@ -133,7 +133,8 @@ export class ForwardedRequest extends Deadline {
   /** Forwards the request. `onEnd` is called once, after the response has been sent completely or has failed. */
   async run(onEnd: () => void): Promise<Response> {
     const { request, headers, permit } = this.#call
-    const share = this.#context.bodyMemory.reserve()
+    const [, , , topicOrGroup] = this.#call.path.split('/')
+    const share = this.#context.bodyMemory.reserve(topicOrGroup)
     const release = this.#isLongPoll ? permit.hold(() => this.#onDenied(permit.denial), { isCounted: false }) : null
     let hasResponse = false
     try {

@@ -68,7 +68,7 @@ export async function receiveWebhookDelivery(
     topic: broker.image.topicById(addressed.topicId)?.name ?? '',
     problem: null,
   }
-  const intake = new Intake(path.bodyMemory, null)
+  const intake = new Intake(path.bodyMemory, null, call.performed.topic)
   try {
     const body = await bodies.readContent(
       request,

@@ -172,7 +172,7 @@ export class KafkaConnection {
 
   async #reserve(size: number, isProduce: boolean): Promise<BodyReservation> {
     const { bodyMemory, largeRequests } = this.#context
-    const memory = bodyMemory.reserve()
+    const memory = bodyMemory.reserve('Kafka listener')
     // Small requests other than writes never wait for memory, so that heartbeats pass while producers are held back.
     if (!isProduce && size <= limits.KAFKA_HANDSHAKE_BYTES_MAX) return memory
     // Only a Produce request can be large. One that exceeds the limit runs alone, and counts as the limit.

@@ -52,7 +52,7 @@ export function handleSocketProduce(
 ): void | Promise<void> {
   const request = toProduceRequest(context.broker, caller, op)
   if (request instanceof Problem) return socket.respondToProduce(op, request, frameBytes)
-  const intake = new Intake(context.bodyMemory, caller.allowance)
+  const intake = new Intake(context.bodyMemory, caller.allowance, op.topic)
   return new SocketProduce(context, op, request, intake, frameBytes, socket).start()
 }
 

@@ -37,7 +37,7 @@ export async function produceBatches(
   const declared = parseContentLength(call.headers['content-length'])
   const request = parseBatchRequest(address, call)
   if (request instanceof Problem) return path.bodies.refuse(call.request, declared, request)
-  const intake = new Intake(path.bodyMemory, call.caller.allowance)
+  const intake = new Intake(path.bodyMemory, call.caller.allowance, address.topic)
   try {
     const body = await path.bodies.readContent(call.request, call.headers, path.bodies.requestBytesMax, intake.share)
     if (body instanceof Problem) return await path.bodies.refuse(call.request, declared, body)

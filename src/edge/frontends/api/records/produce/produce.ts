@@ -57,7 +57,7 @@ export async function produceRecords(
     const problem = new Problem('malformed', 'sendId requires feature level 12. Run `naru cluster upgrade`.')
     return path.bodies.refuse(call.request, declared, problem)
   }
-  const intake = new Intake(path.bodyMemory, call.caller.allowance)
+  const intake = new Intake(path.bodyMemory, call.caller.allowance, address.topic)
   const decoders = produceCall.decoders === null ? null : intake.countInputOf(produceCall.decoders)
   const isStreamable = format.lines !== 'none' && produceCall.delay === null
   intake.mayBeOvertaken = true
