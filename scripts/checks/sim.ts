@@ -94,7 +94,7 @@ const LEDGER: World<LedgerSimResult, BugDetectedBy<'ledger'>> = {
 
 const MAINTENANCE: World<MaintenanceSimResult> = {
   bugs: [],
-  run: runMaintenanceSim,
+  run: (seed, options) => runMaintenanceSim(seed, { ...options, largeRecords: values['large-records'] }),
   counts: (sum) => `events ${sum((it) => it.events)}  requests ${sum((it) => it.requests)}`,
 }
 

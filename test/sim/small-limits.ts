@@ -1,7 +1,7 @@
 // Lowers the broker's limits for one seed, so that a short simulation reaches them.
 
 import { mock } from 'bun:test'
-import { limits } from '../../src/core/foundation/base/index.ts'
+import { limits, MEMORY_BUDGETS } from '../../src/core/foundation/base/index.ts'
 import { SimRandom } from './random.ts'
 
 type LimitValues = { [Name in keyof typeof limits]?: number }
@@ -28,6 +28,11 @@ const SMALL_BYTE_BUDGETS = {
   PLACE_SEND_BYTES_MAX: [100, 5_000],
   PLACE_SERVED_BYTES_MAX: [100, 5_000],
   PLACE_KEY_BYTES_MAX: [5_000],
+  COMMANDS_SERVED_BYTES_MAX: [5_000],
+  KAFKA_RESPONSE_BYTES_MAX: [100, 5_000],
+  KAFKA_EXPANSION_BYTES_MAX: [100],
+  KAFKA_SHARED_BYTES_MAX: [100],
+  KAFKA_FETCH_SESSIONS_BYTES_MAX: [1_000],
   DISK_READ_BYTES_MAX: [100],
   TRANSFER_ALLOWANCE_BYTES: [0],
   RECENT_BYTES_MAX: [100],
@@ -46,6 +51,15 @@ export function drawLimits(seed: number, hasLargeRecords = false): LimitValues {
       new SimRandom(seed, name).pick([...values, REAL_LIMITS[name as keyof typeof SMALL_VALUES]]),
     ]),
   )
+}
+
+/** Draws a size of a few records for every budget of the table, except those that reject a request when they are full. */
+export function drawWaitingBudgets(seed: number): LimitValues {
+  const names = Object.values(MEMORY_BUDGETS).flatMap(({ limit, whenFull }) =>
+    whenFull.includes('503') ? [] : [limit],
+  )
+  const sizes = names.map((name) => [name, new SimRandom(seed, name).pick([2_000, 10_000, 50_000])])
+  return { ...Object.fromEntries(sizes), TRANSFER_ALLOWANCE_BYTES: 0 }
 }
 
 /** Calls `run` with `values` in force for every broker in this process. */

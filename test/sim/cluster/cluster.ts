@@ -70,8 +70,11 @@ export interface ClusterSimOptions extends RequiredWorkloads {
 /** Interval at which every API key is tested against every broker. */
 const KEY_CHECK_INTERVAL_MS = 100
 const FORMATION_TIMEOUT_MS = 20_000
-/** The pools that may keep bytes at rest. A queue without receivers keeps what it has read from other brokers. */
-const CACHES = new Set(['recent-writes', 'archive', 'place-reads'])
+/**
+ * The pools that may keep bytes at rest. A queue without receivers keeps what it has read from other brokers, and an open
+ * WebSocket keeps the buffer of its largest frame.
+ */
+const CACHES = new Set(['recent-writes', 'archive', 'place-reads', 'socket-frames'])
 const CONVERGENCE_TIMEOUT_MS = 90_000
 /** Events that fail the run, because each indicates a lost record or corrupt data. */
 const FORBIDDEN_EVENTS = [
@@ -308,8 +311,12 @@ export class ClusterSimulation {
       this.#keys?.check(life.broker!)
       this.finish(this.ledger.check(life.broker!))
     }
+    this.waitUntilMemoryIsReturned()
+  }
+
+  waitUntilMemoryIsReturned(): void {
     const held = (): string[] =>
-      brokers.flatMap(({ life }) =>
+      this.brokers.flatMap(({ life }) =>
         [...(life?.pools ?? [])].filter(([pool, read]) => !CACHES.has(pool) && read() > 0).map(([pool]) => pool),
       )
     this.until(

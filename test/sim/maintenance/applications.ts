@@ -295,6 +295,8 @@ export class SimSocket {
         return text.length
       },
       cork: (send: () => void) => send(),
+      pause() {},
+      resume() {},
       getBufferedAmount: () => 0,
       close: () => {
         void subscriptions.websocket.close!(raw, 1012, '')

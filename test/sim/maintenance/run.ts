@@ -2,6 +2,7 @@
 // they would see without maintenance.
 
 import { isReassigning } from '../../../src/core/cluster/metadata/image.ts'
+import { drawWaitingBudgets, withLimits } from '../small-limits.ts'
 import { Applications } from './applications.ts'
 import { ServedCluster } from './served-cluster.ts'
 
@@ -15,6 +16,8 @@ export interface MaintenanceSimResult {
 export interface MaintenanceSimOptions {
   /** The events to run in order. By default, the seed chooses them. */
   readonly plan?: readonly PlannedEvent[]
+  /** Lowers the memory budgets, so that requests wait for each other while leaders move. */
+  readonly largeRecords?: boolean
   readonly print?: (line: string) => void
 }
 
@@ -58,7 +61,11 @@ const PLANNED_EVENTS = {
   },
 }
 
-export function runMaintenanceSim(seed: number, { plan, print }: MaintenanceSimOptions = {}): MaintenanceSimResult {
+export function runMaintenanceSim(seed: number, options: MaintenanceSimOptions = {}): MaintenanceSimResult {
+  return withLimits(options.largeRecords ? drawWaitingBudgets(seed) : {}, () => simulate(seed, options))
+}
+
+function simulate(seed: number, { plan, print }: MaintenanceSimOptions): MaintenanceSimResult {
   const applications = new Applications(seed)
   const cluster = new ServedCluster(seed, { brokers: 3 + (seed % 2), pushSender: applications.pushSender, print })
   const { sim, random } = cluster
@@ -88,6 +95,7 @@ export function runMaintenanceSim(seed: number, { plan, print }: MaintenanceSimO
     // The last pushes may still be in flight.
     sim.pass(7_000)
     sim.finish(applications.checkQueues())
+    sim.waitUntilMemoryIsReturned()
     if (applications.slowestMs > PAUSE_MS_MAX) sim.fail(`a request took ${Math.round(applications.slowestMs)} ms`)
   } catch (error) {
     sim.fail((error as Error).message)

@@ -4,6 +4,7 @@ import type { Broker } from '../../../src/core/broker/index.ts'
 import type { PushSender } from '../../../src/core/foundation/ports/index.ts'
 import { ForwardingSigner } from '../../../src/edge/auth/forwarding-signer.ts'
 import { RequestAuthenticator } from '../../../src/edge/auth/index.ts'
+import { MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 import { shutDown } from '../../../src/edge/node/shutdown.ts'
 import { createSubscriptions, createTestApp, withContentLength } from '../../conformance/target.ts'
 import type { ClusterSimulation } from '../cluster/cluster.ts'
@@ -32,13 +33,17 @@ class FrontEnds {
   isStopping = false
 
   constructor({ life }: SimBroker, sendPeerRequest: (url: URL, init: RequestInit) => Promise<Response>) {
-    const { clock, peers } = life!
+    const { clock, peers, pools } = life!
+    const meter = new MetricsRegistry()
+    meter.gauge = (name, read, labels) => void (name === 'naru_budget_used_bytes' && pools.set(labels!['pool'], read))
     this.broker = life!.broker!
     this.gate = new RequestAuthenticator(this.broker, clock, null, new ForwardingSigner(() => ['secret']))
-    this.subscriptions = createSubscriptions(this.broker, this.gate, { clock, peers })
+    this.subscriptions = createSubscriptions(this.broker, this.gate, { clock, peers, meter })
     const { app, monitor } = createTestApp(this.broker, this.gate, {
       subscriptions: this.subscriptions,
       sendPeerRequest,
+      meter,
+      limits: { ...this.broker.budgets },
     })
     monitor.end()
     this.app = app

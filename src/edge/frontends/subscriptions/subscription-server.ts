@@ -222,6 +222,10 @@ export class SubscriptionServer {
     return this.#options.slowMs
   }
 
+  get clock(): Clock {
+    return this.#options.clock
+  }
+
   useBodyMemory(memory: BodyMemoryBudget): void {
     this.#context.bodyMemory = memory
   }
