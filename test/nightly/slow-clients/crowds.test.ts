@@ -28,7 +28,9 @@ async function onStage(options: StageOptions, use: (stage: CrowdStage, rows: Row
 }
 
 async function check(stage: CrowdStage, name: string, report: CrowdReport, peakMibMax = 1_024): Promise<void> {
-  console.log(`${name}: peak ${report.peakMib.join(', ')} MiB, healthy client ${Math.round(report.healthyMsMax)} ms`)
+  console.log(
+    `${name}: peak ${report.peakMib.join(', ')} MiB, healthy client ${Math.round(report.healthyMsMax)} ms (${report.slowest})`,
+  )
   expect(report.healthyErrors, name).toEqual([])
   expect(Math.max(...report.peakMib), name).toBeLessThan(peakMibMax)
   expect(

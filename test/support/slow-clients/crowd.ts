@@ -7,14 +7,12 @@ import type { TopicView } from '../../../src/edge/wire/index.ts'
 import { type BrokerProcess, waitUntil } from '../broker-process.ts'
 import { kafkaPortOf } from '../kafka/wire-client.ts'
 import { SlowClient } from './client.ts'
+import { BATCH_TOPIC, HEALTHY_TOPIC, type HealthyReport, startHealthyClient } from './healthy-client.ts'
 import { READ_TOPIC, type Row, type Seat, SQS_QUEUE, WRITE_TOPIC } from './rows.ts'
 
 /** The flags that a broker needs for all rows. */
 export const CROWD_FLAGS = ['--kafka-port', '0']
 const TICK_MS = 50
-const [HEALTHY_TOPIC, BATCH_TOPIC] = ['healthy', 'healthy-batches']
-/** An ordinary batch, which is above the allowance of a connection. */
-const BATCH = 'x'.repeat(100_000)
 /** These pools may keep their contents after the clients have left. */
 const CACHES = ['recent-writes', 'archive']
 
@@ -28,13 +26,11 @@ export interface CrowdShape {
   isOver(elapsedMs: number, clients: readonly SlowClient[]): boolean
 }
 
-export interface CrowdReport {
+export interface CrowdReport extends HealthyReport {
   /** The highest resident memory of each broker. */
   readonly peakMib: number[]
   /** The highest use of each pool on any broker, as a share of what it allows. */
   readonly poolShares: Record<string, number>
-  readonly healthyErrors: string[]
-  readonly healthyMsMax: number
   /** The number of clients by HTTP status. The status is 0 if a client has read none. */
   readonly statuses: Record<number, number>
 }
@@ -103,8 +99,10 @@ export class CrowdStage {
     for (const row of rows) seats.push(await this.#createSeats(row, shape.clients))
     for (const { pid } of this.#brokers) writeFileSync(`/proc/${pid}/clear_refs`, '5')
     const clients: SlowClient[] = []
-    const report = { poolShares: {}, healthyErrors: [], healthyMsMax: 0, isOver: false }
-    const observers = [this.#observePools(report), ...this.#brokers.map((one) => this.#runHealthyClient(one, report))]
+    const report = { poolShares: {}, isOver: false }
+    const stopHealthyClient = await startHealthyClient(this.#brokers.map(({ url }) => url))
+    const observing = this.#observePools(report)
+    let healthy: HealthyReport
     try {
       for (const [r, row] of rows.entries())
         for (const [i, seat] of seats[r].entries()) {
@@ -125,7 +123,8 @@ export class CrowdStage {
       }
     } finally {
       report.isOver = true
-      await Promise.all(observers)
+      healthy = await stopHealthyClient()
+      await observing
       for (const client of clients) client.close()
     }
     // A member keeps its fetch open between polls, with the batches that have arrived.
@@ -133,7 +132,7 @@ export class CrowdStage {
       await this.#brokers[0].call('DELETE', `/v1/groups/${name}/members/m`)
     const statuses: Record<number, number> = {}
     for (const { status } of clients) statuses[status] = (statuses[status] ?? 0) + 1
-    return { ...report, peakMib: this.#brokers.map(peakMibOf), statuses }
+    return { ...report, ...healthy, peakMib: this.#brokers.map(peakMibOf), statuses }
   }
 
   /** Resolves when every pool of every broker is empty, apart from the caches. */
@@ -182,32 +181,6 @@ export class CrowdStage {
    */
   #allowedBytes(limitBytes: number): number {
     return Math.max(limitBytes, limitBytes / 2 + JOB_COPIES * this.recordBytes)
-  }
-
-  /** Writes, fetches and receives small records, and writes batches. */
-  async #runHealthyClient(
-    { url }: BrokerProcess,
-    report: { healthyErrors: string[]; healthyMsMax: number; isOver: boolean },
-  ): Promise<void> {
-    const topic = `${url}/v1/topics/${HEALTHY_TOPIC}`
-    const requests: [string, RequestInit][] = [
-      [`${topic}/records`, { method: 'POST', body: 'small' }],
-      [`${url}/v1/topics/${BATCH_TOPIC}/records`, { method: 'POST', body: BATCH }],
-      [`${topic}/records?from=earliest&limit=10`, {}],
-      [`${topic}/queues/work/receive?ack=now`, { method: 'POST' }],
-    ]
-    do {
-      for (const [target, init] of requests) {
-        const startMs = performance.now()
-        const response = await fetch(target, init).catch(
-          (error: unknown) => new Response(String(error), { status: 599 }),
-        )
-        const text = await response.text()
-        if (!response.ok) report.healthyErrors.push(`${target}: ${text}`)
-        report.healthyMsMax = Math.max(report.healthyMsMax, performance.now() - startMs)
-      }
-      await Bun.sleep(2 * TICK_MS)
-    } while (!report.isOver)
   }
 }
 
