@@ -1,7 +1,7 @@
 // Runs the backup tool against a model of a cluster, and can stop a command at any of its file operations.
 
 import { expect } from 'bun:test'
-import { FEATURE_LEVELS } from '../../../../src/core/cluster/metadata/index.ts'
+import { FEATURE_LEVELS, type TopicConfigPatch } from '../../../../src/core/cluster/metadata/index.ts'
 import { concatBytes, type TopicId } from '../../../../src/core/foundation/base/index.ts'
 import {
   type BackupCluster,
@@ -14,7 +14,7 @@ import {
   verifyAllPoints,
 } from '../../../../src/core/services/backup/index.ts'
 import { StateBatchEncoder } from '../../../../src/core/services/coordinator/index.ts'
-import { batchBytesOf, writeLeaderAssignedFields } from '../../../../src/core/storage/record/index.ts'
+import { baseOffsetOf, batchBytesOf, writeLeaderAssignedFields } from '../../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { createToolContext, MemoryBackupFiles } from '../../../sim/cluster/backup/tool.ts'
@@ -36,6 +36,10 @@ export class LocationRig {
   readonly store = new MemoryBackupFiles()
   readonly warnings: string[] = []
   readonly logs = new Map<string, readonly Uint8Array[]>()
+  /** The log start offset of each trimmed topic. */
+  readonly startOffsets = new Map<string, number>()
+  config: TopicConfigPatch = { retentionMs: -1 }
+  filesPerMerge: number | undefined
   /** Replaces methods of the model during a backup. */
   readonly cluster: Partial<BackupCluster> = {}
   clusterId = 'source'
@@ -93,7 +97,7 @@ export class LocationRig {
         return true
       },
     }
-    return createToolContext(files, this.clock, this.#random, this.warnings)
+    return { ...createToolContext(files, this.clock, this.#random, this.warnings), filesPerMerge: this.filesPerMerge }
   }
 
   backUp(keepMs?: number, intercept?: Interceptor): ReturnType<BackupRun['run']> {
@@ -132,13 +136,16 @@ export class LocationRig {
       reportCompletion: async () => {},
       restore: async () => ({ warnings: [] }),
       takeCut: async (backup) => {
-        this.#cuts.set(backup, new Map(this.logs))
+        this.#cuts.set(
+          backup,
+          new Map(Array.from(this.logs, ([name, log]) => [name, log.slice(this.startOffsets.get(name))])),
+        )
         const topics = Array.from(this.logs, ([name, { length }]) => ({
           id: name.repeat(20) as TopicId,
           name,
           partitionCount: 1,
           replicationFactor: 1,
-          config: { retentionMs: -1 },
+          config: this.config,
           createdAt: 0,
           removed: [],
           retiring: [],
@@ -146,7 +153,7 @@ export class LocationRig {
             {
               partition: 0,
               leaderEpoch: 1,
-              startOffset: 0,
+              startOffset: this.startOffsets.get(name) ?? 0,
               stableOffset: length,
               endOffset: length,
               compactedOffset: 0,
@@ -160,14 +167,18 @@ export class LocationRig {
       },
       read: async ({ backup, topicId, from }) => ({
         kind: 'batches',
-        bytes: this.#cuts.get(backup)!.get(topicId[0])![from],
+        bytes: this.#cuts
+          .get(backup)!
+          .get(topicId[0])!
+          .find((batch) => baseOffsetOf(batch, 0) === from)!,
         compactedOffset: 0,
       }),
-      append: async ({ topicId: [topic], bytes }) => {
+      append: async ({ topicId: [topic], bytes, startOffset }) => {
         const log = restored.getOrInsert(topic, [])
         for (let at = 0; at < bytes.length; at += log.at(-1)!.length)
           log.push(bytes.slice(at, at + batchBytesOf(bytes, at)))
-        return log.length
+        if (startOffset > 0) log.splice(0, startOffset - baseOffsetOf(log[0], 0))
+        return log.length === 0 ? 0 : baseOffsetOf(log[0], 0) + log.length
       },
     }
   }

@@ -19,6 +19,8 @@ interface Scenario {
   /** The durations of the history and the feature levels: of the existing points, and then of the overlapping runs. */
   readonly keepMs: readonly [before: number | null, after: number]
   readonly levels: readonly [before: number, after: number]
+  /** Whether the overlapping runs merge files, and split a merged file of a trimmed topic. */
+  readonly merges?: true
 }
 
 const SCENARIOS: Record<string, Scenario> = {
@@ -28,10 +30,12 @@ const SCENARIOS: Record<string, Scenario> = {
   'a history that begins': { keepMs: [0, KEEP_MS], levels: [INDEXED, INDEXED] },
   'a history that ends': { keepMs: [KEEP_MS, 0], levels: [INDEXED, INDEXED] },
   'a single point': { keepMs: [0, 0], levels: [UNINDEXED, UNINDEXED] },
+  'a history that merges files': { keepMs: [KEEP_MS, KEEP_MS], levels: [INDEXED, INDEXED], merges: true },
+  'a single point that merges files': { keepMs: [0, 0], levels: [INDEXED, INDEXED], merges: true },
   'an empty location': { keepMs: [null, KEEP_MS], levels: [INDEXED, INDEXED] },
 }
 
-describe.each(Object.entries(SCENARIOS))('in %s', (_, { keepMs, levels }) => {
+describe.each(Object.entries(SCENARIOS))('in %s', (_, { keepMs, levels, merges }) => {
   /** Topic `a` grows. The log of `b` is replaced, so each point has a file that goes when the point is dropped. */
   const change = (rig: LocationRig): LocationRig =>
     rig
@@ -66,7 +70,9 @@ describe.each(Object.entries(SCENARIOS))('in %s', (_, { keepMs, levels }) => {
     isConditional: boolean,
   ): Promise<boolean[]> {
     const rig = new LocationRig(levels[0])
+    if (merges) rig.filesPerMerge = 2
     for (let i = 0; keepMs[0] !== null && i < 3; i++) await change(rig).backUp(keepMs[0])
+    if (merges) rig.startOffsets.set('a', 1)
     Object.assign(rig, { featureLevel: levels[1], hasConditionalWrites: isConditional })
     const check = async (): Promise<string[]> =>
       keepMs[0] === null && !rig.store.files.has(BACKUP_MANIFEST_FILE_NAME) ? [] : rig.expectIntact()

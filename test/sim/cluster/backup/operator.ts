@@ -101,7 +101,7 @@ export class BackupOperator {
     const warnings: string[] = []
     this.#files.writesLeft = writesMax
     try {
-      const context = createToolContext(this.#files, clock, this.#random, warnings)
+      const context = { ...createToolContext(this.#files, clock, this.#random, warnings), filesPerMerge: 2 }
       const summary = await new BackupRun(context, { ...tool, takeCut }).run()
       this.completed.push({ ...observed, files: new MemoryBackupFiles(this.#files.files), summary, warnings })
       cluster.say(`backup completed: ${JSON.stringify({ ...summary, warnings })}`)

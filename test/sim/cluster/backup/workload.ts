@@ -21,7 +21,7 @@ const SEGMENT = { segmentBytes: 64 * 1024 }
 const TOPICS = [
   { name: COMPACTED, partitions: 1, config: { ...SEGMENT, cleanup: 'compact', deleteRetentionMs: 1_000 } },
   { name: ARCHIVED, partitions: 1, config: { ...SEGMENT, archive: 'copy', retentionBytes: 0 } },
-  { name: TRIMMED, partitions: 3, config: SEGMENT },
+  { name: TRIMMED, partitions: 3, config: { ...SEGMENT, retentionMs: -1 } },
   { name: JOBS, partitions: 1, config: {} },
 ] as const
 /** Two records of this size fill a segment. */

@@ -10,6 +10,7 @@ import { announceUpload, commitPoint, type HistoryChange } from './commit.ts'
 import { forEachConcurrently } from './concurrency.ts'
 import { type BackupCluster, BackupError, type BackupFiles, type BackupToolContext } from './context.ts'
 import type { Unreadable } from './documents.ts'
+import { FileMerger } from './file-merger.ts'
 import { readNewestPoint } from './history.ts'
 import {
   DATA_FILE_PREFIX,
@@ -31,7 +32,7 @@ const LEASE_RENEWAL_INTERVAL_MS = limits.BACKUP_LEASE_MS / 4
 const PROGRESS_INTERVAL_MS = 10_000
 
 export class BackupRun {
-  /** The total size of the data files that this run has written. */
+  /** The total size of the data files that this run has written, apart from merges. */
   #copiedBytes = 0
   readonly #context: BackupToolContext
   readonly #cluster: BackupCluster
@@ -71,6 +72,7 @@ export class BackupRun {
       stopRenewing()
       await this.#updateLease(true)
     }
+    manifest = await new FileMerger(this.#context).run(manifest)
     const change = await commitPoint(this.#context, { previous: this.#previous, head }, manifest, keepMs)
     const records = await this.#countRecords(manifest)
     if (hasFeature(manifest, 'backupTimes'))

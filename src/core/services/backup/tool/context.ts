@@ -88,4 +88,6 @@ export interface BackupToolContext {
   readonly formatTime: (unixMs: number) => string
   readonly warn: (message: string) => void
   readonly startTransfer: (label: string, totalBytes: number) => TransferObserver
+  /** Overrides the number of small files that are merged into one, for tests. */
+  readonly filesPerMerge?: number | undefined
 }

@@ -56,6 +56,8 @@ const DATA_FILE_SCHEMA = {
   compactedOffset: optional(isCount),
   /** If the file has only the idempotency keys of deleted records, the append time of the last one. Since version 0.7.0. */
   lastKeyAt: optional(isCount),
+  /** Present if the file has batches of several files. A merge raises it by one (see merge-plan.ts). Since version 0.8.0. */
+  mergeLevel: optional(isCount),
 }
 
 export type DataFile = Infer<typeof DATA_FILE_SCHEMA>

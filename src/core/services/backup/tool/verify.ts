@@ -1,5 +1,6 @@
 // Reads a backup and checks every byte against the checksums in its manifest. It needs no broker.
 
+import type { TopicPartitionId } from '../../../cluster/metadata/index.ts'
 import { forEachConcurrently } from './concurrency.ts'
 import { BackupError, type BackupFiles, type BackupToolContext } from './context.ts'
 import {
@@ -61,7 +62,7 @@ export async function openPoint(
 /** Reads a data file. Returns a description of the problem if the file is missing or corrupt. */
 export async function readDataFile(
   { files, codec }: BackupToolContext,
-  copy: PartitionBackupManifest,
+  copy: TopicPartitionId,
   file: DataFile,
 ): Promise<Uint8Array | string> {
   const name = dataFileName(copy, file)
