@@ -5,6 +5,7 @@ import { createHash } from 'node:crypto'
 import { type BucketRules, errorResponse, findRefusal, missingObjectResponse } from '../archive/amazon-rules.ts'
 
 export const STRICT_BUCKET = 'locked'
+const PAGE_KEYS = 1_000
 
 const etagOf = (bytes: Uint8Array): string => `"${Bun.hash(bytes)}"`
 
@@ -18,6 +19,8 @@ export class StrictS3 {
   deniedPrefix: string | null = null
   /** The bytes of objects that were uploaded or downloaded. */
   objectBytes = 0
+  /** The number of requests for a page of keys. */
+  listings = 0
   /** The responses to the requests that have broken one of Amazon's rules. */
   readonly refusals: string[] = []
   readonly #rules: BucketRules
@@ -86,9 +89,14 @@ export class StrictS3 {
 
   #list(prefix: string, after: string): Response {
     const keys = [...this.objects.keys()].filter((key) => key.startsWith(prefix) && key > after).sort()
-    const contents = keys.map(
-      (key) => `<Contents><Key>${Bun.escapeHTML(key)}</Key><Size>${this.objects.get(key)!.length}</Size></Contents>`,
+    this.listings++
+    const contents = keys
+      .slice(0, PAGE_KEYS)
+      .map(
+        (key) => `<Contents><Key>${Bun.escapeHTML(key)}</Key><Size>${this.objects.get(key)!.length}</Size></Contents>`,
+      )
+    return new Response(
+      `<ListBucketResult><IsTruncated>${keys.length > PAGE_KEYS}</IsTruncated>${contents.join('')}</ListBucketResult>`,
     )
-    return new Response(`<ListBucketResult><IsTruncated>false</IsTruncated>${contents.join('')}</ListBucketResult>`)
   }
 }
