@@ -223,3 +223,14 @@ test('decompresses a very large batch once, off the event loop', () => {
   }
   expect(inflations.mock.calls.length).toBe(2)
 })
+
+test('a map counts its tags and its pieces against the budget', () => {
+  const usedBytesWith = (pieceBytes: number): number => {
+    const rig = new RecordRig({ pieceBytes }).write(valuesOf('a', 5_000))
+    rig.get(0)
+    return rig.batchMaps.usedBytes
+  }
+  // Each record has a tag mask of two bytes, and is larger than 16 bytes.
+  expect(usedBytesWith(4_096)).toBeWithin(2 * 5_000, 3 * 5_000)
+  expect(usedBytesWith(16)).toBeGreaterThan(16 * 5_000)
+})
