@@ -195,3 +195,16 @@ test('waits for a first partition that sends no batches for one second, and not 
   })
   expect(waitedSeconds).toEqual([0, 1, 0])
 })
+
+test('continues after pages that each consume a whole window', () => {
+  const rig = new PagingRig().write(4, 60_000)
+  for (const offset of [0, 5, 10, 15]) expect(rig.expectSamePage(offset, 5)).toBe(offset + 5)
+})
+
+test.each([1, 5])('continues at offset %d if the paused fetch expires while the leader resumes it', (offset) => {
+  const rig = new PagingRig().write(3, 60_000)
+  rig.page(0, 1)
+  rig.pass(9_800)
+  rig.wire.delayMs = () => 200
+  expect(rig.expectSamePage(offset, 10)).toBe(offset + 10)
+})
