@@ -5,8 +5,14 @@
 // scrapers. prom-client only formats the Prometheus and OpenMetrics text; it stores no values.
 
 import type { Metric } from 'prom-client'
+import { TimeSlicer, type YieldingClock, yieldToEventLoop } from '../../core/foundation/base/index.ts'
 import type { Counter, Histogram, Meter, MetricLabels } from '../../core/foundation/ports/index.ts'
 import { DEPRECATED_METRIC_ALIASES, METRIC_CATALOGUE, type MetricFamily, getMetricFamily } from './catalogue.ts'
+
+const LOOP_CLOCK: YieldingClock = {
+  monotonic: () => performance.now(),
+  yieldToEventLoop: (run) => void setImmediate(run),
+}
 
 const RESPONSE_CACHE_MS = 1_000
 
@@ -115,11 +121,12 @@ export class MetricsRegistry implements Meter {
     // Run the hooks one at a time, because each may use a full time slice of the event loop.
     for (const prepare of this.#scrapeHooks) {
       await prepare()
-      await yieldToEventLoop()
+      await yieldToEventLoop(LOOP_CLOCK)
     }
     const writer = new TextWriter()
     writer.setContentType(contentType as typeof TextWriter.PROMETHEUS_CONTENT_TYPE)
     const texts: string[] = []
+    const slices = new TimeSlicer(LOOP_CLOCK)
     let seriesCount = 0
     for (const name of this.names) {
       // In OpenMetrics, a counter's name has no `_total` suffix. prom-client adds the suffix to the counter's samples.
@@ -130,7 +137,7 @@ export class MetricsRegistry implements Meter {
       seriesCount += values.length
       writer.registerMetric(toPromClientMetric(name, exposedName, type, values))
       texts.push(await writer.getSingleMetricAsString(exposedName))
-      await yieldToEventLoop()
+      await slices.pause()
     }
     if (isOpenMetrics) texts.push('# EOF')
     this.#scrapeSeconds.observe((performance.now() - startedMs) / 1000)
@@ -184,10 +191,6 @@ function toPromClientMetric(name: string, exposedName: string, type: string, val
   const { help } = getMetricFamily(name)
   const described = { name: exposedName, help, type, values, aggregator: 'sum' }
   return { name: exposedName, get: () => described } as unknown as Metric
-}
-
-function yieldToEventLoop(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve))
 }
 
 /** A counter series that stores its own total. */

@@ -1,4 +1,5 @@
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
+import { METRIC_CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
 import { HttpRequestMetrics, EventLoopMonitor, MetricsRegistry } from '../../../src/edge/metrics/index.ts'
 
 async function scrape(registry: MetricsRegistry, accept?: string): Promise<string> {
@@ -83,4 +84,13 @@ test('counts HTTP requests by route and status class, and omits long polls from 
   expect(text).toContain('naru_http_refusals_total{code="busy"} 1\n')
   expect(text).toContain('naru_http_request_bytes_total 100\n')
   expect(text).toContain('naru_http_in_flight 1\n')
+})
+
+test('a scrape of cheap metrics does not wait for a turn of the event loop after each one', async () => {
+  const registry = new MetricsRegistry()
+  for (const [name, { type }] of Object.entries(METRIC_CATALOGUE)) if (type === 'gauge') registry.gauges(name, () => [])
+  using _clock = spyOn(performance, 'now').mockReturnValue(0)
+  using turns = spyOn(globalThis, 'setImmediate')
+  expect((await scrape(registry)).match(/^# TYPE/gm)!.length).toBeGreaterThan(50)
+  expect(turns).not.toHaveBeenCalled()
 })

@@ -65,7 +65,7 @@ export { RESERVED_MEMORY_BYTES, STATE_BUDGETS, type StateBudgets, stateBudgetsFo
 export { TimingWheel, type TimingWheelHandle } from './timing-wheel.ts'
 export type { TransactionEndCause, TransactionId, TransactionRefusal } from './transaction.ts'
 export { readVarint, unzigzag, varintBytes, varintEnd, writeVarint, zigzag } from './varint.ts'
-export { forEachTimeSliced, TimeSlicer, yieldToEventLoop } from './time-slicer.ts'
+export { forEachTimeSliced, TimeSlicer, type YieldingClock, yieldToEventLoop } from './time-slicer.ts'
 export {
   finalOffsetOf,
   findMissedRanges,
