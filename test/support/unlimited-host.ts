@@ -1,6 +1,6 @@
 // The host of a subscription server that shares its process with the tests, whose memory says nothing about its own.
 
-import type { FrameMemoryHost } from '../../src/edge/frontends/subscriptions/socket/frame-memory.ts'
+import type { FrameMemoryHost } from '../../src/edge/frontends/subscriptions/frames/frame-memory.ts'
 
 export const UNLIMITED_HOST: FrameMemoryHost = {
   memoryBytes: 2 ** 40,

@@ -16,7 +16,7 @@ import type { SocketMemberRegistry } from './member/member-registry.ts'
 import type { SubscriptionHeartbeatTimer } from './heartbeat-timer.ts'
 import type { SocketFlushScheduler } from './flush-scheduler.ts'
 import type { SlowConsumerTracker } from './slow-consumer-tracker.ts'
-import type { FrameMemory } from './socket/frame-memory.ts'
+import type { FrameMemory } from './frames/frame-memory.ts'
 
 export interface SubscriptionContext {
   readonly broker: Broker

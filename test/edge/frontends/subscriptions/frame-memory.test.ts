@@ -1,7 +1,7 @@
 // Tests the bound on incoming WebSocket frames against a model of Bun, which keeps the buffer of a socket's largest frame.
 
 import { expect, test } from 'bun:test'
-import { FrameMemory } from '../../../../src/edge/frontends/subscriptions/socket/frame-memory.ts'
+import { FrameMemory } from '../../../../src/edge/frontends/subscriptions/frames/frame-memory.ts'
 import { fc } from '../../../fast-check.ts'
 import { SimClock } from '../../../sim/clock.ts'
 

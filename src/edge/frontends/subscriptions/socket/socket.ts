@@ -61,7 +61,7 @@ import {
   recordTooLargeForFrameError,
 } from './socket-ops.ts'
 import type { RemoteAddress } from '../../../host/index.ts'
-import type { FrameBuffer, FrameSender } from './frame-buffer.ts'
+import type { FrameBuffer, FrameSender } from '../frames/frame-buffer.ts'
 import { ProduceOrder } from './produce-order.ts'
 import { handleSocketProduce, type ProduceResponder } from './socket-produce.ts'
 import { Permit } from '../../../operations/index.ts'
