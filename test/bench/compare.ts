@@ -55,6 +55,7 @@ import { measurePrivateFeeds } from './scenarios/private-feeds.ts'
 import { compareDiskFaults } from './scenarios/disk-faults.ts'
 import { measureLargeCluster } from './scenarios/large-cluster.ts'
 import { measureDelayedRecordMemory, measureObjectMemory } from './scenarios/memory.ts'
+import { compareBulkKeys } from './scenarios/bulk-keys.ts'
 import { compareRecordKeys } from './scenarios/record-keys.ts'
 import { measureLargeRecordSteps } from './scenarios/large-record-steps.ts'
 
@@ -92,6 +93,7 @@ const SCENARIO_GROUPS: Scenarios[] = [
   },
   { 'slow-syncs': compareSlowSyncLatency },
   { feeds: compareFeeds },
+  { 'bulk-keys': compareBulkKeys },
   { 'small-reads': compareSmallReads, polls: comparePolls, compression: compareCompression },
   { pages: compareClusterPages, balanced: compareBalancedCluster, 'keyed-batches': compareKeyedBatches },
   {
@@ -112,6 +114,7 @@ const SCENARIOS = SCENARIO_GROUPS.flatMap((group) => Object.keys(group))
 /** The scenarios that need no load generator, so that nothing has to be downloaded for them. */
 const IN_PROCESS_SCENARIOS = [
   'feeds',
+  'bulk-keys',
   'small-reads',
   'polls',
   'compression',
@@ -123,7 +126,7 @@ const IN_PROCESS_SCENARIOS = [
   ...Object.keys(FEATURE_SCENARIOS),
 ]
 /** The scenarios that mean something only beside another version of Naru. */
-const VERSION_SCENARIOS = ['small-reads', 'polls', 'compression', 'backlog', 'caught-up']
+const VERSION_SCENARIOS = ['bulk-keys', 'small-reads', 'polls', 'compression', 'backlog', 'caught-up']
 const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, 'keyed-batches', ...Object.keys(FEATURE_SCENARIOS)]
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
 const TARGET_DEFAULTS = {

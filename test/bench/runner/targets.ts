@@ -30,6 +30,8 @@ export const TARGETS: Readonly<Record<string, Readonly<Record<string, Target>>>>
   'Single jobs, one broker': { 'operations/s': { ratio: 1.15 } },
   'One worker, 10 jobs at a time, synced': { 'jobs/s': { ratio: 1.15 } },
   'One worker, 100 jobs at a time, synced': { 'jobs/s': { ratio: 1.15 } },
+  'Keys written in batches of 1,000': { [CPU]: { ratio: 0.5 } },
+  'Keys written in batches of 8,000': { [CPU]: { ratio: 0.2 } },
   'Idle memory': { 'MiB resident': { ratio: 1 } },
 }
 
