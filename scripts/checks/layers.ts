@@ -567,6 +567,7 @@ const LAYERS: readonly Layer[] = [
     'edge/metrics': {
       summary: 'The metric catalogue, collectors and statistics',
       imports: [
+        'core/foundation/base',
         'core/foundation/ports',
         'core/cluster/metadata',
         'core/data/replicas',
