@@ -22,7 +22,7 @@ import { SimRandom } from '../../../sim/random.ts'
 
 export const KEEP_MS = 60_000
 export const INDEXED: number = FEATURE_LEVELS.backupIndex
-export const UNINDEXED = INDEXED - 1
+export const UNINDEXED = FEATURE_LEVELS.backupIndex - 1
 
 /** Runs before each file operation, such as "put naru-backup.manifest". It can delay the operation, or fail it. */
 export type Interceptor = (operation: string) => unknown

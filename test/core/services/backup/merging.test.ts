@@ -10,7 +10,7 @@ import type { DataFile, Manifest } from '../../../../src/core/services/backup/to
 import { planMerges, splitMergedFile } from '../../../../src/core/services/backup/tool/merge-plan.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { buildLogBatch, decodeBatchValues } from '../../storage/log/log-rig.ts'
-import { KEEP_MS, LocationRig, stopAt, UNINDEXED } from './location-rig.ts'
+import { KEEP_MS, LocationRig, stopAt } from './location-rig.ts'
 
 const MIB = 1024 * 1024
 
@@ -223,7 +223,7 @@ test.each<[TopicConfigPatch, number]>([
   expect(rig.names('batches/')).toHaveLength(count)
 })
 
-test('a location without an index is not merged', async () => {
-  const rig = await addPoints(Object.assign(createRig(2), { featureLevel: UNINDEXED }), 2)
+test('a cluster that can still return to version 0.7.0 gets no merged files', async () => {
+  const rig = await addPoints(Object.assign(createRig(2), { featureLevel: 11 }), 2)
   expect(rig.names('batches/')).toHaveLength(2)
 })

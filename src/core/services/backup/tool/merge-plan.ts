@@ -19,8 +19,7 @@ export interface FileMerge {
 }
 
 export function* planMerges(manifest: Manifest, filesPerMerge: number = FILES_PER_MERGE): Generator<FileMerge> {
-  // Without an index, every later run would read all points to learn whether they need the replaced files.
-  if (!hasFeature(manifest, 'backupIndex')) return
+  if (!hasFeature(manifest, 'mergedBackupFiles')) return
   const lasting = manifest.topics.filter((topic) => {
     const { config } = resolveTopicConfig(topic.config, manifest.topicDefaults)
     // With `keep=both`, only overdue records outlast the retention time.
