@@ -227,3 +227,12 @@ test('a cluster that can still return to version 0.7.0 gets no merged files', as
   const rig = await addPoints(Object.assign(createRig(2), { featureLevel: 11 }), 2)
   expect(rig.names('batches/')).toHaveLength(2)
 })
+
+test('a run keeps every file that a restore of the previous point may be reading', async () => {
+  const rig = await addPoints(new LocationRig(), 40)
+  expect(rig.names('batches/')).toHaveLength(40)
+  await rig.backUp(KEEP_MS)
+  expect(rig.names('batches/')).toHaveLength(41)
+  for (let i = 0; i < 24; i++) await rig.write('a').backUp()
+  expect(rig.names('batches/')).toHaveLength(66)
+})

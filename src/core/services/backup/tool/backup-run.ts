@@ -72,7 +72,10 @@ export class BackupRun {
       stopRenewing()
       await this.#updateLease(true)
     }
-    manifest = await new FileMerger(this.#context).run(manifest)
+    // Without a history, the small files would be deleted at once, under a restore that is still reading them.
+    const hasHistory = (keepMs ?? this.#previous?.history?.keepMs ?? 0) > 0
+    if (hasHistory || this.#context.filesPerMerge !== undefined)
+      manifest = await new FileMerger(this.#context).run(manifest)
     const change = await commitPoint(this.#context, { previous: this.#previous, head }, manifest, keepMs)
     const records = await this.#countRecords(manifest)
     if (hasFeature(manifest, 'backupTimes'))

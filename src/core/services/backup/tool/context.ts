@@ -88,6 +88,6 @@ export interface BackupToolContext {
   readonly formatTime: (unixMs: number) => string
   readonly warn: (message: string) => void
   readonly startTransfer: (label: string, totalBytes: number) => TransferObserver
-  /** Overrides the number of small files that are merged into one, for tests. */
+  /** For tests: the number of small files that are merged into one, even without a history. */
   readonly filesPerMerge?: number | undefined
 }
