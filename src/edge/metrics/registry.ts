@@ -15,6 +15,9 @@ const LOOP_CLOCK: YieldingClock = {
 }
 
 const RESPONSE_CACHE_MS = 1_000
+/** How long a scrape waits for its hooks, and for each further one after that. Prometheus gives up after ten seconds. */
+const HOOKS_WAIT_MS = 5_000
+const LATE_HOOK_WAIT_MS = 500
 
 export interface MetricsResponse {
   readonly contentType: string
@@ -82,10 +85,11 @@ export class MetricsRegistry implements Meter {
 
   /**
    * Registers a hook that refreshes values which are too expensive to maintain continuously. Each scrape waits for the
-   * hook.
+   * hook, but reports the previous values if it takes too long, as it can if it reads records behind other readers.
    */
   beforeScrape(prepare: () => Promise<void>): void {
-    this.#scrapeHooks.push(prepare)
+    let running: Promise<void> | null = null
+    this.#scrapeHooks.push(() => (running ??= prepare().finally(() => (running = null))))
   }
 
   /** Names of the metrics that have a registered source, in catalogue order. */
@@ -120,7 +124,7 @@ export class MetricsRegistry implements Meter {
     const contentType = isOpenMetrics ? TextWriter.OPENMETRICS_CONTENT_TYPE : TextWriter.PROMETHEUS_CONTENT_TYPE
     // Run the hooks one at a time, because each may use a full time slice of the event loop.
     for (const prepare of this.#scrapeHooks) {
-      await prepare()
+      await waitAtMost(Math.max(LATE_HOOK_WAIT_MS, startedMs + HOOKS_WAIT_MS - performance.now()), prepare())
       await yieldToEventLoop(LOOP_CLOCK)
     }
     const writer = new TextWriter()
@@ -272,4 +276,10 @@ class HistogramSeries implements Series, Histogram {
 function openMetricsType(name: string): string {
   const { type } = getMetricFamily(name)
   return type === 'counter' && DEPRECATED_METRIC_ALIASES.has(name.replace(/_total$/, '')) ? 'unknown' : type
+}
+
+function waitAtMost(ms: number, work: Promise<void>): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>()
+  const timer = setTimeout(resolve, ms)
+  return Promise.race([work, promise]).finally(() => clearTimeout(timer))
 }

@@ -94,3 +94,21 @@ test('a scrape of cheap metrics does not wait for a turn of the event loop after
   expect((await scrape(registry)).match(/^# TYPE/gm)!.length).toBeGreaterThan(50)
   expect(turns).not.toHaveBeenCalled()
 })
+
+test('scrapes report the previous values of a hook that is stuck, and start it again only when it has ended', async () => {
+  const registry = new MetricsRegistry()
+  const stuck = Promise.withResolvers<void>()
+  let [nowMs, starts, measured] = [0, 0, 0]
+  using _clock = spyOn(performance, 'now').mockImplementation(() => (nowMs += 10_000))
+  registry.beforeScrape(async () => {
+    starts++
+    await stuck.promise
+    measured++
+  })
+  registry.gauge('naru_queues', () => measured)
+  for (let i = 0; i < 2; i++) expect(await scrape(registry)).toContain('naru_queues 0')
+  expect(starts).toBe(1)
+  stuck.resolve()
+  await Bun.sleep(0)
+  expect(await scrape(registry)).toContain('naru_queues 2')
+})
