@@ -19,6 +19,8 @@ export const TARGETS: Readonly<Record<string, Readonly<Record<string, Target>>>>
   'Drain by pages, with keep': DRAIN,
   'Records with one binary header': { [CPU]: { ratio: 0.5 } },
   'Records with three text headers': { [CPU]: { ratio: 0.67 } },
+  'Keys written in batches of 1,000': { [CPU]: { ratio: 0.5 } },
+  'Keys written in batches of 8,000': { [CPU]: { ratio: 0.2 } },
   // Relative to 0.5.0.
   'Three replicas, one worker, coordinator on the leader': CLUSTER_WORKER,
   'Three replicas, one worker, coordinator elsewhere': CLUSTER_WORKER,
@@ -30,8 +32,6 @@ export const TARGETS: Readonly<Record<string, Readonly<Record<string, Target>>>>
   'Single jobs, one broker': { 'operations/s': { ratio: 1.15 } },
   'One worker, 10 jobs at a time, synced': { 'jobs/s': { ratio: 1.15 } },
   'One worker, 100 jobs at a time, synced': { 'jobs/s': { ratio: 1.15 } },
-  'Keys written in batches of 1,000': { [CPU]: { ratio: 0.5 } },
-  'Keys written in batches of 8,000': { [CPU]: { ratio: 0.2 } },
   'Idle memory': { 'MiB resident': { ratio: 1 } },
 }
 

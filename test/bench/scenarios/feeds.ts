@@ -15,7 +15,7 @@ import type { ComparisonRun } from '../runner/run.ts'
 import { defineWebSocketNats, HOST, type System } from '../runner/systems.ts'
 import { measureLoad, repeatFor, type TimedLoad } from '../runner/timed-load.ts'
 
-const SUBSCRIBERS = 1_000
+const SUBSCRIBERS = Number(process.env['NARU_SUBSCRIBERS'] ?? 1_000)
 const PRODUCERS = 16
 
 interface Feed {
