@@ -21,7 +21,7 @@ import { createToolContext, MemoryBackupFiles } from '../../../sim/cluster/backu
 import { SimRandom } from '../../../sim/random.ts'
 
 export const KEEP_MS = 60_000
-export const INDEXED: number = FEATURE_LEVELS.backupIndex
+export const INDEXED: number = FEATURE_LEVELS.mergedBackupFiles
 export const UNINDEXED = FEATURE_LEVELS.backupIndex - 1
 
 /** Runs before each file operation, such as "put naru-backup.manifest". It can delay the operation, or fail it. */
