@@ -6,7 +6,8 @@
 // 1. Transfers take smaller pieces, because they size each piece by `roomBytes`. A piece within the allowance counts as
 //    part of its connection, and is never refused.
 // 2. A topic that holds little uses the spare share, which large transfers and crowded topics cannot take.
-// 3. Other transfers wait. The topics take turns, and the waiters of one topic are served in arrival order.
+// 3. Other transfers wait. The topics take turns, and the waiters of one topic are served in arrival order. Large
+//    ones start only as fast as the event loop stays responsive, because each takes several long steps.
 // 4. While any transfer waits, the pool closes the clients that have stopped reading or are below the minimum rate.
 
 import { assert } from './assert.ts'
@@ -20,6 +21,10 @@ const TOPIC_SPARE_BYTES_MAX = 8 << 20
 const ALLOWANCE_SHARE_MAX = 1 / 64
 /** The interval at which a pool with waiters looks for abandoned waits and stalled clients. */
 const SWEEP_INTERVAL_MS = 100
+/** After a waiter above this size has been admitted, the next such waiter starts once a timer has fired on time. */
+const PACED_BYTES_MIN = 8 << 20
+const PACE_TIMER_MS = 10
+const PACE_MS_MAX = 500
 
 /** The part of the `Clock` port that a pool uses. */
 interface PoolClock {
@@ -55,6 +60,7 @@ export class MemoryPool {
   /** The first topic has the next turn. No set is empty. */
   readonly #waiters = new Map<string, Set<Waiter>>()
   #isSweepScheduled = false
+  #isPacing = false
 
   constructor(limitBytes: number, clock: PoolClock, stallMs = Infinity) {
     this.limitBytes = limitBytes
@@ -118,14 +124,27 @@ export class MemoryPool {
     for (const [topic, waiters] of this.#waiters) {
       const [waiter] = waiters
       const { reservation, bytes } = waiter
-      isBlocked ||= bytes > this.generalRoomFor(reservation, true)
+      const isPaced = bytes > PACED_BYTES_MIN
+      isBlocked ||= bytes > this.generalRoomFor(reservation, true) || (isPaced && this.#isPacing)
       if (isBlocked && bytes > this.spareRoomFor(reservation)) continue
       this.assign(reservation, isBlocked ? 'spare' : 'general', bytes)
       waiters.delete(waiter)
       this.#waiters.delete(topic)
       if (waiters.size > 0) this.#waiters.set(topic, waiters)
       waiter.resolve(true)
+      if (isPaced) this.#pace(this.clock.monotonic() + PACE_MS_MAX)
     }
+  }
+
+  #pace(untilMs: number): void {
+    const dueAtMs = this.clock.monotonic() + PACE_TIMER_MS
+    this.#isPacing = true
+    this.clock.wakeAt(dueAtMs, () => {
+      const nowMs = this.clock.monotonic()
+      if (nowMs > dueAtMs + PACE_TIMER_MS && nowMs < untilMs) return this.#pace(untilMs)
+      this.#isPacing = false
+      this.admitWaiters()
+    })
   }
 
   #count({ share, topic }: MemoryReservation, bytes: number): void {

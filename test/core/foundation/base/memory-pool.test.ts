@@ -46,10 +46,30 @@ test('waiting topics take turns, and a newcomer passes no waiter', () => {
   expect(pool.reserve('c').tryGrow(5 * MIB)).toBe(false)
   for (let i = 0; i < 4; i++) {
     holder.release()
-    clock.pass(1)
+    clock.pass(11)
     holder = waiting[events.at(-1)!]
   }
   expect(events).toEqual(['a1', 'b1', 'a2', 'a3'])
+})
+
+test.each([
+  [0, 1],
+  [90, 5],
+])('large waiters start one at a time, and with timers %d ms late, after %d of them', (lateMs, timerCount) => {
+  let nowMs = 0
+  const timers = new Map<number, () => void>()
+  const pool = new MemoryPool(64 * MIB, { monotonic: () => nowMs, wakeAt: (atMs, wake) => timers.set(atMs, wake) })
+  const holder = pool.reserve('a')
+  holder.tryGrow(48 * MIB)
+  for (const mib of [5, 10, 5, 10, 10]) void pool.reserve('a').wait(mib * MIB, () => false)
+  holder.release()
+  for (let i = 0; i < timerCount; i++) {
+    expect(pool.usedBytes).toBe(20 * MIB)
+    const wake = timers.get(nowMs + 10)!
+    nowMs += 10 + lateMs
+    wake()
+  }
+  expect(pool.usedBytes).toBe(30 * MIB)
 })
 
 test('a waiter that fits the spare share passes a blocked one', () => {
