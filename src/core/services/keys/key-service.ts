@@ -78,13 +78,16 @@ export class KeyService {
     return result as KeyReadResult | ProduceRefusal
   }
 
-  /** Estimates the size of a key's record from the local replica. Without one, it returns 0. */
-  estimateReadBytes(topic: string, key: Uint8Array): number {
+  /** Estimates the size of a key's record, or of any record if `key` is null. Without a local replica, it returns 0. */
+  estimateReadBytes(topic: string, key: Uint8Array | null): number {
     const route = this.#routeOf(topic)
     if (route === null) return 0
-    const partition = route.slots.partitionOfKey(key, 0, key.length)
     const operation = { kind: 'read', wait: null } as const
-    return Math.ceil(this.leader.estimateResultBytes({ topicId: route.topic.id, partition, operation }))
+    const estimate = (partition: number): number =>
+      Math.ceil(this.leader.estimateResultBytes({ topicId: route.topic.id, partition, operation }))
+    return key === null
+      ? Math.max(...route.active.map(estimate))
+      : estimate(route.slots.partitionOfKey(key, 0, key.length))
   }
 
   /** Returns the next page of the newest records of one partition's keys. */

@@ -50,7 +50,9 @@ export function listRecordKeys(
   { topic }: RouteParams,
   call: HttpRequestContext,
 ): Promise<Response> {
-  return path.reads.respond(call, topic, (share) => readKeyPage(path, topic, call, share))
+  // The response is small, but each of its keys is read together with its value.
+  const recordBytes = path.broker.keys.estimateReadBytes(topic, null)
+  return path.reads.respond(call, topic, (share) => readKeyPage(path, topic, call, share), recordBytes)
 }
 
 async function readKeyPage(
