@@ -135,7 +135,7 @@ test('unfinished frames are bounded on a large host, where idle sockets keep the
 })
 
 test('silent holders stay until another socket waits, and then give way before active ones', () => {
-  const broker = createBroker(1_000, 600)
+  const broker = createBroker(1_000, 750)
   const idle = broker.connect(10).map((one) => one.send(MIB))
   const stalled = broker.connect(10).map((one) => one.send(2 * MIB, Infinity, MIB))
   const [worker, chatty] = broker.connect(2).map((one) => one.send(MIB))
@@ -150,6 +150,14 @@ test('silent holders stay until another socket waits, and then give way before a
   expect(newcomers.map(({ stored }) => stored)).toEqual(Array(8).fill(1))
   expect([closed(stalled), closed(idle) > 0, closed([worker, chatty])]).toEqual([10, true, 0])
   expect(broker.warnings).toEqual(['socket-memory-short'])
+})
+
+test('producers that pause between their frames stay connected while they fit in memory', () => {
+  const broker = createBroker(1_000, 600)
+  const clients = broker.connect(40).map((one) => one.send(MIB, 500_000))
+  broker.pass(30_000)
+  expect(clients.some(({ wasPaused }) => wasPaused)).toBe(true)
+  expect(clients.filter(({ stored, isClosed }) => stored === 0 || isClosed)).toHaveLength(0)
 })
 
 test('borrowed memory is returned when other work needs it, and workers are closed last', () => {

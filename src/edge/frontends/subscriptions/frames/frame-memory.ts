@@ -2,8 +2,8 @@
 // closing a socket frees one. They may therefore exceed their budget for as long as the process has memory to spare:
 //
 // 1. If memory is short, or very many frames are unfinished, the sockets take turns at enlarging their buffers.
-// 2. While a socket waits for its turn, holders that are silent or below the minimum rate are closed.
-// 3. If memory is nearly exhausted, other holders are closed too.
+// 2. While a socket waits for its turn, those whose frames have stalled or are below the minimum rate are closed.
+// 3. If memory is nearly exhausted, other holders are closed too, the idle ones first.
 
 import { limits, yieldToEventLoop } from '../../../../core/foundation/base/index.ts'
 import type { Clock, EventLogger } from '../../../../core/foundation/ports/index.ts'
@@ -13,6 +13,8 @@ import { FrameBuffer, type FrameSender } from './frame-buffer.ts'
 /** The shares of the memory limit above which resident memory is short, and nearly exhausted. */
 const SHORT_SHARE = 0.5
 const EXHAUSTED_SHARE = 0.8
+/** Idle holders give way to waiting sockets a little earlier, so that those are not closed along with them. */
+const IDLE_SHARE = 0.75
 const CHECK_INTERVAL_MS = 50
 /** Measuring costs system calls for each socket. All are measured after this time, or this growth of resident memory. */
 const SURVEY_INTERVAL_MS = 5_000
@@ -155,7 +157,7 @@ export class FrameMemory {
     const hasWaiters = paused.values().some(({ hasUnreadBytes }) => hasUnreadBytes)
     if (hasWaiters) this.#closeUntil(0, this.#growing.filter(isOverdue))
     const idle = [...this.#holders].filter((buffer) => isOverdue(buffer) && !buffer.sender.hasWorkInProgress)
-    this.#closeUntil(this.#allowedBytes(hasWaiters ? SHORT_SHARE : EXHAUSTED_SHARE), idle)
+    this.#closeUntil(this.#allowedBytes(hasWaiters ? IDLE_SHARE : EXHAUSTED_SHARE), idle)
     this.#closeUntil(this.limitBytes, [...this.#holders].sort(byClaim).reverse())
   }
 
