@@ -16,7 +16,7 @@ function createRig() {
     socket.roomBytes = roomBytes
     return socket
   }
-  return { rig, open, usedBytes: rig.gauges.get('naru_budget_used_bytes')! }
+  return { rig, open, usedBytes: rig.gauges.get('naru_budget_used_bytes push')! }
 }
 
 test('a subscriber of another topic waits for one timeout at most, with heartbeats, however many have stalled', () => {

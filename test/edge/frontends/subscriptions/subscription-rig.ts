@@ -76,7 +76,10 @@ export class SubscriptionRig {
         reportSubscriptionFailure(events, error),
       ),
       clock: this.clock,
-      meter: { ...noopMeter, gauge: (name, read) => void this.gauges.set(name, read) },
+      meter: {
+        ...noopMeter,
+        gauge: (name, read, labels) => void this.gauges.set([name, ...Object.values(labels ?? {})].join(' '), read),
+      },
       events,
       nodeId: 7,
       connectionsMax,
