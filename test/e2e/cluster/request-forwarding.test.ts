@@ -106,8 +106,9 @@ test('forwarded request bodies share a memory limit, and stalled uploads time ou
         return new Promise((resolve) => entry.socket.write(Buffer.alloc(sent), () => resolve()))
       }
       try {
-        // A stalled body of this size keeps its memory for half a minute, although others wait.
-        await Promise.all(Array.from({ length: 28 }, () => nearlyAll(2 << 20, 10)))
+        // A stalled body of this size keeps its memory for half a minute, although others wait. The last one takes the
+        // topic's part of the spare memory.
+        await Promise.all(Array.from({ length: 29 }, () => nearlyAll(2 << 20, 10)))
         let refusal!: Response
         await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
           refusal = await fetch(records, { method: 'POST', body: new Uint8Array(512 << 10) })

@@ -6,8 +6,8 @@ import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { connect, type Socket } from 'node:net'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 
-/** Number of `BODY_BYTES` uploads that exhaust the budget for large bodies. */
-const UPLOADS = 28
+/** Number of `BODY_BYTES` uploads that exhaust the budget for large bodies, and their topic's spare memory. */
+const UPLOADS = 29
 /** A stalled body of this size keeps its memory for half a minute, although others wait. */
 const BODY_BYTES = 2 << 20
 const SMALL_BYTES = 100
@@ -61,6 +61,8 @@ test('a broker low on request body memory rejects large bodies, accepts small on
   expect(await refusal.json()).toMatchObject({ code: 'busy', outcome: 'none', retryable: true })
   expect((await post(SMALL_BYTES)).status).toBe(200)
   expect((await fetch(`${broker.url}/v1/topics/t/records`)).status).toBe(200)
+  const otherTopic = await fetch(`${broker.url}/v1/topics/u/records`, { method: 'POST', body: 'x'.repeat(LARGE_BYTES) })
+  expect(otherTopic.ok).toBe(true)
 
   const waiting = post(LARGE_BYTES)
   sockets[0].destroy()
