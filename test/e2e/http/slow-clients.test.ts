@@ -87,7 +87,11 @@ test('stalled clients stay within the budgets, fail no other client, and return 
     recordCount: 12,
   })
   try {
-    const report = await stage.run(ROWS, { clients: 6, bytesPerS: 0, isOver: (ms) => ms >= 2_000 })
+    const report = await stage.run(ROWS, {
+      clients: 6,
+      bytesPerS: 0,
+      isOver: (ms, _, poolShares) => ms >= ('push' in poolShares ? 2_000 : 60_000),
+    })
     expect(report.healthyErrors).toEqual([])
     expect(Object.keys(report.poolShares)).toContain('push')
     expect(Object.entries(report.poolShares).filter(([, share]) => share > 1)).toEqual([])

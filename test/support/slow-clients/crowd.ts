@@ -23,7 +23,7 @@ export interface CrowdShape {
   /** If true, a reader leaves once it has a record, and asks again if it was refused. */
   readonly isPersistent?: boolean
   /** The run ends when this returns true. */
-  isOver(elapsedMs: number, clients: readonly SlowClient[]): boolean
+  isOver(elapsedMs: number, clients: readonly SlowClient[], poolShares: CrowdReport['poolShares']): boolean
 }
 
 export interface CrowdReport extends HealthyReport {
@@ -111,7 +111,7 @@ export class CrowdStage {
           if (i % 50 === 49) await Bun.sleep(TICK_MS)
         }
       const startMs = performance.now()
-      for (let lastMs = startMs; !shape.isOver(lastMs - startMs, clients);) {
+      for (let lastMs = startMs; !shape.isOver(lastMs - startMs, clients, report.poolShares);) {
         await Bun.sleep(TICK_MS)
         const elapsedMs = performance.now() - lastMs
         lastMs += elapsedMs
