@@ -306,8 +306,35 @@ def test_a_concurrent_send_does_not_overtake_part_of_a_large_batch(stage, proxy,
     assert stage.stored() == ([0, 1, 2, 5] if is_cancelled else [0, 1, 2, "x" * 240, 4, 5])
 
 
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_a_large_batch_gives_way_to_a_send_that_would_time_out(stage, proxy, monkeypatch, is_cancelled):
+    async def main():
+        producer, _, resume = await queue_behind_held_send(stage, proxy, [0])
+        batch = asyncio.create_task(producer.send_batch(stage.topic, map(ProducerRecord, [1, 2, 3])))
+        overdue = asyncio.create_task(producer.send(stage.topic, "overdue"))
+        for step in ("first part", "overdue send"):
+            arrived, resume_next = proxy.hold("/records")
+            resume.set()
+            assert await asyncio.to_thread(arrived.wait, WAIT_S), step
+            resume = resume_next
+        if is_cancelled:
+            batch.cancel()
+            await asyncio.wait([batch])
+        resume.set()
+        await overdue
+        assert is_cancelled or [sent.offset for sent in await batch] == [1, 3, 4]
+        await producer.close()
+
+    monkeypatch.setattr("naru_client._send_queue.REQUEST_RECORDS_MAX", 1)
+    monkeypatch.setattr("naru_client._send_queue.PATIENCE_SHARE", 0)
+    stage.create_topic()
+    asyncio.run(main())
+    assert stage.stored() == [0, 1, "overdue", *([] if is_cancelled else [2, 3])]
+
+
 @pytest.mark.nightly
 def test_each_part_of_a_batch_has_its_own_deadline_and_a_send_behind_it_keeps_its_own(stage, proxy, monkeypatch):
+    monkeypatch.setattr("naru_client._send_queue.PATIENCE_SHARE", 1)
     monkeypatch.setattr("naru_client._send_queue.REQUEST_RECORDS_MAX", 1)
     stage.create_topic()
     producer = stage.producer(brokers=proxy.url, delivery_timeout_ms=4_000)

@@ -1,8 +1,9 @@
 """Combines the concurrent sends to one topic into requests.
 
 One request is in flight at a time, which keeps the records in order. A send that needs several requests keeps its turn
-until the last of them. Every record gets an idempotency key, so a retry may combine the records differently. The
-exception is a large send that has a request to itself: it gets one id, and its retries are identical.
+until the last of them, unless another send would time out behind it. Every record gets an idempotency key, so a retry
+may combine the records differently. The exception is a large send that has a request to itself: it gets one id, and its
+retries are identical.
 """
 
 import asyncio
@@ -26,6 +27,8 @@ REQUEST_RECORDS_MAX = 1_000
 REQUEST_BYTES_MAX = 512 * 1024
 # For fewer records, an idempotency key for each costs the broker little.
 SEND_ID_RECORDS_MIN = 100
+# The share of its timeout for which a send waits behind the later parts of another.
+PATIENCE_SHARE = 1 / 4
 
 
 class EncodedRecord(NamedTuple):
@@ -92,6 +95,10 @@ class _Send:
     def can_take_id(self) -> bool:
         return len(self.records) >= SEND_ID_RECORDS_MIN and not any(one.has_idempotency_key for one in self.records)
 
+    @property
+    def is_overdue(self) -> bool:
+        return self.deadline - monotonic() < (1 - PATIENCE_SHARE) * self.timeout_s
+
     def fail(self, error: Exception) -> None:
         if isinstance(error, NaruError):
             error = copy.copy(error)
@@ -112,7 +119,7 @@ class SendQueue:
         self._ids = ids
         self._brokers = brokers
         self._path = path
-        # In call order, which is also the order of the deadlines.
+        # In the order of the deadlines, which is call order unless a send has given way.
         self._waiting: deque[_Send] = deque()
 
     async def send(self, records: list[EncodedRecord], timeout_s: float) -> list[Any]:
@@ -136,7 +143,7 @@ class SendQueue:
             await self._deliver(batch)
 
     async def _deliver(self, batch: list[_Send]) -> None:
-        """Gives each send its positions or its error."""
+        """Gives each send its positions or its error, or puts its later parts back in the queue."""
         while batch := [send for send in batch if not send.positions.done()]:
             try:
                 await self._post(batch)
@@ -155,6 +162,10 @@ class SendQueue:
             except Exception as error:
                 for send in batch:
                     send.fail(error)
+            else:
+                if not batch[0].positions.done() and self._waiting and self._waiting[0].is_overdue:
+                    batch[0].has_started = False
+                    self._waiting.append(batch.pop())
 
     async def _post(self, batch: list[_Send]) -> None:
         first = batch[0]
