@@ -6,7 +6,7 @@ import type { Problem } from '../../openapi/client/index.ts'
 import { NaruError } from './naru-error.ts'
 import type { StopSignal } from './stop.ts'
 import { BrokerHangDetector } from './hang-detector.ts'
-import { type Fetch, withRequestTimeout } from './request-timeout.ts'
+import { type Fetch, sendRequest, withRequestTimeout } from './request-timeout.ts'
 import type { TicketCache } from './ticket-cache.ts'
 import type { ClientWarnings } from './warnings.ts'
 
@@ -133,7 +133,7 @@ export class BrokerSelector {
   client(url = this.url): Client {
     let client = this.#clients.get(url)
     if (client === undefined) {
-      client = createClient({ baseUrl: url })
+      client = createClient({ baseUrl: url, fetch: sendRequest as typeof fetch })
       client.interceptors.request.use((request) => this.#addAuthorization(request))
       this.#clients.set(url, client)
     }
@@ -141,7 +141,7 @@ export class BrokerSelector {
   }
 
   /** Returns the same result as the generated client with `parseAs: 'text'`, without its cost of merging options. */
-  async fetchText(client: Client, path: string, init: RequestInit, send: Fetch = fetch): Promise<Result<string>> {
+  async fetchText(client: Client, path: string, init: RequestInit, send: Fetch = sendRequest): Promise<Result<string>> {
     let response: Response | undefined
     try {
       response = await send(await this.#addAuthorization(new Request(`${client.getConfig().baseUrl}${path}`, init)))

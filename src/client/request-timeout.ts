@@ -10,6 +10,12 @@ const UNWATCHED_BYTES_MAX = 64 * 1024
 
 export type Fetch = (request: Request) => Promise<Response>
 
+/** Next.js repeats the response to a GET request during a render, unless `fetch` gets a URL and a signal. */
+export function sendRequest(request: Request): Promise<Response> {
+  const { method, url, headers, signal } = request
+  return method === 'GET' ? fetch(url, { headers, signal }) : fetch(request)
+}
+
 /** The time that a default timeout adds for a request body, whose progress `fetch` does not report. */
 export function uploadTimeMs(bytes: number): number {
   return 1_000 * Math.floor(bytes / limits.TRANSFER_BYTES_PER_S_MIN)
@@ -42,7 +48,7 @@ export async function withRequestTimeout<Result>(
   stopping.addEventListener('abort', stop)
   if (stopping.aborted) stop()
   try {
-    return await run(controller.signal, async (request) => watchProgress(await fetch(request), onProgress))
+    return await run(controller.signal, async (request) => watchProgress(await sendRequest(request), onProgress))
   } finally {
     isRunning = false
     clearTimeout(timer)
