@@ -126,7 +126,11 @@ export class KeyStore<T = unknown> {
   ): Promise<KeyEntry<T> | null> {
     if (!(waitMs >= 0 && waitMs <= limits.FETCH_WAIT_MS_MAX))
       throw new TypeError(`"waitMs" must be from 0 to ${limits.FETCH_WAIT_MS_MAX}, got ${waitMs}`)
-    return this.#read(key, waitMs, changedFrom, this.#stopping)
+    // A standalone broker that stops ends the wait early.
+    for (const endMs = Date.now() + waitMs; ;) {
+      const entry = await this.#read(key, Math.max(0, endMs - Date.now()), changedFrom, this.#stopping)
+      if (entry !== changedFrom || Date.now() >= endMs) return entry
+    }
   }
 
   #read(
