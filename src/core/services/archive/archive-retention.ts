@@ -47,13 +47,14 @@ export class ArchiveRetentionTask {
     const all = [...this.#context.archived()].filter(({ replica }) => replica.archive?.isKnown === true)
     if (all.length === 0) return
     const isOurs = await this.#isOurs()
-    for (const { replica, config } of all) {
+    for (const { replica } of all) {
       const archive = archivedLogOf(replica)!
       if (!archive.isKnown) continue
       // If the storage was emptied or belongs to another cluster, local segments must not be deleted.
       replica.markArchived(isOurs ? archive.endOffset : 0)
       if (!isOurs || this.#task.isClosed || replica.isRemoved) continue
       const ageMsOf = (stamp: number): number => clock.now() - replica.wallMsOf(stamp)
+      const { config } = replica.cleanupAccess
       const start = archive.retainedStart(config, ageMsOf, replica.cleanupAccess.deletableEnd('archive-age'))
       if (start <= archive.startOffset) continue
       const isExcess = start === archive.retainedStart(config, ageMsOf, 0)

@@ -25,7 +25,7 @@ export interface LocalLogState {
 }
 
 /** The archive retention settings of a topic. A value of -1 means unlimited. */
-export type ArchiveRetention = Pick<TopicConfig, 'archiveRetentionMs' | 'archiveRetentionBytes'>
+type ArchiveRetention = Partial<Pick<TopicConfig, 'archiveRetentionMs' | 'archiveRetentionBytes'>>
 
 export interface ArchivedLogContext {
   readonly timers: Timers
@@ -212,7 +212,7 @@ export class ArchivedLog implements ArchiveTier {
    * are retained.
    */
   retainedStart(
-    { archiveRetentionMs, archiveRetentionBytes }: ArchiveRetention,
+    { archiveRetentionMs = -1, archiveRetentionBytes = -1 }: ArchiveRetention,
     ageMsOf: (stamp: number) => number,
     expirableEnd: number,
   ): number {

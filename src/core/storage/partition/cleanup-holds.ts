@@ -1,6 +1,9 @@
 // The gate for deletion. Every deletion of committed records names its reason, and `DELETION_RULES` states which holds
 // stop it. docs/internals/storage.md also lists the paths that remove a whole replica or an uncommitted tail.
 //
+// A deletion obeys the settings and the holds of one moment. One change can shorten the retention and add a hold, so a
+// caller that waits between reading the two must read them again.
+//
 // Releases are not stored. Under `keep`, a replica without one holds everything, so a restart, a failover or an
 // unreachable coordinator can only delay cleanup.
 
@@ -10,6 +13,8 @@ import type { CleaningOptions, LogConfig } from '../log/index.ts'
 export interface CleanupConfig extends LogConfig {
   /** If set to `copy`, retention deletes a record only after it has been archived. Ignored for compacted topics. */
   archive?: 'off' | 'copy'
+  archiveRetentionMs?: number
+  archiveRetentionBytes?: number
   keyIndex?: 'off' | 'on'
   keep?: 'recent' | 'unfinished' | 'both'
 }

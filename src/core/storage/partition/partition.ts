@@ -601,13 +601,16 @@ export class Partition extends ReadablePartition implements LogListener {
     const { startOffset } = this.log
     // This forgets the ended transactions, which would accumulate in a partition that nobody reads.
     this.keeper.transactions.stableEnd(this.highWatermark)
+    const { config } = this
     const [bySize, byAge] = [this.deletableEnd('size'), this.deletableEnd('age')]
     const options = {
       expirableEnd: byAge < bySize ? byAge : Infinity,
+      areBoundsCurrent: () =>
+        this.config === config && this.deletableEnd('size') >= bySize && this.deletableEnd('age') >= byAge,
       isCleanedSparsely: this.deletableEnd('cleaning') > 0,
       hasEnded: this.hasEnded,
     }
-    await this.#housekeeping.maintain(this.config, Math.min(this.highWatermark, bySize), this.isLeading, options)
+    await this.#housekeeping.maintain(config, Math.min(this.highWatermark, bySize), this.isLeading, options)
     if (this.keyIndex === null) return
     this.keyIndex.maintain()
     // A key is reported as deleted only after the followers have adopted the new start offset.

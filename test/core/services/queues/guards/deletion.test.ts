@@ -10,8 +10,9 @@ import {
   type DeletionReason,
 } from '../../../../../src/core/storage/partition/cleanup-holds.ts'
 import { archivedLogOf } from '../../../../../src/core/services/archive/archived-log.ts'
+import { ArchiveOwnershipChecker } from '../../../../../src/core/services/archive/ownership.ts'
 import { loseAllUnsynced } from '../../../../sim/disk.ts'
-import { ArchiveRig } from '../../archive/archive-rig.ts'
+import { ARCHIVE_COPY_CONFIG, ArchiveRig, HOUR_MS } from '../../archive/archive-rig.ts'
 import { JOBS_QUEUE, type QueueRig } from '../queue-rig.ts'
 import { GuardRig, offsetsOf, REJECT } from './guard-rig.ts'
 
@@ -203,4 +204,24 @@ test('sparse cleaning removes the finished jobs around a dead one', () => {
   rig.settle(rig.receive())
   rig.pass(60_000)
   expect(rig.values('jobs')).toEqual(['0'])
+})
+
+test('archive retention deletes nothing if one change ends its hold and lengthens it', () => {
+  const rig = new ArchiveRig()
+    .start()
+    .create('jobs', 1, { ...ARCHIVE_COPY_CONFIG, keep: 'both', archiveRetentionMs: HOUR_MS })
+    .put()
+  const values = rig.fillSegments('jobs', 3)
+  rig.pass(60_000)
+  rig.restart(3 * HOUR_MS)
+  const isOurs = spyOn(ArchiveOwnershipChecker.prototype, 'isOurs')
+  const check = Promise.withResolvers<boolean>()
+  isOurs.mockReturnValue(check.promise)
+  rig.pass(30_000)
+  rig.submit({ kind: 'alter-topic', name: 'jobs', config: { keep: 'recent', archiveRetentionMs: -1 } })
+  rig.pass(1_000)
+  isOurs.mockRestore()
+  check.resolve(true)
+  rig.pass(30_000)
+  expect(rig.values('jobs')).toHaveLength(values.length)
 })
