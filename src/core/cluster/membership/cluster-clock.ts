@@ -116,6 +116,7 @@ export class ClusterClock implements Clock, PeerListener {
       const waitMs = this.#readings.size > 0 ? MAJORITY_WAIT_MS : RESPONSE_WAIT_MS
       if (this.isTimeKnown || this.monotonic() - startMs >= waitMs) break
     }
+    if (!this.isTimeKnown && this.#readings.size === 0) this.#deps.events.warn('clock-unchecked')
     this.#agreedOffsetMs ??= this.#chooseWithoutMajority()
     new PeriodicTask(timers, POLL_INTERVAL_MS, () => void this.#poll()).start()
   }

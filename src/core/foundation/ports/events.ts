@@ -87,6 +87,10 @@ export const LOG_EVENT_CATALOGUE = {
       'or behind it if that is negative. The broker uses the agreed time until the clock is corrected.',
     'aheadMs',
   ),
+  'clock-unchecked': warn(
+    'No other broker reported its time while this broker started. It uses its system clock until most brokers agree ' +
+      'on the time. If that clock is wrong, stop the broker, because it may delete records early.',
+  ),
   'clock-agreed': info('The system clock agrees with the other brokers again, so the broker uses it.'),
   'clock-followed': info(
     'The system clock has stayed stable since its last jump, so the broker uses the clock for record timestamps ' +
@@ -532,7 +536,8 @@ export const LOG_EVENT_CATALOGUE = {
   ),
   'producer-snapshot-unwritable': warn(
     'The broker could not write a snapshot of the producer state of a partition. At its next start, it must ' +
-      'replay more of the partition log to rebuild that state.',
+      'replay more of the partition log to rebuild that state. It can forget the idempotency keys and sequence ' +
+      'numbers of the records that it deletes before a snapshot succeeds.',
     'path why',
   ),
   'producer-snapshot-unreadable': warn(

@@ -103,7 +103,15 @@ export class ProducerSnapshotStore {
   async save(capture: ProducerStateSnapshot, log: Log, durably: boolean): Promise<'saved' | 'not-saved'> {
     const { nextOffset } = capture
     if (nextOffset > this.newestOffset) {
-      if (!(await this.#write(capture)) && !(this.#freeSpace(log) && (await this.#write(capture)))) {
+      let error = await this.#write(capture)
+      if (error !== null && this.#freeSpace(log)) error = await this.#write(capture)
+      if (error !== null) {
+        // A full disk is reported elsewhere, but not that it puts the state of deleted records at risk.
+        if (durably || error.code !== 'no-space')
+          this.#context.events.warn('producer-snapshot-unwritable', {
+            path: this.#files.pathOf(nextOffset),
+            why: error.message,
+          })
         return 'not-saved'
       }
       this.#offsets.push(nextOffset)
@@ -195,8 +203,8 @@ export class ProducerSnapshotStore {
     return this.#offsets.length < count
   }
 
-  async #write(capture: ProducerStateSnapshot): Promise<boolean> {
-    const { codec, clock, events } = this.#context
+  async #write(capture: ProducerStateSnapshot): Promise<DiskError | null> {
+    const { codec, clock } = this.#context
     const path = this.#files.pathOf(capture.nextOffset)
     this.#files.remove(capture.nextOffset)
     try {
@@ -212,11 +220,10 @@ export class ProducerSnapshotStore {
         }
       })
       file.close()
-      return true
+      return null
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
-      if (error.code !== 'no-space') events.warn('producer-snapshot-unwritable', { path, why: error.message })
-      return false
+      return error
     }
   }
 

@@ -300,6 +300,20 @@ describe('producer snapshots', () => {
 describe('trim and retention', () => {
   const owed = { producerId: 9, producerEpoch: 0, baseSequence: 0, idempotency: createIdempotencyEntry(1, 0, 7n) }
 
+  test('a trim on a full disk warns that the deduplication state is not saved, and the next maintenance saves it', () => {
+    const bench = new PartitionRig().open()
+    bench.append(['a', 'b', 'c'], owed)
+    bench.append(['d'])
+    bench.settle()
+    bench.fill()
+    expect(bench.run(bench.partition.trim(3))).toBe('trimmed')
+    expect(bench.complaints).toContain('producer-snapshot-unwritable')
+    bench.makeRoom()
+    bench.run(bench.partition.maintain())
+    bench.crash(loseAllUnsynced)
+    expect(bench.append(['a', 'b', 'c'], owed)).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
+  })
+
   test('deduplication state survives a trim of its records', () => {
     const bench = new PartitionRig().open()
     bench.append(['a', 'b', 'c'], owed)
