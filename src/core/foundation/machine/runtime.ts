@@ -30,6 +30,11 @@ export interface StateMachineRuntimeOptions<Command, Rec, Reply, View> {
   /** Creates an empty state machine. */
   create: () => StateMachine<Command, Rec, Reply, View>
   records: RecordCodec<Rec>
+  /**
+   * Selects the records that are decoded before they are written. A command fails if that throws, because no replica
+   * could load its record. Select those that hold a user's settings and are rarely written.
+   */
+  isVerified?: ((record: Rec) => boolean) | undefined
   journal: StateLog
   clock: Clock
   /**
@@ -367,7 +372,12 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
 
   #encode(records: readonly Rec[]): readonly StoredRecord[] {
     if (records.length === 0) return NO_RECORDS
-    const encoded = records.map((record) => this.#options.records.encode(record))
+    const { records: codec, isVerified } = this.#options
+    const encoded = records.map((record) => {
+      const stored = codec.encode(record)
+      if (isVerified?.(record) === true) codec.decode(stored)
+      return stored
+    })
     assert(isDecisionWithinLimits(encoded), 'a decision fits one batch; what does not is decided in steps')
     return encoded
   }

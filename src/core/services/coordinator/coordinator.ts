@@ -42,6 +42,8 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
   /** Creates an empty state machine. Called once per load. */
   readonly create: () => StateMachine<Command, Rec, Reply, View>
   readonly records: RecordCodec<Rec>
+  /** See `StateMachineRuntimeOptions.isVerified`. */
+  readonly isVerified?: (record: Rec) => boolean
   /** Receives each committed view, in order. */
   readonly onView: (view: View) => void
   /** Receives the reply to each command that a timer has submitted, once it is committed. */
@@ -94,6 +96,7 @@ export class Coordinator<Command, Rec, Reply, View> {
       const runtime = await StateMachineRuntime.open<Command, Rec, Reply, View>({
         create,
         records,
+        isVerified: this.#options.isVerified,
         journal: this.#stateLog,
         clock,
         snapshotBytes: this.#options.snapshots?.everyBytes ?? Number.POSITIVE_INFINITY,

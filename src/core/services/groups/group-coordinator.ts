@@ -115,6 +115,7 @@ export class GroupCoordinator implements TimerListener {
           onMemberExpired,
         })),
       records: groupRecordCodec,
+      isVerified: ({ kind }) => kind === 'group',
       onView: (view) => this.#onCommitted(view),
       onLoaded: () => this.#onLoaded(),
       onEnded: () => this.#wakeAll(),

@@ -131,6 +131,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       create: () =>
         (this.#machine = new QueueMachine({ ...context, onLoss: (name, loss) => this.#logLoss(name, loss) })),
       records: { ...queueRecordCodec, encode: (record) => queueRecordCodec.encode(record, context.has('queueBlocks')) },
+      isVerified: ({ kind }) => kind === 'queue',
       onView: () => this.#wakeReady(),
       onTimerReply: (command, reply) => void this.#recordFailures(command, reply),
       onLoaded: () => this.refresh(),

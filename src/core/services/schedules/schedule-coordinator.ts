@@ -62,6 +62,7 @@ export class ScheduleCoordinator {
           context.routes.image.losses(...of),
         )),
       records: scheduleRecordCodec,
+      isVerified: ({ kind }) => kind === 'cron',
       snapshots: { disk, everyBytes: snapshotBytes },
       onView: () => this.#wake(),
       onLoaded: () => this.#wake(),

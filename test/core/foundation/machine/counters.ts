@@ -80,7 +80,7 @@ export class CounterMachineRig {
   readonly undecided: unknown[] = []
   runtime!: StateMachineRuntime<CounterCommand, CounterRecord, CounterReply, CounterView>
 
-  async open(snapshotBytes = 1_000_000): Promise<this> {
+  async open(snapshotBytes = 1_000_000, options = {}): Promise<this> {
     this.runtime = await StateMachineRuntime.open({
       create: () => new Counters(),
       records: counterRecordCodec,
@@ -90,6 +90,7 @@ export class CounterMachineRig {
       onCommitted: (view) => this.published.push(view),
       onFailed: (error) => this.failures.push(error),
       onUndecided: (error) => this.undecided.push(error),
+      ...options,
     })
     return this
   }

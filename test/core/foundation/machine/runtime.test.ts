@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
 import { type SubmitResult, RecordReplayError } from '../../../../src/core/foundation/machine/index.ts'
-import { type TrackedSubmission, CounterMachineRig, type CounterReply } from './counters.ts'
+import { type TrackedSubmission, CounterMachineRig, counterRecordCodec, type CounterReply } from './counters.ts'
 import { flushMicrotasks } from './fake-clock.ts'
 
 const committedValue = (value: number): SubmitResult<CounterReply> => ({
@@ -109,6 +109,18 @@ test('a state machine rejects a command whose handler throws, and still processe
   bench.journal.commit()
   await flushMicrotasks()
   expect(next.got).toEqual(committedValue(2))
+})
+
+test('a state machine that verifies its records rejects a command whose record could not be loaded', async () => {
+  const decode = (): never => {
+    throw new Error('unreadable')
+  }
+  const options = { records: { ...counterRecordCodec, decode }, isVerified: () => true }
+  const bench = await new CounterMachineRig().open(undefined, options)
+  const added = bench.add('a', 1)
+  await flushMicrotasks()
+  expect(added.got).toEqual({ kind: 'refused', reason: 'undecided', why: expect.stringContaining('unreadable') })
+  expect([bench.journal.endOffset, bench.runtime.phase]).toEqual([0, 'active'])
 })
 
 test('if applying a record throws, the state machine stops and reports an unknown outcome for that command, but earlier commands complete', async () => {

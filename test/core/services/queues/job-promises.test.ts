@@ -152,7 +152,7 @@ test.each([false, true])(
 
 test('an SQS message gets a notice before it expires, and advice that applies to SQS', () => {
   const rig = new QueueRig().start()
-  const sqs = { isComplete: true, modifiedAt: 0, attributes: {}, tags: {}, moves: [] }
+  const sqs = { isComplete: true, modifiedAt: 0, attributes: {}, tags: [], moves: [] }
   rig.submit({
     kind: 'create-topic',
     name: 'jobs',

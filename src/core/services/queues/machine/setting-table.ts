@@ -32,7 +32,7 @@ export type QueueSetting = SettingKind & {
 export type SettingTable = Readonly<Record<string, QueueSetting>>
 type Values = Readonly<Record<string, unknown>>
 
-const { isBoolean, isCount, isNumber, isString, isTimestampMs, listOf, nullable, oneOf, optional } = schema
+const { integerBetween, isBoolean, isCount, isNumber, isString, listOf, nullable, oneOf, optional } = schema
 
 /** The validators of stored values. They ignore the bounds, so that a record stays readable if a bound changes. */
 const VALIDATORS = {
@@ -42,7 +42,7 @@ const VALIDATORS = {
   integers: listOf(isCount),
   strings: listOf(isString),
   topic: isString,
-  time: isTimestampMs,
+  time: integerBetween(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER),
 }
 
 type ValueOf<Setting extends QueueSetting> = Setting extends { choices: readonly (infer Choice)[] }

@@ -52,3 +52,8 @@ test('encodes the settings of a queue in the field order of earlier releases', (
   const record = queueRecordCodec.decode({ key: Buffer.from(`queue/${TEST_TOPIC_ID}/q`), value: Buffer.from(text) })
   expect(new TextDecoder().decode(queueRecordCodec.encode(record).value)).toBe(text)
 })
+
+test('reads a time after the year 9999, which earlier versions could store', () => {
+  const stored = { until: Date.parse('9999-12-31T23:59:59-05:00') }
+  expect(schema.strictObject(storedSettingsSchema(TABLE))(stored)).toBe(true)
+})
