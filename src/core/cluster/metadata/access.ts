@@ -21,6 +21,7 @@ import {
   type ApiKeySecret,
   type ApiKeyUpsertedRecord,
   type ApiKeyRemovedRecord,
+  KEY_NAME_CHARS_MAX,
   retireSecrets,
 } from './access/access-records.ts'
 
@@ -44,6 +45,13 @@ export function decideAccessCommand(
   if (featureLevel < featureLevelOfGrants(command)) return refused('level-too-low')
   if ('proofKey' in command && !hasFeature(featureLevel, 'proofKeys')) return refused('level-too-low')
   if ('signingHash' in command && !hasFeature(featureLevel, 'sqs')) return refused('level-too-low')
+  // Earlier versions count UTF-16 code units, and cannot read a longer name.
+  if (
+    'name' in command &&
+    (command.name?.length ?? 0) > KEY_NAME_CHARS_MAX &&
+    !hasFeature(featureLevel, 'wideKeyNames')
+  )
+    return refused('level-too-low')
   if (!canChangeAccess(access, command.by, now)) return refused('not-allowed')
   if ('grants' in command && command.grants !== undefined && validateGrants(command.grants).length > 0) {
     return refused('bad-grants')

@@ -44,9 +44,11 @@ export function stringWhere(isValid: (text: string) => boolean): Validator<strin
   return (value): value is string => typeof value === 'string' && isValid(value)
 }
 
-/** Accepts a string of at most `lengthMax` UTF-16 code units. */
+/** Accepts a string of at most `lengthMax` characters. It counts code points, as the schemas of requests do. */
 export function stringUpTo(lengthMax: number): Validator<string> {
-  return stringWhere((text) => text.length <= lengthMax)
+  return stringWhere(
+    (text) => text.length <= lengthMax || (text.length <= 2 * lengthMax && Array.from(text).length <= lengthMax),
+  )
 }
 
 /** Accepts a string that matches `pattern`. */

@@ -23,13 +23,13 @@ export type AccessMode = 'open' | 'required'
 const PRINCIPAL = /^[A-Za-z0-9._:/@+-]{1,256}$/
 const KEY_ID = /^[a-z0-9]{12}$/
 const HASH = /^[0-9a-f]{64}$/
-const NAME_CHARS_MAX = 256
+export const KEY_NAME_CHARS_MAX = 256
 /** The current secret and those that rotations have replaced. Below feature level 7, at most two are stored. */
 export const SECRETS_MAX = 1 + limits.ROTATED_SECRETS_MAX
 
 export const isKeyId = stringMatching(KEY_ID)
 export const isPrincipal = stringMatching(PRINCIPAL)
-export const isKeyName = stringUpTo(NAME_CHARS_MAX)
+export const isKeyName = stringUpTo(KEY_NAME_CHARS_MAX)
 export const isKeyHash = stringMatching(HASH)
 export const isAccessMode: Validator<AccessMode> = oneOf('open', 'required')
 

@@ -26,7 +26,7 @@ export const WEBHOOK_TEXT_CHARS_MAX = 256
 /** Maximum number of CloudEvents senders that a webhook can name. */
 export const WEBHOOK_ORIGINS_MAX = 16
 
-/** The schema validators count UTF-16 code units, and a character can take two. */
+/** The validators of earlier versions count UTF-16 code units, and a character can take two. */
 const isText = stringUpTo(2 * WEBHOOK_TEXT_CHARS_MAX)
 
 export const WEBHOOK_SETTINGS_SCHEMA = {
