@@ -28,6 +28,7 @@ export class ClusterProcesses {
   readonly #remove: () => void
   readonly #secretFile: string
   readonly #up = new Map<number, BrokerProcess>()
+  readonly #started: BrokerProcess[] = []
   readonly #ports = new Map<number, number>()
   readonly #conditions: HostConditions | undefined
   readonly #hosts = new Map<number, BrokerHost>()
@@ -108,6 +109,7 @@ export class ClusterProcesses {
   ): Promise<BrokerProcess> {
     const broker = this.spawn(id, flags, binary, environment)
     this.#up.set(id, broker)
+    this.#started.push(broker)
     await broker.ready()
     this.#ports.set(id, broker.port)
     return broker
@@ -206,6 +208,9 @@ export class ClusterProcesses {
     await Promise.all([...this.#up.values()].map((broker) => broker.kill()))
     for (const host of this.#hosts.values()) host.end()
     this.#remove()
+    // A refused message closes the link, and fails every request that is in flight on it.
+    const refusal = this.#started.flatMap(({ output }) => /^.*"peer-message-refused".*$/m.exec(output) ?? []).at(0)
+    if (refusal !== undefined) throw new Error(`one broker has refused a message of another: ${refusal}`)
   }
 }
 

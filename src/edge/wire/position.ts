@@ -95,7 +95,9 @@ export function parseTimeParam(text: string, nowMs: number | null, parameter: st
   // `Date.parse` rolls 30 February over to March and 24:00 to the next day, so accept only dates that round-trip.
   const isInCalendar =
     !Number.isNaN(ms) && new Date(Date.parse(`${date}T${time}Z`)).toISOString().startsWith(text.slice(0, 10))
-  return isInCalendar ? ms : invalid(parameter, 'the date or time does not exist in the calendar')
+  if (!isInCalendar) return invalid(parameter, 'the date or time does not exist in the calendar')
+  // An offset can move the first or last day beyond the times that a record can have.
+  return Math.min(Math.max(ms, limits.TIMESTAMP_MS_MIN), limits.TIMESTAMP_MS_MAX)
 }
 
 function invalid(parameter: string, message: string): Problem {

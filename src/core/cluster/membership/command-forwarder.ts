@@ -26,7 +26,6 @@ import type {
   WebhookCommand,
   WebhookReply,
 } from '../metadata/index.ts'
-import { NODE_ID_MAX } from '../metadata/index.ts'
 import {
   type Peer,
   type PeerListener,
@@ -51,7 +50,7 @@ export interface CommandForwarderDeps {
   readonly random: Random
   readonly metadata: Pick<
     MetadataService,
-    'controller' | 'onController' | 'decide' | 'quorum' | 'includesRecordsBelow' | 'reached'
+    'controller' | 'onController' | 'decide' | 'refusalOf' | 'quorum' | 'includesRecordsBelow' | 'reached'
   >
   readonly quorum: Pick<VoterManager, 'decide' | 'voters'>
   readonly levels: Pick<FeatureLevelManager, 'decide' | 'recordBrokerLevel'>
@@ -79,25 +78,6 @@ const voterRefusal = (nodeId: number): ControllerResponse => ({
   reply: { kind: 'operation-refused', why: 'broker-votes', nodeIds: [nodeId], partitions: [] },
   end: 0,
 })
-
-/**
- * Returns the controller's response to an operator command whose broker id exceeds `NODE_ID_MAX`, or null for any other
- * command. No broker can have such an id, and the controller would reject the forwarded message as malformed.
- */
-function refuseOutOfRangeNodeId(command: ControllerCommand): ControllerResponse | null {
-  if (command.kind === 'add-voter' || command.kind === 'remove-voter') {
-    if (command.nodeId <= NODE_ID_MAX) return null
-    const why = command.kind === 'add-voter' ? 'unknown-broker' : 'not-a-voter'
-    return { kind: 'decided', reply: { kind: 'voters-refused', nodeId: command.nodeId, why }, end: 0 }
-  }
-  if (command.kind !== 'drain-broker' && command.kind !== 'forget-broker') return null
-  if (command.nodeId <= NODE_ID_MAX) return null
-  return {
-    kind: 'decided',
-    reply: { kind: 'operation-refused', why: 'unknown-broker', nodeIds: [command.nodeId], partitions: [] },
-    end: 0,
-  }
-}
 
 /** Commands that need read-your-writes consistency: the local image must include their effect before they succeed. */
 const NEEDS_READ_YOUR_WRITES: Partial<Record<ControllerCommand['kind'], true>> = {
@@ -252,7 +232,20 @@ export class CommandForwarder implements PeerListener {
     const to = this.#deps.metadata.controller
     if (to === null) return NOT_CONTROLLER
     if (to === this.#deps.nodeId) return this.#decide(command)
-    return refuseOutOfRangeNodeId(command) ?? this.#sendToController(to, command)
+    return forwardMessageCodec.canForward(command) ? this.#sendToController(to, command) : this.#refuseHere(command)
+  }
+
+  /**
+   * Answers a command that exceeds the bounds of a message, such as one with an id that nothing can have. The controller
+   * would close the link instead, and so fail the requests of other clients.
+   */
+  #refuseHere(command: ControllerCommand): ControllerResponse {
+    if (command.kind === 'add-voter' || command.kind === 'remove-voter') {
+      const why = command.kind === 'add-voter' ? 'unknown-broker' : 'not-a-voter'
+      return { kind: 'decided', reply: { kind: 'voters-refused', nodeId: command.nodeId, why }, end: 0 }
+    }
+    const reply = command.kind === 'upgrade-cluster' ? null : this.#deps.metadata.refusalOf(command)
+    return reply === null ? NOT_CONTROLLER : { kind: 'decided', reply, end: 0 }
   }
 
   async #decide(command: ControllerCommand): Promise<ControllerResponse> {

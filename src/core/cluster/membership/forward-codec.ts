@@ -36,6 +36,11 @@ export const forwardMessageCodec = {
     return encoder.encode(JSON.stringify(message))
   },
 
+  /** Whether the controller can decode a command. */
+  canForward(command: ControllerCommand): boolean {
+    return this.decode(this.encode({ id: 0, command })).kind === 'message'
+  },
+
   decode(bytes: Uint8Array): ForwardingMessageDecodeResult {
     const value = parseJson(bytes)
     if (value === undefined) return malformed('invalid JSON')

@@ -82,6 +82,12 @@ export type ControllerCommandResult =
 /** Maximum time that closing waits for an unresponsive quorum. */
 const CLOSE_TIMEOUT_MS = 2_000
 const MOVES_PER_DECISION = 200
+/** The commands that store a time on which later deletions or the clocks of starting brokers depend. */
+const NEEDS_AGREED_TIME: ReadonlySet<ClusterCommand['kind']> = new Set([
+  'create-topic',
+  'create-internal-topic',
+  'retire-partition',
+])
 
 export class MetadataService {
   readonly #journal: RaftStateLog
@@ -100,6 +106,7 @@ export class MetadataService {
   readonly #handover: LeaderHandover
   /** The most recently loaded state machine. */
   #machine: ClusterMachine | null = null
+  #isTimeKnown: (() => boolean) | undefined
   /** The monotonic time at which the image last showed a planned move of a leader. */
   movedAtMs = -Infinity
   /** Holds the writes of local leaders before a planned move. See `LeaderHandover`. */
@@ -143,6 +150,7 @@ export class MetadataService {
     const { world, random, nodeId, defaults, rebuildAfterMs, isTimeKnown, snapshotBytes, halt, ...quorum } = setup
     const journal = await RaftStateLog.open({ folder: METADATA_FOLDER, context: world, random, halt, ...quorum })
     const metadata = new MetadataService(nodeId, journal, setup.peers, world, halt)
+    metadata.#isTimeKnown = isTimeKnown
     const idBytes = new Uint8Array(20)
     const producerIdPrefix = new ProducerIdPrefixAllocator(() => random.u32())
     const opening = StateMachineRuntime.open<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>({
@@ -160,6 +168,7 @@ export class MetadataService {
           },
         })),
       records: createUnkeyedCodec(clusterRecordCodec),
+      isVerified: () => true,
       journal,
       clock: world.clock,
       snapshotBytes,
@@ -282,8 +291,20 @@ export class MetadataService {
 
   /** Decides a command locally. Returns a refusal if this broker is not the controller. */
   async decide(command: ClusterCommand): Promise<ControllerCommandResult> {
+    // A starting broker can be elected before it has compared its clock with the others.
+    if (NEEDS_AGREED_TIME.has(command.kind) && this.#isTimeKnown?.() === false) return { kind: 'refused', why: 'busy' }
     if (command.kind === 'balance-replicas') return this.#balances.run(() => this.#balanceReplicas(command))
     return this.#afterHandover(command, () => this.#submit(command))
+  }
+
+  /** Returns the reply that this broker's image gives to a command, or null if the command would change the image. */
+  refusalOf(command: ClusterCommand): ClusterReply | null {
+    try {
+      const { records, reply } = this.#machine!.decide(command, this.#clock.now())
+      return records.length === 0 ? reply : null
+    } catch {
+      return null
+    }
   }
 
   #afterHandover<Result>(command: ClusterCommand, submit: () => Promise<Result>): Promise<Result> {

@@ -26,7 +26,7 @@ const { isResourceName, isTopicIdField, listOf, nullable, objectWith, oneOf, opt
   schema
 
 /** Highest id that a broker can have. A message that contains a higher id is malformed. */
-export const NODE_ID_MAX = 1_000_000
+const NODE_ID_MAX = 1_000_000
 const TEXT_CHARS_MAX = 512
 export const LEVEL_MAX = 1_000_000
 /** Maximum number of fields in a topic configuration. The state machine validates their names and values later. */

@@ -29,7 +29,6 @@ export {
   FORWARDED_CLUSTER_COMMANDS,
   isNodeId,
   LEVEL_MAX,
-  NODE_ID_MAX,
 } from './command-schemas.ts'
 export {
   type AccessImage,
@@ -118,7 +117,7 @@ export {
   type TopicConfigKey,
   type TopicConfigPatch,
 } from './topic-config.ts'
-export { activeCount, resetSettings, type TopicDefaults } from './topics/topics.ts'
+export { activeCount, findTopic, resetSettings, type TopicDefaults } from './topics/topics.ts'
 export { exportPortableMetadata, parsePortableRecord } from './portable-metadata.ts'
 export { type BrokerLocation, hostOfBroker } from './placement/placement.ts'
 export {

@@ -134,13 +134,14 @@ describe('command forwarding', () => {
     const { clock } = brokers
     const { forwarding } = brokers.node(1)
     const nodeId = 2_000_000
+    const unknownBroker = { kind: 'operation-refused', why: 'unknown-broker', nodeIds: [nodeId], partitions: [] }
+    Object.assign(brokers.node(1), { refusalOf: () => unknownBroker })
     const replies: unknown[] = [
       clock.run(forwarding.submit({ kind: 'remove-voter', nodeId })),
       clock.run(forwarding.submit({ kind: 'add-voter', nodeId })),
       clock.run(forwarding.submit({ kind: 'drain-broker', nodeId, drains: 'leaders' })),
       clock.run(forwarding.submit({ kind: 'forget-broker', nodeId, isLost: false, acceptDataLoss: false })),
     ]
-    const unknownBroker = { kind: 'operation-refused', why: 'unknown-broker', nodeIds: [nodeId], partitions: [] }
     expect(replies).toEqual([
       { kind: 'voters-refused', nodeId, why: 'not-a-voter' },
       { kind: 'voters-refused', nodeId, why: 'unknown-broker' },
@@ -148,6 +149,14 @@ describe('command forwarding', () => {
       unknownBroker,
     ])
     expect(brokers.node(2).decided).toEqual([])
+  })
+
+  test('a command that exceeds the bounds of a message is never sent, even if the controller might accept it', () => {
+    const brokers = new StubCluster(2)
+    brokers.elect(2)
+    const { forwarding } = Object.assign(brokers.node(1), { refusalOf: () => null })
+    const reply = brokers.clock.run(forwarding.submit({ kind: 'drain-broker', nodeId: 2_000_000, drains: 'leaders' }))
+    expect([reply, brokers.node(2).decided]).toEqual([{ kind: 'no-controller' }, []])
   })
 
   test('waits for a controller to be elected, and returns no-controller after 5 seconds', () => {
