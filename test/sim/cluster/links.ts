@@ -10,6 +10,7 @@
 import { concatBytes } from '../../../src/core/foundation/base/index.ts'
 import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/data/replication/fetch-codec.ts'
 import {
+  InvalidPeerMessageError,
   type PeerChannelName,
   type Peer,
   type PeerListener,
@@ -76,6 +77,8 @@ export class SimPeerNetwork {
   bulkBytesPerMs = Infinity
   /** The total size of the messages of each subject. */
   readonly sentBytes = new Map<PeerMessageSubject, number>()
+  /** If true, a rejected message closes its connection, as in `edge/peer`, instead of failing the process. */
+  closesOnRefusal = false
   readonly #world: SimWorld
   readonly #random: SimRandom
   readonly #running = new Map<number, NetworkedProcess>()
@@ -314,7 +317,9 @@ export class SimPeers implements PeerNetwork {
       const received = this.#listeners.get(subject)?.onMessage(from, bytes)
       received?.catch((error: unknown) => process.fail(error))
     } catch (error) {
-      process.fail(error)
+      if (error instanceof InvalidPeerMessageError && this.#links.closesOnRefusal)
+        this.#links.break(process.peer.nodeId, from.nodeId)
+      else process.fail(error)
     }
   }
 

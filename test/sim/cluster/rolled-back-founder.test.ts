@@ -5,12 +5,9 @@ import { expect, test } from 'bun:test'
 import { ClusterSimulation } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
 
-/** Slow enough for the other voters to connect before the founder has committed its first entry. */
-const SLOW_SYNC_MS = 1_000
-
-test('a founding broker restored from a snapshot in which it was the only voter becomes ready and learns all three voters', () => {
-  const swarm = generateClusterSwarmConfig(1)
-  const cluster = new ClusterSimulation({ ...swarm, brokers: 3, racks: [] }, {})
+/** Returns a cluster of three voters with the topic `later`. Its founder is down, and has been rolled back. */
+function rollBackFounder(seed: number): ClusterSimulation {
+  const cluster = new ClusterSimulation({ ...generateClusterSwarmConfig(seed), brokers: 3, racks: [] }, {})
   const { brokers } = cluster
   const [founder] = brokers
   cluster.form()
@@ -19,15 +16,46 @@ test('a founding broker restored from a snapshot in which it was the only voter 
   cluster.until('all brokers are voters', 30_000, () =>
     brokers.every(({ life }) => life!.broker!.member.voters.length === 3),
   )
+  cluster.finish(founder.life!.broker!.submit({ kind: 'create-topic', name: 'later' }))
   cluster.pass(1_000)
   founder.end(null)
   cluster.pass(5_000)
-
   founder.disk = snapshot.snapshot(founder.disk.clock)
   founder.wasRolledBack = true
-  founder.slowness = SLOW_SYNC_MS / swarm.shape.syncMsMean
+  return cluster
+}
+
+function expectFounderStartsWithLatestMetadata(cluster: ClusterSimulation): void {
+  const [founder] = cluster.brokers
   founder.start()
   cluster.until('the founding broker is ready', 120_000, () => founder.isReady)
   expect(founder.life!.parts!.metadata.wasRestored).toBe(true)
   expect(founder.life!.broker!.member.voters).toEqual([1, 2, 3])
+  expect(founder.life!.broker!.image.topicNamed('later')).not.toBeNull()
+}
+
+test.each([
+  [1, 0],
+  [4, 0],
+  [6, 0],
+  [1, 1_000],
+])('a founder that is restored and started last does not elect itself (seed %d, %d ms per sync)', (seed, syncMs) => {
+  const cluster = rollBackFounder(seed)
+  cluster.brokers[0].extraSyncMs = syncMs
+  expectFounderStartsWithLatestMetadata(cluster)
+})
+
+test('a restored founder that has elected itself while it was cut off rejoins after a restart', () => {
+  const cluster = rollBackFounder(1)
+  const { links, brokers } = cluster
+  const [founder] = brokers
+  links.closesOnRefusal = true
+  for (const other of [2, 3]) links.cut(1, other)
+  founder.start()
+  cluster.until('the founding broker is ready', 30_000, () => founder.isReady)
+  for (const other of [2, 3]) links.heal(1, other)
+  cluster.pass(3_000)
+  for (const { life } of brokers.slice(1)) expect(life!.broker!.image.topicNamed('later')).not.toBeNull()
+  founder.end(null)
+  expectFounderStartsWithLatestMetadata(cluster)
 })

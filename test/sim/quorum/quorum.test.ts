@@ -53,8 +53,8 @@ test('the quorum simulation produces the same trace and result for the same seed
 const DETECTING_SEEDS: Partial<Record<QuorumInjectedBug, number>> = {
   'lying-disk': 2,
   'apply-before-commit': 10,
-  'vote-twice': 23,
-  unconfirmed: 61,
+  'vote-twice': 20,
+  unconfirmed: 1,
 }
 
 test.each(Object.entries(DETECTING_SEEDS))('the quorum simulation detects the injected bug %s', (bug, seed) => {

@@ -93,8 +93,8 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
   }
 
   /**
-   * Opens the log. A sole voter is already the leader when this resolves, and its term is durable. The exception is a
-   * sole voter whose folder was copied or rolled back. Rejects with `StartupRefusedError` if the folder is unusable.
+   * Opens the log. A standalone broker, or the founder of a cluster at its first start, is already the leader when this
+   * resolves, and its term is durable. Rejects with `StartupRefusedError` if the folder is unusable.
    */
   static async open(setup: RaftStateLogOptions): Promise<RaftStateLog> {
     const { folder, replica, joins, isUsed, context, peers } = setup
@@ -111,9 +111,11 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
     if (peers !== NO_PEER_NETWORK) await rollback.syncOrigin()
     const journal = new RaftStateLog(setup, store, rollback)
     const leads = new Promise<void>((resolve, reject) => (journal.#firstLeadership = { resolve, reject }))
-    journal.driver.start(journal)
+    // A used folder may be a disk snapshot from before other voters were added. They reconnect within an election timeout.
+    const mayLeadAtOnce = peers === NO_PEER_NETWORK || !isUsed
+    journal.driver.start(journal, mayLeadAtOnce)
     const voters = journal.driver.raft?.voters
-    if (voters?.length === 1 && voters[0] === replica && !journal.driver.wasRolledBack) await leads
+    if (mayLeadAtOnce && voters?.length === 1 && voters[0] === replica && !journal.driver.wasRolledBack) await leads
     journal.#firstLeadership = null
     return journal
   }

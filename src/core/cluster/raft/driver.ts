@@ -114,12 +114,13 @@ export class RaftDriver implements RaftStoreListener {
     })
   }
 
-  start(listener: RaftDriverListener): void {
+  /** Without `mayLeadAtOnce`, a sole voter waits for its election timeout like any other. */
+  start(listener: RaftDriverListener, mayLeadAtOnce: boolean): void {
     const { store, peers } = this.#dependencies
     this.#listener = listener
     store.listen(this)
     this.#boot()
-    if (this.#isSoleVoter) this.campaign()
+    if (this.#isSoleVoter && mayLeadAtOnce) this.campaign()
     peers.listen('raft', {
       onMessage: (from, bytes) => this.#onMessage(from, bytes),
       onUp: (peer) => this.#onUp(replicaOf(peer)),
