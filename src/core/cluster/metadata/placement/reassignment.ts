@@ -18,6 +18,7 @@ import { type ClusterImage, findPartition, isReassigning, type PartitionImage, t
 import type { ClusterRecord } from '../records.ts'
 import { hasFeature } from '../features.ts'
 import { replicasChangedRecord } from './alter-partition.ts'
+import { restorePreferredLeadersTimer } from './leader-restore.ts'
 import { withAcceptedLoss } from './data-loss.ts'
 import {
   avoidsLeading,
@@ -169,11 +170,12 @@ function* displacedPartitions(image: ClusterImage): Iterable<readonly [TopicImag
   }
 }
 
+/** Moves the leaderships of a stopping broker. Its next registration restarts the timer that returns them. */
 export function decideResignLeaderships(
   image: ClusterImage,
   { nodeId }: ClusterCommandOf<'leave-leads'>,
 ): OperatorDecision {
-  return decideLeaderMoves(image, image.partitionsOn(nodeId), RESIGNATIONS_PER_STEP, (topic, known) => {
+  const decision = decideLeaderMoves(image, image.partitionsOn(nodeId), RESIGNATIONS_PER_STEP, (topic, known) => {
     if (known.leader !== nodeId) return known
     const election = buildElectionContext(image, topic, known)
     const next = transferLeadershipFrom(known, nodeId, election)
@@ -181,6 +183,7 @@ export function decideResignLeaderships(
     const isDraining = (id: number): boolean => !isBrokerHealthy(image, id)
     return next === known ? transferLeadershipFrom(known, nodeId, { ...election, isDraining }) : next
   })
+  return { ...decision, timers: [{ timer: restorePreferredLeadersTimer(nodeId).timer, afterMs: null }] }
 }
 
 /**
