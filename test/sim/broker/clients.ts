@@ -373,6 +373,7 @@ class Reader implements SimBrokerClient {
       if ((await session.wait(site.broker.monotonicMs() + random.int(1, 10))) === 'closing') return
       cursors.look(session)
     }
+    session.close()
   }
 }
 
@@ -456,10 +457,10 @@ class Operator implements SimBrokerClient {
     const { broker, ledger } = site
     const topic = broker.image.topicNamed(name)
     if (topic === null) return
-    ledger.askDelete(topic)
+    const deletion = ledger.askDelete(topic, broker)
     const reply = await broker.submit({ kind: 'delete-topic', name })
     site.note(`delete ${name} ${reply.kind}`)
-    if (!site.isDead && reply.kind === 'deleted') ledger.deleted(reply.topic)
+    if (!site.isDead) ledger.endDelete(deletion, reply.kind === 'deleted' ? reply.topic : null)
   }
 }
 

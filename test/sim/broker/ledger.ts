@@ -15,7 +15,7 @@ import type { Broker } from '../../../src/core/broker/index.ts'
 import { FetchSession } from '../../../src/core/data/fetch/index.ts'
 import type { PartitionProduceResult } from '../../../src/core/data/contracts/index.ts'
 import type { ProduceRequest } from '../../../src/core/data/produce/index.ts'
-import type { TopicConfigPatch, TopicImage } from '../../../src/core/cluster/metadata/index.ts'
+import type { ClusterImage, TopicConfigPatch, TopicImage } from '../../../src/core/cluster/metadata/index.ts'
 import {
   buildFetchRequest,
   type TestRecordInput,
@@ -58,8 +58,13 @@ export interface ExpectedTopicState {
   /** The highest acknowledged trim offset of each partition. */
   trimmedTo: number[]
   trimAsked: number[]
-  isDeleteAsked: boolean
   isGone: boolean
+}
+
+/** A delete request that may have taken effect, but only on a topic that its broker knew when the request ended. */
+interface UnacknowledgedDeletion {
+  readonly name: string
+  broker: { readonly image: ClusterImage }
 }
 
 const idOf = (value: string): string => value.slice(0, value.indexOf('|'))
@@ -70,8 +75,7 @@ export class GuaranteeLedger {
   readonly entries = new Map<string, LedgerRecord>()
   readonly #topics = new Map<TopicId, ExpectedTopicState>()
   readonly #namesAsked = new Set<string>()
-  /** Number of unacknowledged delete requests, by topic name. */
-  readonly #deletesAsked = new Map<string, number>()
+  readonly #deletions = new Set<UnacknowledgedDeletion>()
   /** Unacknowledged configuration changes, by topic name. */
   readonly #configsAsked = new Map<string, Set<TopicConfigPatch>>()
   /** The highest partition count ever requested, by topic name. */
@@ -167,15 +171,19 @@ export class GuaranteeLedger {
     this.#configsAsked.get(topic.name)?.delete(asked)
   }
 
-  /** Registers a delete request by topic name. Until it is acknowledged, any topic with that name may disappear. */
-  askDelete(topic: TopicImage): void {
-    this.know(topic).isDeleteAsked = true
-    this.#deletesAsked.set(topic.name, (this.#deletesAsked.get(topic.name) ?? 0) + 1)
+  askDelete(topic: TopicImage, broker: Broker): UnacknowledgedDeletion {
+    this.know(topic)
+    const deletion = { name: topic.name, broker }
+    this.#deletions.add(deletion)
+    return deletion
   }
 
-  deleted(topic: TopicImage): void {
-    this.know(topic).isGone = true
-    this.#deletesAsked.set(topic.name, this.#deletesAsked.get(topic.name)! - 1)
+  /** Registers the response to a delete request. `deleted` is null after an error. */
+  endDelete(deletion: UnacknowledgedDeletion, deleted: TopicImage | null): void {
+    deletion.broker = { image: deletion.broker.image }
+    if (deleted === null) return
+    this.know(deleted).isGone = true
+    this.#deletions.delete(deletion)
   }
 
   /** Registers a request to add partitions. It may apply to any topic with the same name. */
@@ -193,7 +201,6 @@ export class GuaranteeLedger {
       config: topic.config,
       trimmedTo: [],
       trimAsked: [],
-      isDeleteAsked: false,
       isGone: false,
     }))
   }
@@ -239,11 +246,14 @@ export class GuaranteeLedger {
       // The recovered state is committed, so it becomes the new baseline.
       Object.assign(facts, { partitions: count, partitionsAsked: count, config: topic.config })
       this.#configsAsked.delete(topic.name)
-      facts.isDeleteAsked = false
     }
     for (const [id, facts] of this.#topics) {
       if (broker.image.topicById(id) !== null) continue
-      const isAsked = facts.isDeleteAsked || (this.#deletesAsked.get(facts.name) ?? 0) > 0
+      const isAsked = this.#deletions
+        .values()
+        .some(
+          ({ name, broker: { image } }) => name === facts.name && (image.topicById(id) !== null || image.isDeleted(id)),
+        )
       assertGuarantee(isAsked || facts.isGone, `topic ${facts.name} is missing`)
       facts.isGone = true
     }
@@ -273,6 +283,7 @@ export class GuaranteeLedger {
       if (isOvertaken && topic.config.retentionBytes !== undefined) return null
       throw error
     })
+    session.close()
     if (read === null) return this.#checkRecords(broker, topic, found)
     for (const [i, { reader: place, offset }] of session.positions.entries()) {
       const records = read.get(place.partition) ?? []

@@ -198,6 +198,7 @@ export function createDataPaths(
     routes,
     startup,
     forwarding,
+    catchUp: () => member.catchUp(),
   })
   const peerTransport = new PeerDataTransport({ nodeId, peers, clock: options.clock, timers, random })
   const remoteDeps = {

@@ -2,6 +2,7 @@
 // low on disk space or at its partition limit. All other commands are forwarded to the controller.
 
 import {
+  findTopic,
   hasFeature,
   type InternalTopic,
   RESIZE_LEVEL_MESSAGE,
@@ -51,6 +52,7 @@ interface TopicCommandsContext {
   readonly routes: TopicRouter
   readonly startup: { readonly allOpened: Promise<unknown> | null }
   readonly forwarding: ClusterMember['forwarding']
+  readonly catchUp: ClusterMember['catchUp']
 }
 
 export class TopicCommandService {
@@ -87,16 +89,29 @@ export class TopicCommandService {
 
   /** Submits a command. Resolves once it is committed and applied to the local replicas. */
   async submit(command: TopicCommand): Promise<MetadataReply | PartitionLimitRefusal> {
-    const { space, quota, metadata, forwarding, startup } = this.#context
+    const { space, quota, metadata, startup } = this.#context
     // The partition limit counts open partitions.
     if (startup.allOpened !== null) await startup.allOpened
     if (!this.#context.acceptsWrites()) return { kind: 'closing' }
     const invalid = this.validate(command)
     if (invalid !== null) return invalid
     if (space.isLow && this.#createsPartitions(command)) return { kind: 'no-space' }
-    const forward = (): Promise<MetadataReply> =>
-      command.kind === 'resize-topic' ? this.#resize(command) : forwarding.submit(command)
+    const forward = (): Promise<MetadataReply> => this.#forward(command)
     return quota.submit(command, metadata.image, this.#open, forward, () => metadata.followed)
+  }
+
+  #forward(command: TopicCommand): Promise<MetadataReply> {
+    if (command.kind === 'resize-topic') return this.#resize(command)
+    if (command.kind === 'delete-topic' && command.id === undefined) return this.#deleteByName(command.name)
+    return this.#context.forwarding.submit(command)
+  }
+
+  /** Deletes the topic that has this name now. The command may arrive after the client has created the topic again. */
+  async #deleteByName(name: string): Promise<MetadataReply> {
+    const { metadata, forwarding, catchUp } = this.#context
+    if (!hasFeature(metadata.image, 'deletionById')) return forwarding.submit({ kind: 'delete-topic', name })
+    const topic = (await catchUp()) ?? findTopic(metadata.image, name)
+    return 'kind' in topic ? topic : forwarding.submit({ kind: 'delete-topic', name, id: topic.id })
   }
 
   async #resize(command: TopicCommand): Promise<MetadataReply> {
