@@ -1,6 +1,6 @@
 // Tests requests that reach different brokers at about the same time with one Idempotency-Key.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
 import type { ProduceRequest, ProduceSession } from '../../../src/core/data/produce/index.ts'
@@ -70,6 +70,25 @@ test('an optimistic request completes a shorter attempt, detects a conflict, and
   expect([produce('k', 'a'), produce('k', 'c'), produce('k')]).toEqual(Array(3).fill('key-conflict'))
   const large = Array<string>(12).fill('x'.repeat(100_000))
   expect([produce('large', ...large), produce('large', ...large)]).toEqual(['stored 12', 'replayed 12'])
+})
+
+test('a retry that a late batch of the first attempt overtakes is not a conflict, and can be retried', () => {
+  const { cluster, leader, other } = startWithOnePartition()
+  const { peers } = cluster.brokerOf(other.identity.nodeId)!.life!
+  const send = peers.send.bind(peers)
+  const delayed: Parameters<typeof send>[] = []
+  spyOn(peers, 'send').mockImplementation((...message) =>
+    Buffer.concat(message[3]).includes('first') ? delayed.push(message) > 0 : send(...message),
+  )
+  const values = ['first', 'second']
+  expect(cluster.finish(fill(other, 'k', values, { streaming: true, timeoutMs: 10 }).then(finish))).toBe('ack-timeout')
+  const retry = cluster.finish(fill(leader, 'k', values.slice(0, 1), { streaming: true }))
+  for (const message of delayed) send(...message)
+  cluster.pass(10)
+  retry.flush()
+  addRecordsToSession(retry, values.slice(1))
+  expect(cluster.finish(finish(retry))).toBe('leader-lost')
+  expect(cluster.finish(fill(leader, 'k', values).then(finish))).toBe('replayed 2')
 })
 
 test('an optimistic request finds its key in a partition that was added meanwhile', () => {

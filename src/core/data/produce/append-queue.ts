@@ -310,7 +310,7 @@ export class AppendQueue {
 
   #handleRemoteResult(buffer: PartitionBuffer, firstRecord: number, offered: PartitionAppendResult): void {
     if (offered.kind !== 'kept') {
-      this.refuse(appendResultToRefusal(offered, this.#topic, buffer.writer.partition), firstRecord)
+      this.#refuseAppend(offered, buffer, firstRecord)
       return
     }
     this.hasAppended = true
@@ -336,7 +336,7 @@ export class AppendQueue {
   /** Stores the error if a local append failed. Otherwise waits for the batch to commit. */
   #trackAppend(buffer: PartitionBuffer, firstRecord: number, bytes: number, appended: PartitionAppendResult): void {
     if (appended.kind !== 'appended' && appended.kind !== 'duplicate') {
-      this.refuse(appendResultToRefusal(appended, this.#topic, buffer.writer.partition), firstRecord)
+      this.#refuseAppend(appended, buffer, firstRecord)
       return this.#waitUntilDurable(buffer, firstRecord)
     }
     this.hasAppended = true
@@ -359,6 +359,19 @@ export class AppendQueue {
     this.#backlogBytes += wait.bytes
     this.#addPending(wait)
     buffer.writer.notifyWhenAcknowledged(wait, acks)
+  }
+
+  #refuseAppend(
+    result: Parameters<typeof appendResultToRefusal>[0],
+    { writer }: PartitionBuffer,
+    firstRecord: number,
+  ): void {
+    const { partition } = writer
+    const refusal = appendResultToRefusal(result, this.#topic, partition)
+    // After the lookup of the key, a conflict is with a late batch of an attempt that has timed out. Their
+    // bodies may be equal although their batches differ. Only a retry can compare them.
+    const isOvertaken = refusal.kind === 'key-conflict' && this.#request.isKeyLookedUp === true
+    this.refuse(isOvertaken ? { kind: 'leader-lost', topic: this.#topic.name, partition } : refusal, firstRecord)
   }
 
   /** Delays the outcome until the partition's current state is durable. */

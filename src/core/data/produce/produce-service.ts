@@ -348,7 +348,7 @@ export class ProduceService implements ProduceSessionDependencies {
             ? await this.#routeAttempt(route, previousAttempt, byMs)
             : { route }
         if ('kind' in routed) return routed
-        session = new ProduceSession(this, request, routed.route, created, previousAttempt)
+        session = new ProduceSession(this, { ...request, isKeyLookedUp: true }, routed.route, created, previousAttempt)
         session.onEnd = lock.release
         return session
       }

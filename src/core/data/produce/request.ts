@@ -46,6 +46,8 @@ export interface ProduceRequest {
   refill?: (session: { add(record: RecordFieldSpans, source: Uint8Array, start: number, end: number): void }) => void
   /** Set by an `OptimisticProduceSession`. */
   ifKeyUnused?: UnusedKeyCondition
+  /** Set once the request holds the lock of its Idempotency-Key, and knows what earlier attempts have stored. */
+  isKeyLookedUp?: true
   /** The default TTL for records that have none of their own. If absent, they do not expire. */
   ttlMs?: number | undefined
   /** Headers for all records, encoded by `encodeSharedHeaders`. They are not added to prebuilt batches. */
