@@ -16,6 +16,8 @@ export class PeerLink {
   readonly peer: Peer
   /** Id of the peer's process, or null if the peer's version does not send one. */
   readonly processId: string | null
+  /** The origin of the address that the peer has named in its handshake. The cluster metadata has the same address. */
+  advertisedOrigin: string | null = null
   readonly #channels = new Map<PeerChannelName, PeerSocket>()
   /**
    * Recent processes that claim the same data directory as the peer. Maps each process id to the time at which that

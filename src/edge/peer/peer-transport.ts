@@ -2,8 +2,8 @@
 // use the same TCP port as clients.
 //
 // The broker with the lower node id dials both channels. A broker that has the higher id, or has only an address, sends
-// an introduction so that both learn each other's address. Addresses come from the seeds, introductions, the cluster
-// metadata and the persisted address book. Connections to known brokers are retried with backoff.
+// an introduction so that both learn each other's address. Addresses come from the seeds, introductions, handshakes
+// and the persisted address book. Connections to known brokers are retried with backoff.
 
 import {
   type EventLogger,
@@ -120,8 +120,12 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     return this.#links.get(nodeId)?.isUp === true
   }
 
-  /** Returns the live link to the broker with this URL origin, or null. Removed brokers may have had the same origin. */
+  /**
+   * Returns the live link to the broker that advertises this URL origin or is known under it, or null. Removed brokers
+   * may have had the same origin.
+   */
   linkAt(origin: string): PeerLink | null {
+    for (const link of this.#links.values()) if (link.isUp && link.advertisedOrigin === origin) return link
     for (const [nodeId, address] of this.#options.book.entries()) {
       if (this.isUp(nodeId) && new URL(address).origin === origin) return this.#links.get(nodeId)!
     }
@@ -291,6 +295,7 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     if (existingLink?.isUp === true && existingLink.channel(channel) !== undefined)
       existingLink.close('the peer reconnected after losing a connection')
     const link = this.#linkTo({ nodeId, directoryId }, processId ?? null)
+    link.advertisedOrigin = URL.parse(address)?.origin ?? null
     const wasUp = link.isUp
     this.#sockets.set(socket, link)
     link.put(channel, socket)
@@ -438,7 +443,9 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
       }
       this.#options.seedWait?.noteAnswer()
       const { peer, peers } = introduction
-      for (const { nodeId, address: at } of [...peers, peer]) this.know(nodeId, at)
+      // What one broker reports of another may be outdated, so it never replaces the address of a connected broker.
+      for (const { nodeId, address: at } of [...peers.filter((one) => !this.isUp(one.nodeId)), peer])
+        this.know(nodeId, at)
     })
   }
 
