@@ -139,8 +139,8 @@ export const METRIC_CATALOGUE = {
   naru_kafka_disconnects_total: counter('Kafka connections that the broker refused, or closed because of an error.'),
   naru_budget_used_bytes: gauge(
     'Bytes in use in each memory pool. If a pool is full, requests that need its memory wait or are rejected, ' +
-      'and a pool counts as full while readers wait for it. The cache of recent writes evicts entries instead, ' +
-      'and Kafka consumers fetch without a session.',
+      'and a pool counts as full while readers give up or wait for longer than `--slow-ms`. The cache of recent ' +
+      'writes evicts entries instead, and Kafka consumers fetch without a session.',
     'pool',
   ),
   naru_budget_limit_bytes: gauge('Capacity of each memory pool in bytes.', 'pool'),

@@ -45,7 +45,7 @@ test('a stalled stream fails when its memory is needed, and one that is being re
   for (let i = 0; i < 4; i++) await moving.read()
   void pool.reserve('other').wait(6 << 20, () => false)
   clock.pass(500)
-  expect(pool.usedBytes).toBe(BODY_BYTES)
+  expect(pool.usedBytes).toBe(BODY_BYTES + (6 << 20))
   expect(await stalled.read().catch((error: Error) => error.message)).toContain('too slowly')
   expect((await moving.read()).done).toBe(false)
 })

@@ -6,8 +6,9 @@
 // 1. Transfers take smaller pieces, because they size each piece by `roomBytes`. A piece within the allowance counts as
 //    part of its connection, and is never refused.
 // 2. A topic that holds little uses the spare share, which large transfers and crowded topics cannot take.
-// 3. Other transfers wait. The topics take turns, and the waiters of one topic are served in arrival order. Large
-//    ones start only as fast as the event loop stays responsive, because each takes several long steps.
+// 3. Other transfers wait. The topics take turns, and the waiters of one topic are served in arrival order. A topic
+//    that holds little passes the crowded ones, and may borrow a part of the spare share for that. Large transfers
+//    start only as fast as the event loop stays responsive, because each takes several long steps.
 // 4. While any transfer waits, the pool closes the clients that have stopped reading or are below the minimum rate.
 
 import { assert } from './assert.ts'
@@ -17,13 +18,22 @@ const SPARE_SHARE = 1 / 4
 /** The part of the spare share that one topic may take, up to `TOPIC_SPARE_BYTES_MAX`. */
 const TOPIC_SPARE_SHARE = 1 / 4
 const TOPIC_SPARE_BYTES_MAX = 8 << 20
+/** The part of the spare share that topics which hold little may borrow for the general share. */
+const LENDABLE_SPARE_SHARE = 1 - TOPIC_SPARE_SHARE
 /** A very small pool lowers the allowance to this share of its limit. */
 const ALLOWANCE_SHARE_MAX = 1 / 64
+/** No request is refused after a shorter wait, so its client has left for another reason. */
+const GIVE_UP_MS_MIN = 1_500
 /** The interval at which a pool with waiters looks for abandoned waits and stalled clients. */
 const SWEEP_INTERVAL_MS = 100
-/** After a waiter above this size has been admitted, the next such waiter starts once a timer has fired on time. */
+/**
+ * A waiter above this size starts once timers have fired on time for a share of the time during which they were late. A small
+ * request needs many turns of the event loop, and gets them during that rest.
+ */
 const PACED_BYTES_MIN = 8 << 20
 const PACE_TIMER_MS = 10
+const PACE_LATE_MS = 4
+const PACE_REST_SHARE = 1 / 2
 const PACE_MS_MAX = 500
 
 /** The part of the `Clock` port that a pool uses. */
@@ -35,6 +45,7 @@ interface PoolClock {
 interface Waiter {
   readonly reservation: MemoryReservation
   readonly bytes: number
+  readonly sinceMs: number
   readonly isAbandoned: () => boolean
   readonly resolve: (isReserved: boolean) => void
 }
@@ -52,15 +63,22 @@ export class MemoryPool {
   readonly lent = new Set<MemoryReservation>()
   /**
    * Invariant: each share stays within its limit. A transfer that exceeds the whole general share gets that share
-   * alone, and `MemoryReservation.split` describes the only other exception.
+   * alone. A topic that holds little may move a part of the spare share to the general one, and `MemoryReservation.split`
+   * describes the only other exception.
    */
   readonly #used = { general: 0, spare: 0 }
   readonly #spareBytesMax: number
+  /** A topic that holds more than this is crowded. */
+  readonly #topicSpareBytesMax: number
   readonly #bytesByTopic = new Map<string, number>()
   /** The first topic has the next turn. No set is empty. */
   readonly #waiters = new Map<string, Set<Waiter>>()
+  #gaveUpAtMs = -Infinity
   #isSweepScheduled = false
   #isPacing = false
+  /** For how long timers must still fire on time before a large waiter starts, and when the latest one has started. */
+  #restMs = 0
+  #pacedAtMs = -Infinity
 
   constructor(limitBytes: number, clock: PoolClock, stallMs = Infinity) {
     this.limitBytes = limitBytes
@@ -68,15 +86,25 @@ export class MemoryPool {
     this.clock = clock
     this.stallMs = stallMs
     this.#spareBytesMax = Math.floor(limitBytes * SPARE_SHARE)
+    this.#topicSpareBytesMax = Math.min(TOPIC_SPARE_BYTES_MAX, this.#spareBytesMax * TOPIC_SPARE_SHARE)
   }
 
   get usedBytes(): number {
     return this.#used.general + this.#used.spare
   }
 
-  /** The use that metrics report. A pool counts as full while transfers wait, although its spare share may be free. */
+  /** The use that metrics report. An overloaded pool counts as full, although its spare share may be free. */
   get reportedBytes(): number {
-    return Math.max(this.usedBytes, this.hasWaiters ? this.limitBytes : 0)
+    return Math.max(this.usedBytes, this.isOverloaded ? this.limitBytes : 0)
+  }
+
+  /**
+   * Whether transfers wait, and one has waited for longer than `stallMs` or has given up within that time. Other waits are
+   * how healthy readers take turns.
+   */
+  get isOverloaded(): boolean {
+    const dueSinceMs = this.clock.monotonic() - this.stallMs
+    return this.#waiters.values().some(([oldest]) => oldest.sinceMs < dueSinceMs || this.#gaveUpAtMs > dueSinceMs)
   }
 
   get hasWaiters(): boolean {
@@ -99,9 +127,19 @@ export class MemoryPool {
 
   spareRoomFor({ share, bytes, topic }: MemoryReservation): number {
     const topicBytes = (this.#bytesByTopic.get(topic) ?? 0) - (share === 'allowance' ? 0 : bytes)
-    const topicBytesMax = Math.min(TOPIC_SPARE_BYTES_MAX, this.#spareBytesMax * TOPIC_SPARE_SHARE)
-    const freeBytes = this.#spareBytesMax - this.#used.spare + (share === 'spare' ? bytes : 0)
-    return Math.floor(Math.min(topicBytesMax - topicBytes, freeBytes))
+    const freeBytes = this.#spareBytesMax - this.#lentSpareBytes - this.#used.spare + (share === 'spare' ? bytes : 0)
+    return Math.floor(Math.min(this.#topicSpareBytesMax - topicBytes, freeBytes))
+  }
+
+  /** A transfer that exceeds the general share by more than the lendable bytes runs alone, and has borrowed nothing. */
+  get #lentSpareBytes(): number {
+    const excessBytes = this.#used.general - (this.limitBytes - this.#spareBytesMax)
+    return excessBytes > this.#spareBytesMax * LENDABLE_SPARE_SHARE ? 0 : Math.max(0, excessBytes)
+  }
+
+  #fitsWithLoan(bytes: number): boolean {
+    const keptBytes = Math.max(this.#used.spare, this.#spareBytesMax * (1 - LENDABLE_SPARE_SHARE))
+    return this.#used.general + bytes <= this.limitBytes - keptBytes
   }
 
   /** Changes the size and the share of a reservation. It admits no waiter. */
@@ -118,32 +156,47 @@ export class MemoryPool {
     this.#scheduleSweep()
   }
 
-  admitWaiters(): void {
+  admitWaiters(mayStartLarge = false): void {
     let isBlocked = false
+    let mayPass = true
     // A topic that is served moves to the end of the map, where this loop reaches it again.
     for (const [topic, waiters] of this.#waiters) {
       const [waiter] = waiters
       const { reservation, bytes } = waiter
       const isPaced = bytes > PACED_BYTES_MIN
-      isBlocked ||= bytes > this.generalRoomFor(reservation, true) || (isPaced && this.#isPacing)
-      if (isBlocked && bytes > this.spareRoomFor(reservation)) continue
-      this.assign(reservation, isBlocked ? 'spare' : 'general', bytes)
+      if (isPaced) this.#pace()
+      const mayStart = !isPaced || mayStartLarge
+      isBlocked ||= !mayStart || bytes > this.generalRoomFor(reservation, true)
+      const isSpare = isBlocked && bytes <= this.spareRoomFor(reservation)
+      if (isBlocked && !isSpare) {
+        // Only a crowded topic is passed. It cannot starve, because it gets no more memory until it holds little again.
+        if ((this.#bytesByTopic.get(topic) ?? 0) > this.#topicSpareBytesMax) continue
+        mayPass &&= mayStart && this.#fitsWithLoan(bytes)
+        if (!mayPass) continue
+      }
+      this.assign(reservation, isSpare ? 'spare' : 'general', bytes)
       waiters.delete(waiter)
       this.#waiters.delete(topic)
       if (waiters.size > 0) this.#waiters.set(topic, waiters)
       waiter.resolve(true)
-      if (isPaced) this.#pace(this.clock.monotonic() + PACE_MS_MAX)
+      if (!isPaced) continue
+      mayStartLarge = false
+      this.#pacedAtMs = this.clock.monotonic()
     }
   }
 
-  #pace(untilMs: number): void {
-    const dueAtMs = this.clock.monotonic() + PACE_TIMER_MS
+  /** Measures how late timers fire for as long as a large transfer waits, and starts such transfers one at a time. */
+  #pace(): void {
+    if (this.#isPacing) return
     this.#isPacing = true
+    const dueAtMs = this.clock.monotonic() + PACE_TIMER_MS
     this.clock.wakeAt(dueAtMs, () => {
       const nowMs = this.clock.monotonic()
-      if (nowMs > dueAtMs + PACE_TIMER_MS && nowMs < untilMs) return this.#pace(untilMs)
+      const lateMs = nowMs - dueAtMs
+      const restMs = this.#restMs + (PACE_TIMER_MS + lateMs) * (lateMs > PACE_LATE_MS ? PACE_REST_SHARE : -1)
+      this.#restMs = Math.max(0, Math.min(restMs, PACE_MS_MAX))
       this.#isPacing = false
-      this.admitWaiters()
+      this.admitWaiters(restMs <= 0 || nowMs >= this.#pacedAtMs + PACE_MS_MAX)
     })
   }
 
@@ -168,11 +221,13 @@ export class MemoryPool {
   }
 
   #endAbandonedWaits(): void {
+    const nowMs = this.clock.monotonic()
     for (const [topic, waiters] of this.#waiters) {
       for (const waiter of waiters) {
         if (!waiter.isAbandoned()) continue
         waiters.delete(waiter)
         waiter.resolve(false)
+        if (nowMs - waiter.sinceMs >= GIVE_UP_MS_MIN) this.#gaveUpAtMs = nowMs
       }
       if (waiters.size === 0) this.#waiters.delete(topic)
     }
@@ -183,7 +238,9 @@ export class MemoryPool {
   #closeStalledClients(): void {
     const nowMs = this.clock.monotonic()
     for (const { readers } of this.lent) {
-      if (!this.hasWaiters) return
+      const next = this.#waiters.values().next().value?.values().next().value
+      // A large waiter that fits is only waiting for the event loop.
+      if (next === undefined || next.bytes <= this.generalRoomFor(next.reservation, true)) return
       if (readers!.values().every(({ dueAtMs }) => dueAtMs <= nowMs)) for (const reader of readers!) reader.evict()
     }
   }
@@ -207,7 +264,10 @@ export class MemoryReservation {
   /** The largest size for which `tryGrow` succeeds now. */
   get roomBytes(): number {
     const { pool } = this
-    return Math.max(this.bytes, pool.allowanceBytes, pool.generalRoomFor(this), pool.spareRoomFor(this))
+    const generalBytes = pool.generalRoomFor(this)
+    // Every read asks, and the spare share matters only in a crowded pool.
+    const spareBytes = generalBytes >= TOPIC_SPARE_BYTES_MAX ? 0 : pool.spareRoomFor(this)
+    return Math.max(this.bytes, pool.allowanceBytes, generalBytes, spareBytes)
   }
 
   /** Raises the size to at least `bytes`. Returns false and changes nothing if the memory is not available now. */
@@ -245,7 +305,8 @@ export class MemoryReservation {
   wait(bytes: number, isAbandoned: () => boolean): Promise<boolean> {
     this.release()
     if (this.tryGrow(bytes)) return Promise.resolve(true)
-    return new Promise((resolve) => this.pool.enqueue({ reservation: this, bytes, isAbandoned, resolve }))
+    const sinceMs = this.pool.clock.monotonic()
+    return new Promise((resolve) => this.pool.enqueue({ reservation: this, bytes, sinceMs, isAbandoned, resolve }))
   }
 
   /**

@@ -53,9 +53,10 @@ test('waiting topics take turns, and a newcomer passes no waiter', () => {
 })
 
 test.each([
-  [0, 1],
-  [90, 5],
-])('large waiters start one at a time, and with timers %d ms late, after %d of them', (lateMs, timerCount) => {
+  ['on time', [0]],
+  ['late, and then on time for half as long', [50, 0, 0, 0]],
+  ['always late', [90, 90, 90, 90, 90]],
+])('the next large waiter starts after timers that are %s', (_, delays) => {
   let nowMs = 0
   const timers = new Map<number, () => void>()
   const pool = new MemoryPool(64 * MIB, { monotonic: () => nowMs, wakeAt: (atMs, wake) => timers.set(atMs, wake) })
@@ -63,20 +64,20 @@ test.each([
   holder.tryGrow(48 * MIB)
   for (const mib of [5, 10, 5, 10, 10]) void pool.reserve('a').wait(mib * MIB, () => false)
   holder.release()
-  for (let i = 0; i < timerCount; i++) {
-    expect(pool.usedBytes).toBe(20 * MIB)
+  const usedMib = [0, ...delays].map((lateMs) => {
     const wake = timers.get(nowMs + 10)!
     nowMs += 10 + lateMs
     wake()
-  }
-  expect(pool.usedBytes).toBe(30 * MIB)
+    return pool.usedBytes / MIB
+  })
+  expect(usedMib).toEqual([...delays.map(() => 20), 30])
 })
 
 test('a waiter that fits the spare share passes a blocked one', () => {
   const { clock, events, hold, wait } = createPool()
   hold('a', 48)
   const earlier = hold('b', 4)
-  wait('a1', 10)
+  wait('c1', 20)
   wait('b1', 4)
   earlier.release()
   clock.pass(1)
@@ -89,7 +90,7 @@ test('a transfer that exceeds the pool runs when it has the general share to its
   wait('b1', 100)
   expect(events).toEqual([])
   holder.release()
-  clock.pass(1)
+  clock.pass(11)
   expect(events).toEqual(['b1'])
 })
 
@@ -97,12 +98,30 @@ test('a transfer holds nothing while it waits, and an abandoned wait unblocks th
   const { clock, pool, events, hold, wait } = createPool()
   let isAbandoned = false
   hold('a', 20)
-  void hold('b', 20).wait(40 * MIB, () => isAbandoned)
+  const abandoned = hold('b', 20).wait(45 * MIB, () => isAbandoned)
   wait('c1', 20)
   expect([pool.usedBytes, events]).toEqual([20 * MIB, []])
   isAbandoned = true
   clock.pass(200)
   expect([pool.usedBytes, events]).toEqual([40 * MIB, ['c1']])
+  expect(Bun.peek(abandoned)).toBe(false)
+})
+
+test('an abandoned wait for a small piece unblocks the next', () => {
+  const { clock, events, hold, wait } = createPool()
+  hold('a', 43)
+  wait('a1', 8, () => true)
+  wait('a2', 5)
+  clock.pass(200)
+  expect(events).toEqual(['-a1', 'a2'])
+})
+
+test('a reservation in the spare share can grow into the rest of that share', () => {
+  const { hold } = createPool()
+  hold('a', 48)
+  for (const topic of 'bcd') hold(topic, 4)
+  const [growing] = [hold('e', 2), hold('f', 1)]
+  expect(growing.roomBytes).toBe(3 * MIB)
 })
 
 test('a pool counts what a reservation keeps or hands on, apart from pieces within the allowance', async () => {
@@ -123,12 +142,83 @@ test('a pool counts what a reservation keeps or hands on, apart from pieces with
   expect([memory.bytes, pool.usedBytes]).toEqual([100, 18 * MIB - 100])
 })
 
-test('a reservation can grow within the spare share, and a pool reports itself as full while one waits', () => {
-  const { pool, hold, wait } = createPool()
+test('a reservation can grow within the spare share, and a pool reports itself as full only after a long wait', () => {
+  const { clock, pool, hold, wait } = createPool()
   hold('a', 48)
   expect([hold('b', 3).roomBytes, pool.reportedBytes]).toEqual([4 * MIB, 51 * MIB])
   wait('a1', 10)
+  clock.pass(STALL_MS - 1)
+  expect(pool.reportedBytes).toBe(51 * MIB)
+  wait('a2', 10)
+  wait('b1', 10)
   expect(pool.reportedBytes).toBe(64 * MIB)
+})
+
+test.each([
+  [2_000, true],
+  [500, false],
+])('after a reader has given up a wait of %d ms, a pool with waiters is overloaded for a while: %p', (ms, expected) => {
+  const { clock, pool, hold, wait } = createPool()
+  hold('a', 48)
+  const endMs = clock.monotonic() + ms
+  wait('a1', 10, () => clock.monotonic() >= endMs)
+  clock.pass(STALL_MS / 2)
+  expect(pool.isOverloaded).toBe(false)
+  wait('a2', 10)
+  expect(pool.isOverloaded).toBe(expected)
+  clock.pass(0.75 * STALL_MS)
+  expect(pool.isOverloaded).toBe(false)
+})
+
+// A reader reserves three times its record, and keeps the record while its client reads.
+const READER_POOLS = ['answerBytesMax', 'pushBufferedBytesMax', 'kafkaResponseBytesMax'] as const
+test.each(READER_POOLS.flatMap((name) => [1, 2.5, 6, 10].map((mib) => [name, mib] as const)))(
+  'with 1 GiB, slow readers of one topic leave room in %s for a record of %d MiB of another',
+  async (name, mib) => {
+    const clock = new SimClock()
+    const pool = new MemoryPool(memoryBudgetsFor(1024 * MIB)[name], clock)
+    const served: string[] = []
+    for (const topic of [...Array(200).fill('slow'), 'other']) {
+      const reservation = pool.reserve(topic)
+      void reservation
+        .wait(3 * mib * MIB, () => false)
+        .then(() => {
+          reservation.shrink(mib * MIB)
+          served.push(topic)
+        })
+      clock.pass(100)
+      await Promise.resolve()
+      expect(pool.usedBytes).toBeLessThanOrEqual(pool.limitBytes)
+    }
+    expect([served[0], served[1], served.at(-1)]).toEqual(['slow', 'slow', 'other'])
+  },
+)
+
+test('a quiet topic passes only crowded topics, and leaves the spare share to small transfers', () => {
+  const { pool, hold, wait } = createPool()
+  hold('a', 46)
+  const reservations = [wait('a1', 6), wait('b1', 6), wait('b2', 6), wait('c1', 20), wait('d1', 6), wait('e1', 4)]
+  expect(reservations.map(({ bytes }) => bytes / MIB)).toEqual([0, 6, 0, 0, 0, 4])
+  expect(pool.usedBytes).toBe(56 * MIB)
+})
+
+test('the small responses of a topic do not cost its large reader its turn', () => {
+  const { clock, hold, wait } = createPool()
+  hold('a', 4)
+  const earlier = hold('b', 44)
+  const reservations = [wait('a1', 30), wait('c1', 6)]
+  expect(reservations.map(({ bytes }) => bytes)).toEqual([0, 0])
+  earlier.shrink(26 * MIB)
+  clock.pass(11)
+  expect(reservations.map(({ bytes }) => bytes / MIB)).toEqual([30, 0])
+})
+
+test('a loan from the spare share keeps the pool within its limit, and leaves room for one topic', () => {
+  const { pool, hold, wait } = createPool()
+  hold('a', 48)
+  expect([wait('b1', 7), wait('c1', 5), wait('d1', 5)].map(({ bytes }) => bytes / MIB)).toEqual([7, 5, 0])
+  hold('e', 4)
+  expect([pool.usedBytes, pool.reserve('f').roomBytes]).toEqual([64 * MIB, pool.allowanceBytes])
 })
 
 test('bytes in the spare share make no room in the general share', () => {
@@ -146,18 +236,18 @@ test('stalled clients are closed only while their memory is needed, and only as 
   for (const name of 'xyz') lend(name, hold('a', 16))
   clock.pass(10 * STALL_MS)
   expect(events).toEqual([])
-  wait('b1', 10)
+  wait('a1', 10)
   clock.pass(200)
-  expect(events).toEqual(['closed x', 'b1'])
+  expect(events).toEqual(['closed x', 'a1'])
 })
 
 test.each([
   [RATE, []],
-  [RATE / 2, ['closed x', 'b1']],
+  [RATE / 2, ['closed x', 'a1']],
 ])('a client that reads %d bytes per second while another waits causes %j', (bytesPerS, expected) => {
   const { clock, events, hold, wait, lend } = createPool()
   const reader = lend('x', hold('a', 48))
-  wait('b1', 10)
+  wait('a1', 10)
   for (let s = 0; s < 100; s += 10) {
     clock.pass(10_000)
     reader.noteProgress(10 * bytesPerS)
@@ -169,14 +259,14 @@ test('a shared copy stays until its last reader ends, and its stalled readers st
   const { clock, pool, events, hold, wait, lend } = createPool()
   const copy = hold('a', 48)
   const [, moving] = [lend('x', copy), lend('y', copy)]
-  wait('b1', 10)
+  wait('a1', 10)
   clock.pass(STALL_MS - 1_000)
   moving.noteProgress(10 * MIB)
   clock.pass(STALL_MS - 1_000)
   moving.end()
   expect([pool.usedBytes, events]).toEqual([48 * MIB, []])
   clock.pass(200)
-  expect(events).toEqual(['closed x', 'b1'])
+  expect(events).toEqual(['closed x', 'a1'])
 })
 
 test('any transfers stay within the limit, all get their turn, and return all memory', () => {
