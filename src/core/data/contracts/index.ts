@@ -47,6 +47,7 @@ export type {
   KeyOperationResult,
   KeyReadResult,
   KeyStatePage,
+  UnreservedKeyResult,
   KeyStateRange,
   KeyWaitCondition,
   KeyWriteResult,

@@ -64,4 +64,10 @@ export interface KeyStatePage {
   readonly misplacedRecords: number
 }
 
-export type KeyOperationResult = KeyReadResult | KeyWriteResult | KeyStatePage
+/** Replaces a result that is much larger than the memory that its reader has reserved. The reader then asks again. */
+export interface UnreservedKeyResult {
+  readonly kind: 'unreserved'
+  readonly bytes: number
+}
+
+export type KeyOperationResult = KeyReadResult | KeyWriteResult | KeyStatePage | UnreservedKeyResult

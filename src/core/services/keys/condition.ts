@@ -10,7 +10,14 @@ export const IF_ABSENT: KeyCondition = { ifMatch: null, ifNoneMatch: '*' }
  * epoch. A cluster that is restored from a backup can also reuse the epoch, but only at a later time.
  */
 export function formatEtag(offset: number, leaderEpoch: number, appendedAt: number): string {
-  return `${offset}-${leaderEpoch.toString(36)}-${appendedAt.toString(36)}`
+  return `${offset}-${leaderEpoch.toString(36)}-${toBase36(appendedAt)}`
+}
+
+/** Equals `toString(36)` for a whole number, but avoids the runtime's slow path for numbers above 32 bits. */
+function toBase36(value: number): string {
+  const high = Math.floor(value / 36 ** 5)
+  const low = (value - high * 36 ** 5) | 0
+  return high <= 0 ? value.toString(36) : (high | 0).toString(36) + low.toString(36).padStart(5, '0')
 }
 
 /** Returns the tag of the record in a batch that holds one record. */

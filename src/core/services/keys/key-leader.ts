@@ -1,7 +1,7 @@
 // Runs key requests on the partitions that this broker leads, for its own clients and for other brokers.
 
 import { limits, type MemoryReservation, schema, WeightedSemaphore } from '../../foundation/base/index.ts'
-import type { KeyOperationResult, ProduceRefusal } from '../../data/contracts/index.ts'
+import type { KeyOperationResult, ProduceRefusal, UnreservedKeyResult } from '../../data/contracts/index.ts'
 import { InvalidPeerMessageError } from '../../foundation/ports/index.ts'
 import { isForwardableBatch, type ProduceSessionDependencies } from '../../data/produce/index.ts'
 import { isControlBatch } from '../../storage/record/index.ts'
@@ -12,9 +12,13 @@ import { readStatePage } from './state-page.ts'
 
 /** The approximate memory of a request apart from its payload. */
 const REQUEST_OVERHEAD_BYTES = 1024
+/** A result up to this size is cheap to read again, so it is returned although its reader has reserved less. */
+const UNRESERVED_BYTES_MAX = 512 * 1024
 const isKeyList = schema.listOf(schema.isString)
 
 export type KeyRequest = Omit<PeerKeyRequest, 'kind' | 'id'>
+
+type KeyResponse = KeyOperationResult | ProduceRefusal
 
 export function isKeyWrite({ kind }: KeyRequest['operation']): boolean {
   return kind === 'write' || kind === 'insert'
@@ -42,12 +46,23 @@ export class KeyLeader {
 
   /** Runs a request. `key` and `batch` are the two parts of its payload. */
   run(
-    { topicId, partition, timeoutMs, operation }: KeyRequest,
+    request: KeyRequest,
     key: Uint8Array,
     batch: Uint8Array,
     cancellation: Cancellation,
     isServedWhileClosing = false,
-  ): ProduceRefusal | Promise<KeyOperationResult | ProduceRefusal> {
+  ): KeyResponse | Promise<KeyResponse> {
+    const likelyBytes = request.reservedBytes === undefined ? 0 : this.#estimateResultBytes(request, key)
+    return unreservedResult(request, likelyBytes) ?? this.#run(request, key, batch, cancellation, isServedWhileClosing)
+  }
+
+  #run(
+    { topicId, partition, timeoutMs, operation }: KeyRequest,
+    key: Uint8Array,
+    batch: Uint8Array,
+    cancellation: Cancellation,
+    isServedWhileClosing: boolean,
+  ): KeyResponse | Promise<KeyResponse> {
     const { routes, timers, host } = this.#context
     const route = this.#context.isReady() || isServedWhileClosing ? routes.route(topicId) : null
     const replica = route?.replica(partition) ?? null
@@ -94,6 +109,8 @@ export class KeyLeader {
     const serve = async (): Promise<void> => {
       const result = await this.run(request, key, batch, cancellation)
       const bytes = result.kind === 'found' ? result.batch.length : result.kind === 'state' ? result.batches.length : 0
+      const unreserved = unreservedResult(request, bytes)
+      if (unreserved !== null) return this.#respond(from, id, unreserved, memory)
       if (memory.tryGrow(bytes)) return this.#respond(from, id, result, memory.split(bytes))
       // Only a read returns records, so the request can run again. Its result must not be kept during the wait.
       return serveInTurn(bytes)
@@ -103,8 +120,9 @@ export class KeyLeader {
       await this.#context.yieldToEventLoop()
       return serve()
     }
-    const likelyBytes = this.estimateResultBytes(request)
-    const serving = likelyBytes > limits.PLACE_CREDIT_BYTES_MAX ? serveInTurn(likelyBytes) : serve()
+    const likelyBytes = this.#estimateResultBytes(request, key)
+    const needsTurn = likelyBytes > limits.PLACE_CREDIT_BYTES_MAX && unreservedResult(request, likelyBytes) === null
+    const serving = needsTurn ? serveInTurn(likelyBytes) : serve()
     serving.catch(onFailure).finally(() => {
       running.delete(id)
       memory.release()
@@ -112,14 +130,16 @@ export class KeyLeader {
     })
   }
 
-  /** Estimates the size of a record that a request would return at once. It is 0 for a write or a long poll. */
-  estimateResultBytes({ topicId, partition, operation }: Omit<KeyRequest, 'timeoutMs' | 'keyBytes'>): number {
-    const returnsRecords = operation.kind === 'read' ? operation.wait === null : operation.kind === 'state'
-    const replica = returnsRecords ? this.#context.routes.route(topicId)?.replica(partition) : null
+  /** Estimates the size of a record that a request would return at once. It is 0 for a write or a wait for a change. */
+  #estimateResultBytes({ topicId, partition, operation }: KeyRequest, key: Uint8Array): number {
+    const replica = this.#context.routes.route(topicId)?.replica(partition)
     if (!replica) return 0
-    const offset =
-      operation.kind === 'state' ? Math.max(operation.from, replica.startOffset) : replica.highWatermark - 1
-    return replica.bytesBetween(offset, offset + 1)
+    const bytesAt = (offset: number): number => replica.bytesBetween(offset, offset + 1)
+    if (operation.kind === 'state') return bytesAt(Math.max(operation.from, replica.startOffset))
+    if (operation.kind !== 'read' || operation.wait?.ifNoneMatch) return 0
+    const index = replica.keyIndex
+    const entry = index?.find(key)
+    return entry && index!.isLive(entry) ? bytesAt(entry.offset) : 0
   }
 
   cancel(from: number, id: number): void {
@@ -131,7 +151,7 @@ export class KeyLeader {
     this.#forwarded.delete(from)
   }
 
-  #respond(to: number, id: number, result: KeyOperationResult | ProduceRefusal, memory: MemoryReservation): void {
+  #respond(to: number, id: number, result: KeyResponse, memory: MemoryReservation): void {
     const { peers } = this.#context
     switch (result.kind) {
       case 'found': {
@@ -144,11 +164,16 @@ export class KeyLeader {
       }
       case 'absent':
       case 'written':
+      case 'unreserved':
         return peers.send(to, { kind: 'key-result', id, result })
       default:
         return peers.send(to, { kind: 'refused', id, refusal: result })
     }
   }
+}
+
+function unreservedResult({ reservedBytes = Infinity }: KeyRequest, bytes: number): UnreservedKeyResult | null {
+  return bytes > Math.max(reservedBytes, UNRESERVED_BYTES_MAX) ? { kind: 'unreserved', bytes } : null
 }
 
 /** Decodes the key filter of a state request, which is a JSON array in the payload. */

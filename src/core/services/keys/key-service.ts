@@ -12,6 +12,7 @@ import type {
   KeyWaitCondition,
   KeyWriteResult,
   ProduceRefusal,
+  UnreservedKeyResult,
 } from '../../data/contracts/index.ts'
 import { type ProduceService, ProduceSession } from '../../data/produce/index.ts'
 import { markAsJobResults } from '../../storage/record/index.ts'
@@ -46,13 +47,17 @@ export interface KeyReadRequest {
   readonly wait?: KeyWaitCondition & { readonly ms: number }
   /** Ends the long poll early. */
   readonly cancellation?: Cancellation
-  /** Set for the results of the jobs that finish while the broker stops. */
+  /** Set for requests that the broker has admitted, and for the results of the jobs that finish while it stops. */
   readonly isServedWhileClosing?: true
 }
 
-interface SendOptions extends Pick<KeyReadRequest, 'cancellation'> {
-  readonly isServedWhileClosing?: boolean
+interface SendOptions {
+  readonly cancellation?: Cancellation | undefined
+  readonly isServedWhileClosing?: boolean | undefined
+  readonly reservedBytes?: number | undefined
 }
+
+type KeyStateRequest = KeyStateRange & { readonly topic: string; readonly partition: number }
 
 export class KeyService {
   readonly leader: KeyLeader
@@ -68,32 +73,31 @@ export class KeyService {
     })
   }
 
-  /** Returns the newest committed record of a key. The read is linearizable. */
-  async read({ topic, key, wait, ...options }: KeyReadRequest): Promise<KeyReadResult | ProduceRefusal> {
+  /**
+   * Returns the newest committed record of a key. The read is linearizable. A read for a client passes the memory that it
+   * has reserved, and gets only the size of a record that needs more.
+   */
+  read(request: KeyReadRequest): Promise<KeyReadResult | ProduceRefusal>
+  read(request: KeyReadRequest, reservedBytes: number): Promise<KeyReadResult | UnreservedKeyResult | ProduceRefusal>
+  async read(
+    { topic, key, wait, cancellation, isServedWhileClosing }: KeyReadRequest,
+    reservedBytes?: number,
+  ): Promise<KeyOperationResult | ProduceRefusal> {
     const route = this.#routeOf(topic) ?? (await this.routeOf(topic))
     if (!(route instanceof TopicRoutingTable)) return route
     const partition = route.slots.partitionOfKey(key, 0, key.length)
     const operation = { kind: 'read', wait: wait ?? null } as const
-    const result = await this.#send(route, partition, operation, READ_TIMEOUT_MS, key, NO_BYTES, options)
-    return result as KeyReadResult | ProduceRefusal
+    const options = { cancellation, isServedWhileClosing, reservedBytes }
+    return this.#send(route, partition, operation, READ_TIMEOUT_MS, key, NO_BYTES, options)
   }
 
-  /** Estimates the size of a key's record, or of any record if `key` is null. Without a local replica, it returns 0. */
-  estimateReadBytes(topic: string, key: Uint8Array | null): number {
-    const route = this.#routeOf(topic)
-    if (route === null) return 0
-    const operation = { kind: 'read', wait: null } as const
-    const estimate = (partition: number): number =>
-      Math.ceil(this.leader.estimateResultBytes({ topicId: route.topic.id, partition, operation }))
-    return key === null
-      ? Math.max(...route.active.map(estimate))
-      : estimate(route.slots.partitionOfKey(key, 0, key.length))
-  }
-
-  /** Returns the next page of the newest records of one partition's keys. */
-  async readState(
-    request: KeyStateRange & { readonly topic: string; readonly partition: number },
-  ): Promise<KeyStatePage | ProduceRefusal> {
+  /** Returns the next page of the newest records of one partition's keys. See `read` for `reservedBytes`. */
+  readState(request: KeyStateRequest): Promise<KeyStatePage | ProduceRefusal>
+  readState(
+    request: KeyStateRequest,
+    reservedBytes: number,
+  ): Promise<KeyStatePage | UnreservedKeyResult | ProduceRefusal>
+  async readState(request: KeyStateRequest, reservedBytes?: number): Promise<KeyOperationResult | ProduceRefusal> {
     const { topic, partition, from, since, keys, withValues } = request
     const route = await this.routeOf(topic)
     if (!(route instanceof TopicRoutingTable)) return route
@@ -112,7 +116,7 @@ export class KeyService {
       ...(tags && { tags }),
     } as const
     const filter = isFiltered ? encoder.encode(JSON.stringify(keys)) : NO_BYTES
-    return (await this.#send(route, partition, operation, READ_TIMEOUT_MS, filter)) as KeyStatePage | ProduceRefusal
+    return this.#send(route, partition, operation, READ_TIMEOUT_MS, filter, NO_BYTES, { reservedBytes })
   }
 
   /**
@@ -202,8 +206,8 @@ export class KeyService {
     first: KeyRequest['operation'],
     timeoutMs: number,
     key: Uint8Array,
-    batch: Uint8Array = NO_BYTES,
-    { cancellation = new Cancellation(), isServedWhileClosing = false }: SendOptions = {},
+    batch: Uint8Array,
+    { cancellation = new Cancellation(), isServedWhileClosing = false, reservedBytes }: SendOptions,
   ): Promise<KeyOperationResult | ProduceRefusal> {
     const context = this.#context
     const { timers, locator, peers, waiting } = context
@@ -217,16 +221,22 @@ export class KeyService {
       if (location.kind === 'gone') return location.refusal
       if (context.routes.image.topicById(topicId)?.config.keyIndex !== 'on')
         return { kind: 'key-index-off', topic: name }
-      const ms = Math.max(0, Math.ceil(waitEndMs - nowMs))
+      const wasClosing = waiting.isClosing
+      // `waitEndMs - startMs` can exceed the wait by a rounding error, and the leader rejects more than the longest wait.
+      const ms = Math.max(0, Math.ceil((wait?.ms ?? 0) - (nowMs - startMs)))
+      const isLocal = location.kind === 'led' && location.nodeId === context.nodeId
+      const mayReserve =
+        reservedBytes !== undefined && (isLocal || hasFeature(context.routes.image, 'reservedKeyResults'))
       const request: KeyRequest = {
         topicId,
         partition,
         timeoutMs: Math.max(0, Math.ceil(timeoutMs - Math.max(0, nowMs - waitEndMs))),
         keyBytes: key.length,
         operation: wait === null ? first : { kind: 'read', wait: { ...wait, ms } },
+        ...(mayReserve && { reservedBytes }),
       }
       let result: KeyOperationResult | ProduceRefusal | null = null
-      if (location.kind === 'led' && location.nodeId === context.nodeId) {
+      if (isLocal) {
         result = await this.leader.run(request, key, batch, cancellation, isServedWhileClosing)
       } else if (location.kind === 'led' && peers.isUp(location.nodeId)) {
         result = await forwardKeyRequest(context, location.nodeId, request, [key, batch], cancellation)
@@ -234,10 +244,13 @@ export class KeyService {
       }
       if (result?.kind === 'busy') return { kind: 'busy', topic: name }
       if (result !== null && !RETRIED_KINDS.has(result.kind)) return result
-      if (timers.nowMs() + LEADER_RETRY_INTERVAL_MS >= retryEndMs || cancellation.isCancelled)
+      const retryAtMs = timers.nowMs() + LEADER_RETRY_INTERVAL_MS
+      if (retryAtMs >= retryEndMs || cancellation.isCancelled)
         return result?.kind === 'loading' ? result : locator.notLeaderRefusal(topicId, name, partition)
-      if ((await waiting.wait([], timers.nowMs() + LEADER_RETRY_INTERVAL_MS, () => {})) === 'closing')
-        return { kind: 'closing' }
+      // A stopping broker cannot pause, so it makes one more attempt. A long poll continues there during the drain, because
+      // clients take an early response for the end of their wait.
+      if (wasClosing) return { kind: 'closing' }
+      await waiting.wait([], retryAtMs, () => {})
     }
   }
 }

@@ -145,7 +145,7 @@ class StatePageReader {
     }
     return {
       kind: 'state',
-      batches: concatBytes(this.#batches),
+      batches: this.#batches.length === 1 ? this.#batches[0] : concatBytes(this.#batches),
       nextOffset,
       since: { offset: this.#since, endOffset, epoch: epochBefore(endOffset) },
       isRestarted: this.#isRestarted,

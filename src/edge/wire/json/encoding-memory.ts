@@ -19,8 +19,8 @@ export function recordMemoryBytes(batches: Uint8Array): number {
 }
 
 /** Guesses `recordMemoryBytes` without a read. An average can hide a large record among small ones. */
-export function estimateRecordMemoryBytes({ reader, offset }: FetchPosition): number {
-  const bytes = reader.bytesBetween(offset, offset + 1)
+export function estimateRecordMemoryBytes({ reader, offset, announcedBytes = 0 }: FetchPosition): number {
+  const bytes = Math.max(announcedBytes, reader.bytesBetween(offset, offset + 1))
   return bytes < ESTIMATED_BYTES_MIN ? 0 : RECORD_COPIES * bytes + FRAMING_BYTES
 }
 

@@ -176,6 +176,11 @@ export class KeyIndex {
     return table.get(a, b, c)
   }
 
+  /** Whether the record of an entry has neither been trimmed nor expired. */
+  isLive({ offset, expiresAt }: KeyEntry): boolean {
+    return offset >= this.log.startOffset && (expiresAt === 0 || expiresAt > this.nowStamp)
+  }
+
   /** Returns the lowest offset of a key that is at least `from`, or infinity. */
   async lowestOffsetFrom(from: number): Promise<number> {
     const slices = new TimeSlicer(this.#source.context.clock)

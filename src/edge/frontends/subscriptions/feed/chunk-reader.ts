@@ -432,6 +432,7 @@ export class ChunkReader {
       if (large !== null && large.inflated === null) return this.#gatherInflated(draft, large)
       const position = large?.position ?? this.#session.ready()
       if (position === null || (draft.topicId !== null && draft.topicId !== position.topic.id)) break
+      if (position.announcedBytes && !this.#reserve(draft, position, estimateRecordMemoryBytes(position))) break
       const taken = this.#session.read(position, READ_BYTES, (bytes): undefined =>
         this.#appendBatches(draft, position, bytes),
       )

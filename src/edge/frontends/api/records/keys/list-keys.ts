@@ -50,9 +50,7 @@ export function listRecordKeys(
   { topic }: RouteParams,
   call: HttpRequestContext,
 ): Promise<Response> {
-  // The response is small, but each of its keys is read together with its value.
-  const recordBytes = path.broker.keys.estimateReadBytes(topic, null)
-  return path.reads.respond(call, topic, (share) => readKeyPage(path, topic, call, share), recordBytes)
+  return path.reads.respond(call, topic, (share) => readKeyPage(path, topic, call, share))
 }
 
 async function readKeyPage(
@@ -86,7 +84,9 @@ async function readKeyPage(
   ) {
     const [partition] = partitions
     const range = { from, since: null, keys: null, recordsMax: limit - keys.length, bytesMax, withValues: false }
-    const page = await broker.keys.readState({ topic, partition, ...range })
+    const page = await broker.keys.readState({ topic, partition, ...range }, share.memory.bytes)
+    // The response is small, but each of its keys is read together with its value.
+    if (page.kind === 'unreserved') return page.bytes
     if (page.kind !== 'state') return problemResponse(refusalToProblem(page))
     keys.push(...listedKeys(page.batches, partition, broker.codec))
     bytesMax -= page.batches.length

@@ -1,6 +1,11 @@
 // GET …/keys/{key}: returns the newest value of a key, and can wait for it to change.
 
-import type { KeyReadResult, KeyWaitCondition, ProduceRefusal } from '../../../../../core/data/contracts/index.ts'
+import type {
+  KeyReadResult,
+  KeyWaitCondition,
+  ProduceRefusal,
+  UnreservedKeyResult,
+} from '../../../../../core/data/contracts/index.ts'
 import { Cancellation, isConditionMet } from '../../../../../core/services/keys/index.ts'
 import { baseOffsetOf } from '../../../../../core/storage/record/index.ts'
 import { COMMON_RESPONSE_HEADERS, Problem, refusalToProblem } from '../../../../wire/index.ts'
@@ -39,7 +44,7 @@ export async function readRecordKey(
       waitMs = 0
       return reading
     },
-    ms > 0 ? 'long-poll' : path.broker.keys.estimateReadBytes(topic, parsed.key),
+    ms > 0 ? 'long-poll' : 0,
   )
 }
 
@@ -53,9 +58,10 @@ async function readKeyValue(
 ): Promise<Response | number> {
   const { ifMatch, ifNoneMatch } = condition
   const result = await (ms === 0
-    ? path.broker.keys.read({ topic, key })
+    ? path.broker.keys.read({ topic, key, isServedWhileClosing: true }, share.memory.bytes)
     : longPoll(path, call, topic, key, { ms, ifNoneMatch }))
   if (result instanceof Problem) return problemResponse(result)
+  if (result.kind === 'unreserved') return result.bytes
   if (result.kind === 'absent')
     return problemResponse(new Problem('key-not-found', `The key has no value in topic "${topic}"`, { topic }))
   if (result.kind !== 'found') return problemResponse(refusalToProblem(result))
@@ -77,13 +83,13 @@ async function longPoll(
   topic: string,
   key: Uint8Array,
   wait: KeyWaitCondition & { ms: number },
-): Promise<KeyReadResult | ProduceRefusal | Problem> {
+): Promise<KeyReadResult | UnreservedKeyResult | ProduceRefusal | Problem> {
   const { permit, request } = call
   const cancellation = new Cancellation()
   const release = permit.hold(() => cancellation.cancel(), { signal: request.signal })
   disableIdleTimeout(call)
   try {
-    const result = await broker.keys.read({ topic, key, wait, cancellation })
+    const result = await broker.keys.read({ topic, key, wait, cancellation, isServedWhileClosing: true }, 0)
     return permit.denial ?? result
   } finally {
     release()
