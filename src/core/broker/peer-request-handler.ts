@@ -3,7 +3,7 @@
 
 import { isInternalName, limits } from '../foundation/base/index.ts'
 import { RemoteCommandHandler, type RemoteCommandHandlerContext } from '../services/coordinator/index.ts'
-import { type FetchService, RemoteFetchHandler } from '../data/fetch/index.ts'
+import { type FetchService, LargeBatchHeaders, RemoteFetchHandler } from '../data/fetch/index.ts'
 import type { KeyService } from '../services/keys/index.ts'
 import type { FetchWaitManager, FetchRefusal } from '../data/contracts/index.ts'
 import type { ReadableReplica } from '../data/replicas/index.ts'
@@ -37,6 +37,7 @@ export class PeerRequestHandler implements PeerRequestServer {
   readonly #commands: RemoteCommandHandler
   /** The open streaming fetches, keyed by broker id and then by request id. */
   readonly #reads = new Map<number, Map<number, RemoteFetchHandler>>()
+  readonly #largeHeaders = new LargeBatchHeaders()
 
   constructor(context: PeerRequestHandlerContext) {
     this.#context = context
@@ -131,8 +132,9 @@ export class PeerRequestHandler implements PeerRequestServer {
       reads.delete(read.id)
       if (reads.size === 0) this.#reads.delete(from)
     }
+    const featureLevel = (): number => routes.image.featureLevel
     const read = new RemoteFetchHandler(
-      { peers, waiting, featureLevel: () => routes.image.featureLevel, yieldToEventLoop, onEnd, onFailure },
+      { peers, waiting, largeHeaders: this.#largeHeaders, featureLevel, yieldToEventLoop, onEnd, onFailure },
       from,
       topic,
       replica,

@@ -41,6 +41,8 @@ import {
 /** A message accepts no more items once it reaches this size or the item limit below. */
 const MESSAGE_BYTES = 512 * 1024
 const MESSAGE_ITEMS = 500
+/** From this size, it accepts no more fetched batches, because a paused fetch must copy those that share a message. */
+const FETCH_MESSAGE_BYTES = 64 * 1024
 /** Replies are part of the header, whose size the receiver limits. */
 const MESSAGE_REPLY_CHARS = 256 * 1024
 /** Maximum number of event-loop ticks during which batches are collected for one message. */
@@ -289,6 +291,7 @@ export class PeerDataTransport implements PeerListener {
       while (items.length < queue.count && items.length < MESSAGE_ITEMS && payloadBytes < MESSAGE_BYTES) {
         const carried = queue.at(items.length)
         if (items.length > 0 && payloadBytes + carried.bytes.length > 2 * MESSAGE_BYTES) break
+        if (carried.item.kind === 'batches' && payloadBytes >= FETCH_MESSAGE_BYTES) break
         if (carried.item.kind === 'reply') replyChars += JSON.stringify(carried.item.reply).length
         if (items.length > 0 && replyChars > MESSAGE_REPLY_CHARS) break
         items.push(carried)

@@ -2,87 +2,12 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../../src/core/foundation/base/index.ts'
-import { type FetchRequest, lastReadEpoch } from '../../../../src/core/data/contracts/index.ts'
-import { FetchSession } from '../../../../src/core/data/fetch/index.ts'
+import type { FetchSession } from '../../../../src/core/data/fetch/index.ts'
 import { RemoteFetchBuffer } from '../../../../src/core/data/forwarding/fetch-buffer.ts'
-import type { Replica } from '../../../../src/core/data/replicas/index.ts'
-import { BatchBuilder, RecordFieldSpans } from '../../../../src/core/storage/record/index.ts'
-import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { buildFetchRequest, decodeBatchRecords } from '../../../support/broker-rig.ts'
+import { type Fields, PagingRig } from './paging-rig.ts'
 import { buildValueBatch, RemotePartitionRig } from './remote-partition-rig.ts'
-
-type Fields = Partial<FetchRequest>
-
-class PagingRig extends RemotePartitionRig {
-  constructor({ seed = 1, memoryBytes = Infinity, config = {} } = {}) {
-    super(seed, { topicDefaults: { partitions: 1, replicationFactor: 1, config } }, memoryBytes)
-    this.create('t')
-  }
-
-  get replica(): Replica {
-    return this.leader.routes.route(this.topic('t').id)!.replica(0)!
-  }
-
-  /** The open fetches on both brokers, and the memory that they use. */
-  get held(): number[] {
-    this.pass(100)
-    return [this.served.readCount, this.peers.pendingRequestCount, this.reads.usedBytes]
-  }
-
-  /** Writes batches of five records, which all have the same key. */
-  write(batches: number, valueBytes = 100): this {
-    const fields = { key: Buffer.from('k'), keyStart: 0, keyEnd: 1, value: Buffer.alloc(valueBytes, 'x') }
-    const record = Object.assign(new RecordFieldSpans(), fields, { valueEnd: valueBytes })
-    for (let i = 0; i < batches; i++) {
-      const builder = new BatchBuilder(bunCodec, 1 << 20)
-      for (let n = 0; n < 5; n++) builder.add(record, this.clock.now())
-      this.replica.append(builder.finish(), null)
-    }
-    this.pass(10)
-    return this
-  }
-
-  open(offset: number, fields: Fields = {}, path = this.fetchPath): FetchSession {
-    const request = buildFetchRequest('t', { start: { kind: 'offset', offset }, isPaged: true, ...fields })
-    return this.run(path.open(request)) as FetchSession
-  }
-
-  /** Reads up to `count` records, and returns everything that a response would report. */
-  page(from: number, count: number, fields: Fields = {}, path = this.fetchPath): { offset: number; facts: unknown } {
-    const session = this.open(from, fields, path)
-    if (!(session instanceof FetchSession)) return { offset: from, facts: session }
-    const [position] = session.positions
-    const offsets: number[] = []
-    while (offsets.length < count && !session.isCaughtUp && !session.isComplete) {
-      const slice = this.run(Promise.resolve(session.next(2_000)))
-      if (slice === null) this.run(session.waitForInFlight(this.clock.monotonic() + 2_000))
-      if (slice === null) continue
-      const found = decodeBatchRecords(slice.bytes, position.offset).map(({ offset }) => offset)
-      offsets.push(...found.filter((offset) => offset < position.untilOffset).slice(0, count - offsets.length))
-      position.offset =
-        offsets.length === count ? offsets.at(-1)! + 1 : Math.min(slice.nextOffset, position.untilOffset)
-    }
-    const { offset, problem, reader } = position
-    const facts = [
-      offsets,
-      problem,
-      session.takeJumps(),
-      reader.startOffset,
-      reader.highWatermark,
-      lastReadEpoch(position),
-    ]
-    session.close()
-    return { offset, facts }
-  }
-
-  /** Compares a page with the leader's, and returns its end. */
-  expectSamePage(from: number, count: number, fields: Fields = {}): number {
-    const page = this.page(from, count, fields)
-    expect(page).toEqual(this.page(from, count, fields, this.leader.fetchPath))
-    return page.offset
-  }
-}
 
 test.each([...Array(12).keys()])('pages equal those of the leader despite random disturbances, seed %d', (seed) => {
   const random = new SimRandom(seed, 'pages')
@@ -196,6 +121,16 @@ test('waits for a first partition that sends no batches for one second, and not 
   expect(waitedSeconds).toEqual([0, 1, 0])
 })
 
+test('sends the large chunks of different partitions in separate messages, so that pausing copies none', () => {
+  const rig = new RemotePartitionRig().create('t', 3)
+  for (const replica of rig.leader.routes.route(rig.topic('t').id)!.replicas)
+    replica.append(buildValueBatch(['v'.repeat(100_000)]), null)
+  rig.pass(10)
+  rig.run(rig.fetchPath.open(buildFetchRequest('t', { isPaged: true })))
+  rig.pass(10)
+  expect(rig.wire.sent.map(({ bytes }) => Math.floor(bytes.length / 100_000)).filter(Boolean)).toEqual([1, 1, 1])
+})
+
 test('continues after pages that each consume a whole window', () => {
   const rig = new PagingRig().write(4, 60_000)
   for (const offset of [0, 5, 10, 15]) expect(rig.expectSamePage(offset, 5)).toBe(offset + 5)
@@ -207,4 +142,101 @@ test.each([1, 5])('continues at offset %d if the paused fetch expires while the 
   rig.pass(9_800)
   rig.wire.delayMs = () => 200
   expect(rig.expectSamePage(offset, 10)).toBe(offset + 10)
+})
+
+test('does not return erased records that a fetch had received before it lost its connection', () => {
+  const rig = new PagingRig({ config: { cleanup: 'compact', segmentMs: 60_000, compactionLagMsMax: 60_000 } }).write(20)
+  const session = rig.open(0)
+  rig.pass(100)
+  rig.wire.cut()
+  for (let waits = 0; rig.page(0, 1, {}, rig.leader.fetchPath).offset === 1; waits++) {
+    expect(waits).toBeLessThan(500)
+    rig.pass(3_000)
+  }
+  rig.wire.heal()
+  rig.pass(100)
+  session.close()
+  rig.expectSamePage(0, 1)
+})
+
+test('does not use the batches of a fetch with another filter', () => {
+  const rig = new PagingRig().write(5)
+  rig.page(0, 0, { skipHint: { field: 'key', hashes: [1] } })
+  using received = spyOn(RemoteFetchBuffer.prototype, 'add')
+  rig.page(0, 1, { skipHint: { field: 'key', hashes: [2] } })
+  expect(received).toHaveBeenCalled()
+})
+
+test.each([100, limits.PLACE_BATCH_BYTES_MAX])(
+  'counts and uses a record of %d bytes that arrives during a pause',
+  (bytes) => {
+    const rig = new PagingRig().write(2)
+    rig.page(5, 1)
+    const heldBytes = rig.held[2]
+    expect(rig.write(1, bytes, 1).held[2]).toBeGreaterThan(heldBytes)
+    using received = spyOn(RemoteFetchBuffer.prototype, 'add')
+    const cursor = { topicId: null, partition: 0, offset: 6, epoch: null }
+    expect(rig.expectSamePage(6, 5, { start: { kind: 'cursor', entries: [cursor] } })).toBe(11)
+    expect(received).not.toHaveBeenCalled()
+  },
+)
+
+test('ends a paused fetch before arriving batches take it beyond half of the budget', () => {
+  const rig = new PagingRig({ memoryBytes: 20_000 }).write(1, 1_000)
+  rig.page(0, 1)
+  expect(rig.held[0]).toBe(1)
+  expect(rig.write(1, 1_000).held).toEqual([0, 0, 0])
+})
+
+test.each([0, 2])('skips and repeats nothing if a message arrives %d times during a pause', (copies) => {
+  const rig = new PagingRig().write(1)
+  rig.page(0, 1)
+  rig.wire.copies = () => copies
+  rig.write(1)
+  rig.wire.copies = () => 1
+  expect(rig.write(1).expectSamePage(1, 20)).toBe(15)
+})
+
+test('continues if the leader resumes a fetch after the request has stopped waiting for it', () => {
+  const rig = new PagingRig().write(5)
+  rig.page(0, 1)
+  rig.peers.isBacklogged = () => true
+  const delaysMs = [1, 100_000]
+  rig.wire.delayMs = () => delaysMs.shift() ?? 1
+  const start = { kind: 'cursor', entries: [{ topicId: null, partition: 0, offset: 1, epoch: null }] } as const
+  const session = rig.open(1, { start, isStanding: true })
+  expect(session.ready()).toBeNull()
+  rig.pass(100_000)
+  expect(session.ready()?.offset).toBe(1)
+})
+
+test('discards the batches of a read that a seek has overtaken', () => {
+  const rig = new PagingRig().write(6, 30_000)
+  rig.slowDown(rig.replica, 50)
+  const session = rig.open(20)
+  session.positions[0].offset = 0
+  session.ready()
+  rig.pass(500)
+  const slice = rig.run(Promise.resolve(session.next(1)))!
+  expect(decodeBatchRecords(slice.bytes).map(({ offset }) => offset)).toEqual([0, 1, 2, 3, 4])
+})
+
+test('ends a fetch that is left before its leader has responded', () => {
+  const rig = new PagingRig()
+  rig.reads.openAtStart(rig.topic('t'), 0, { isNearest: false, isUncommitted: false }).leave()
+  expect(rig.held).toEqual([0, 0, 0])
+})
+
+test('waits for a slow first partition only until its batches arrive', () => {
+  const rig = new PagingRig().create('u', 2)
+  for (const replica of rig.leader.routes.route(rig.topic('u').id)!.replicas) {
+    replica.append(buildValueBatch(['v']), null)
+    rig.slowDown(replica, replica.partition === 0 ? 300 : 100)
+  }
+  rig.pass(10)
+  const session = rig.open(0, { topics: ['u'], start: { kind: 'earliest' } })
+  const startMs = rig.clock.monotonic()
+  rig.run(Promise.resolve(session.waitForFirstPartition()))
+  expect(session.ready()?.reader.partition).toBe(0)
+  expect(rig.clock.monotonic() - startMs).toBeLessThan(400)
 })

@@ -4,6 +4,7 @@
 import { expect, test } from 'bun:test'
 import { FetchWaitManager, FetchWaitList } from '../../../../src/core/data/contracts/fetch-wait-manager.ts'
 import { MemoryPool } from '../../../../src/core/foundation/base/index.ts'
+import { LargeBatchHeaders } from '../../../../src/core/data/fetch/large-batch-headers.ts'
 import { RemoteFetchHandler } from '../../../../src/core/data/fetch/remote-fetch-handler.ts'
 import type { Replica } from '../../../../src/core/data/replicas/replica.ts'
 import type { TopicId } from '../../../../src/core/foundation/base/index.ts'
@@ -30,6 +31,7 @@ test('sends a batch that is committed just before the remote fetch starts waitin
     highWatermark: 0,
     visibleEnd: 0,
     endOffset: 0,
+    logVersion: Symbol(),
     epochAt: () => 1,
     bytesBetween: () => 100,
     readableEnd: () => replica.highWatermark,
@@ -57,6 +59,7 @@ test('sends a batch that is committed just before the remote fetch starts waitin
     {
       peers: peers as unknown as PeerDataTransport,
       waiting,
+      largeHeaders: new LargeBatchHeaders(),
       featureLevel: () => 0,
       yieldToEventLoop: (run) => queueMicrotask(run),
       onEnd: () => {},

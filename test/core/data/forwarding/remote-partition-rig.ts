@@ -137,6 +137,7 @@ export class RemotePartitionRig {
   readonly wire: SimulatedPeerLink
   readonly leader: BrokerComponents
   readonly served: PeerRequestHandler
+  readonly leaderPeers: PeerDataTransport
   readonly peers: PeerDataTransport
   readonly reads: RemoteFetchManager
   readonly waiting: FetchWaitManager
@@ -178,6 +179,7 @@ export class RemotePartitionRig {
       timers,
       random: new SimRandom(seed, 'a'),
     })
+    this.leaderPeers = served
     const commands = new PeerCommandRegistry(served)
     commands.register(GROUP_PROTOCOL, (command) => this.leader.groups.handlePeerCommand(command))
     this.served = new PeerRequestHandler({
