@@ -165,6 +165,15 @@ describe('serializing a record as JSON', () => {
       }),
     )
   })
+
+  test.each([0, 1, 2, 3])('serializes batches that start at byte %d of a message', (start) => {
+    const values = ['x'.repeat(601), 'a "quote"', 'é', 'plain']
+    const batches = values.map((value, offset) => buildBatch(offset, [{ key: value, value }]))
+    const message = Buffer.from(concatBytes([new Uint8Array(start).fill(0xff), ...batches]))
+    expect(parseRecords(writeRecords(message.subarray(start)).text)).toMatchObject(
+      values.map((value, offset) => ({ offset, key: value, value })),
+    )
+  })
 })
 
 describe('serializing records as NDJSON', () => {

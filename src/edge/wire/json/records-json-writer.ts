@@ -42,6 +42,7 @@ import { skipPlainAscii, writeJsonStringContent, writeBase64Content, escapeLarge
 import type { RecordMatcher } from './record-match.ts'
 import { RecordJsonPrefixCache } from './record-prefix.ts'
 import { TagFieldEncoder } from './tag-field-encoder.ts'
+import { extendToWordStart } from './plain-bytes.ts'
 import { JsonPrescan } from './prescan.ts'
 import { waitForParseTurn } from '../parse-turns.ts'
 
@@ -179,10 +180,10 @@ export class RecordsJsonWriter {
   }
 
   /**
-   * Appends the selected records to `out`. `batches` must be complete batches in offset order, as returned by a
+   * Appends the selected records to `out`. `stored` must be complete batches in offset order, as returned by a
    * partition read.
    */
-  write(out: ByteWriter, batches: Uint8Array, options: RecordsWriteOptions): RecordsWriteResult {
+  write(out: ByteWriter, stored: Uint8Array, options: RecordsWriteOptions): RecordsWriteResult {
     this.#out = out
     this.#options = options
     this.#lengthMax = out.length + options.bytesMax
@@ -195,7 +196,12 @@ export class RecordsJsonWriter {
     this.#largeBatch = null
     this.#prefix.begin(options.topic, options.partition)
     let corruptUntilOffset = -1
-    for (let at = 0; at < batches.length && !this.#isFull; at += batchBytesOf(batches, at)) {
+    const batches = extendToWordStart(stored)
+    for (
+      let at = batches.length - stored.length;
+      at < batches.length && !this.#isFull;
+      at += batchBytesOf(batches, at)
+    ) {
       if (baseOffsetOf(batches, at) >= options.untilOffset || this.#inflatedBytes >= options.inflatedBytesMax) break
       const batchEndOffset = lastOffsetOf(batches, at) + 1
       if (batchEndOffset <= this.#nextOffset) continue
@@ -334,8 +340,8 @@ export class RecordsJsonWriter {
     const prefix = this.#prefix
     prefix.set(record.offset, record.timestamp, appendedAt, hasKey)
     const isPlain = record.headerCount === 0 && tags === null && this.#extraFields === null && this.#ttl === null
-    if (isJson && isPlain && !isLine) {
-      if (this.#writePlainRecord(record, isFirst ? 1 : 0)) return
+    if (isPlain && !isLine && !isTruncated && (isJson || this.#isPlainText(record))) {
+      if (this.#writePlainRecord(record, isFirst ? 1 : 0, isJson)) return
     }
     out.copy(prefix.bytes, isFirst ? 1 : 0, isJson || hasKey ? prefix.length : prefix.bareLength)
     if (hasKey) this.#writeKey(record, isJson)
@@ -351,16 +357,22 @@ export class RecordsJsonWriter {
     if (isLine) out.bytes[out.length++] = LINE_FEED
   }
 
+  /** Whether a value that is not JSON is written as a string without escapes. */
+  #isPlainText({ attributes, value, valueStart, valueEnd }: RecordFieldSpans): boolean {
+    if ((attributes & RecordAttribute.tombstone) !== 0 || this.#options.keepsBytes === true) return false
+    return this.#prepared === null && skipPlainAscii(value, valueStart, valueEnd, this.#words) === valueEnd
+  }
+
   /**
-   * Fast path that checks the buffer's capacity only once. It applies if the record has a JSON value, and its key is
-   * absent or needs no escapes. For any other record, it writes nothing and returns false.
+   * Fast path for JSON and plain text that checks the buffer's capacity only once. If the record has a key that needs
+   * escapes, it writes nothing and returns false.
    */
-  #writePlainRecord(record: RecordFieldSpans, prefixStart: number): boolean {
+  #writePlainRecord(record: RecordFieldSpans, prefixStart: number, isJson: boolean): boolean {
     const out = this.#out
     const prefix = this.#prefix
     const { key, keyStart, keyEnd, value, valueStart, valueEnd } = record
     if (keyStart >= 0 && skipPlainAscii(key, keyStart, keyEnd, this.#words) !== keyEnd) return false
-    out.reserve(prefix.length + keyEnd - keyStart + valueEnd - valueStart + VALUE.length + 2)
+    out.reserve(prefix.length + keyEnd - keyStart + valueEnd - valueStart + VALUE.length + 4)
     const bytes = out.bytes
     let at = copyBytes(bytes, out.length, prefix.bytes, prefixStart, prefix.length)
     if (keyStart >= 0) {
@@ -368,7 +380,9 @@ export class RecordsJsonWriter {
       bytes[at++] = QUOTE
       for (let i = 0; i < VALUE.length; i++) bytes[at++] = VALUE[i]
     }
+    if (!isJson) bytes[at++] = QUOTE
     at = copyBytes(bytes, at, value, valueStart, valueEnd)
+    if (!isJson) bytes[at++] = QUOTE
     bytes[at++] = CLOSE_OBJECT
     out.length = at
     return true
