@@ -67,20 +67,25 @@ test('a thousand idle consumers wait, and all get the next record', () =>
     for (const { records } of await Promise.all(fetches)) expect(decodeBatches(records).nextOffset).toBe(1)
   }))
 
-test('consumers that have stopped reading do not hold up another', () =>
+test.each([
+  [30, 1_000],
+  [16, 1],
+])('%d consumers that have stopped reading do not hold up another (%d records per MB)', (count, recordsPerBatch) =>
   underWatch('stalled', async () => {
     using sockets = new DisposableStack()
     using reader = WireClient.connect(port)
-    for (let i = 0; i < 16; i++) await reader.produce('stalled', LARGE_BATCH)
+    const batch = encodeBatch(Array<string>(recordsPerBatch).fill('x'.repeat(1_000_000 / recordsPerBatch)))
+    for (let i = 0; i < 16; i++) await reader.produce('stalled', batch)
     const before = await countFetches()
     const requests = Buffer.concat(Array(100).fill(encodeRequest('Fetch', fetchRequest('stalled', 0), { version: 12 })))
-    for (let i = 0; i < 30; i++)
+    for (let i = 0; i < count; i++)
       sockets.adopt(connect(port, '127.0.0.1').pause(), (one) => one.destroy()).write(requests)
-    await waitUntil(async () => (await countFetches()) >= before + 30)
-    for (let offset = 0; offset < 16_000;)
+    await waitUntil(async () => (await countFetches()) >= before + count)
+    for (let offset = 0; offset < 16 * recordsPerBatch;)
       offset = decodeBatches((await reader.fetch('stalled', offset, { maxWaitMs: 500 })).records, offset).nextOffset
-    expect(await metric('naru_kafka_connections')).toBe(31)
-  }))
+    expect(await metric('naru_kafka_connections')).toBe(count + 1)
+  }),
+)
 
 test('of the requests that a closed connection leaves behind, the writes run and the fetches do not', () =>
   underWatch('abandoned', async () => {

@@ -1,7 +1,7 @@
 // Tests the order, the deadlines and the quotas of a Kafka connection on a virtual clock.
 
-import { beforeEach, expect, test } from 'bun:test'
-import { limits } from '../../../../src/core/foundation/base/index.ts'
+import { beforeEach, expect, spyOn, test } from 'bun:test'
+import { limits, MemoryPool } from '../../../../src/core/foundation/base/index.ts'
 import { QuotaRegistry } from '../../../../src/edge/auth/index.ts'
 import type { Config } from '../../../../src/edge/config.ts'
 import { openKafkaPort } from '../../../../src/edge/node/kafka-port.ts'
@@ -9,7 +9,7 @@ import { BodyMemoryBudget, DeadlineList } from '../../../../src/edge/operations/
 import { withLimits } from '../../../sim/small-limits.ts'
 import { encodeBatch } from '../../../support/kafka/batches.ts'
 import { NO_QUOTAS } from '../../../support/kafka/in-process.ts'
-import { encodeRequest, produceRequest } from '../../../support/kafka/wire-client.ts'
+import { encodeRequest, fetchRequest, produceRequest } from '../../../support/kafka/wire-client.ts'
 import { errorOf, KafkaRig } from './kafka-rig.ts'
 
 let rig: KafkaRig
@@ -47,6 +47,19 @@ test('a client that stops reading has no further request served, and is disconne
   client.write(Buffer.concat([encodeRequest('Metadata', {}), withoutAck('t', 'x')]))
   rig.pass(limits.KAFKA_STALL_MS + 3_000)
   expect([client.isClosed, rig.values('t')]).toEqual([true, []])
+})
+
+test('stalled consumers that share a conversion stay within the budget for responses', () => {
+  using reservations = spyOn(MemoryPool.prototype, 'reserve')
+  for (let i = 0; i < 3; i++) rig.write('t', ['x'.repeat(900_000)])
+  const pool = reservations.mock.contexts[0] as MemoryPool
+  for (let i = 0; i < 100; i++) {
+    rig.listener
+      .connect(() => false)
+      .write(encodeRequest('Fetch', fetchRequest('t', 0, { partitionMaxBytes: 1 << 20 }), { version: 12 }))
+    rig.pass(1)
+  }
+  expect(pool.usedBytes).toBeWithin(pool.limitBytes / 2, pool.limitBytes)
 })
 
 test('a connection beyond the limit on handshakes closes the oldest', () => {

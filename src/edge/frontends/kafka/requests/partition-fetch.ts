@@ -184,17 +184,22 @@ export class PartitionFetch {
     return (await this.#call.map(this.#chunks, compress)).flat()
   }
 
+  /** The reservation of the response. It counts towards the first topic that uses it, and its room depends on that topic. */
+  get #memory(): MemoryReservation {
+    const { memory } = this.#response
+    if (memory.bytes === 0) memory.topic = this.#topic.name
+    return memory
+  }
+
   get #bytesLeft(): number {
-    const { bytes, bytesMax, memory } = this.#response
-    return Math.min(this.#requested.partitionMaxBytes - this.#bytes, Math.min(bytesMax, memory.roomBytes) - bytes)
+    const { bytes, bytesMax } = this.#response
+    return Math.min(this.#requested.partitionMaxBytes - this.#bytes, Math.min(bytesMax, this.#memory.roomBytes) - bytes)
   }
 
   /** Reserves `bytes` in addition to the response so far. */
   #reserve(bytes: number): boolean {
     const response = this.#response
-    const { memory } = response
-    if (memory.bytes === 0) memory.topic = this.#topic.name
-    if (memory.tryGrow(response.bytes + bytes)) return true
+    if (this.#memory.tryGrow(response.bytes + bytes)) return true
     response.lackingBytes ||= bytes
     return false
   }
