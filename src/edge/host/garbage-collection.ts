@@ -8,6 +8,8 @@
 // A requested collection also leaves the large buffers that have survived an earlier one. If resident memory nears the
 // limit, a full collection therefore runs at once, although it stops the event loop.
 
+import { residentBytes } from './memory-limit.ts'
+
 /** The longest time without a collection. */
 const INTERVAL_MS = 2_000
 /** A process that uses more than this share of a core between two checks is busy. */
@@ -15,6 +17,9 @@ const BUSY_CPU_SHARE = 0.5
 /** Each busy check requests a collection, up to this many in a burst and at this rate under sustained load. */
 const BURST_COLLECTIONS_MAX = 20
 const SUSTAINED_COLLECTIONS_PER_MS = 1 / 1_000
+
+/** A check is overdue after this time. A flood of input can make one turn of the event loop last for seconds. */
+const OVERDUE_MS = 150
 
 const MIB = 1024 * 1024
 /** A broker with more memory should still fit in this much, unless its state needs more. */
@@ -84,5 +89,30 @@ export function createCollectionCheck(memoryBytes: number, runtime = BUN_RUNTIME
     }
     witness = new WeakRef({})
     collectedAtMs = nowMs
+  }
+}
+
+export interface WatchedMemory {
+  readonly memoryBytes: number
+  /** Runs the collection check. Call it about ten times per second. */
+  readonly check: (nowMs: number) => void
+  /** Runs an overdue check first, so that garbage neither fills the memory nor makes it look full. */
+  readonly residentBytes: () => number | null
+}
+
+export function watchMemory(memoryBytes: number, collectIfDue = createCollectionCheck(memoryBytes)): WatchedMemory {
+  let checkedAtMs = 0
+  const check = (nowMs: number): void => {
+    checkedAtMs = nowMs
+    collectIfDue(nowMs)
+  }
+  return {
+    memoryBytes,
+    check,
+    residentBytes() {
+      const nowMs = performance.now()
+      if (nowMs > checkedAtMs + OVERDUE_MS) check(nowMs)
+      return residentBytes()
+    },
   }
 }

@@ -94,3 +94,4 @@ export {
   formatTraceparent,
 } from './trace-context.ts'
 export { forwardControlRequest } from './operation/forward.ts'
+export { ReadAheadMemory } from './body/read-ahead-memory.ts'

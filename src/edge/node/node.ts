@@ -35,9 +35,8 @@ import {
   maxPartitionsForOpenFiles,
   preferNewestListener,
   restrictFolderPermissions,
-  createCollectionCheck,
   createConnectionFinder,
-  residentBytes,
+  watchMemory,
 } from '../host/index.ts'
 import { RequestAuthenticator, TrustedProxies } from '../auth/index.ts'
 import { type HttpServer, startHttpServer, resolveOtlpSettings, SpanExporter, Tracer } from '../server/index.ts'
@@ -239,6 +238,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   const coordinators = createCoordinatorClients(broker, link?.transport ?? NO_PEER_NETWORK, clock, (error) =>
     reportSubscriptionFailure(events, error),
   )
+  const host = watchMemory(availableMemoryBytes())
   const subscriptions = startSubscriptions(
     {
       broker,
@@ -250,11 +250,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
       events,
       meter: metrics,
       coordinators,
-      host: {
-        memoryBytes: availableMemoryBytes(),
-        residentBytes,
-        findConnections: createConnectionFinder(server.port),
-      },
+      host: { ...host, findConnections: createConnectionFinder(server.port) },
     },
     config,
   )
@@ -278,6 +274,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   const spans = createSpanExporter(config, broker, events, metrics)
   const { bodyMemory } = server.open(broker, {
     monitor,
+    host,
     searches,
     gate,
     audit,
@@ -308,7 +305,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     () => audit?.reopen(),
   )
   if (certificates !== null) metrics.gauge('naru_tls_not_after_seconds', () => certificates.notAfterMs / 1_000)
-  const unwatch = loop.start(createCollectionCheck(availableMemoryBytes()))
+  const unwatch = loop.start(host.check)
   const signal = signals.next()
   warnIfProtectionIsUnavailable(config, broker.image.featureLevel, events)
   const failure =
@@ -343,8 +340,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   using _ = watchShutdown(files, config.drainMs, (stalledMs) =>
     halt('the disk hangs during shutdown', `no sync has completed for ${stalledMs} ms`),
   )
-  const { drainMs } = config
-  const drainClients = (close: () => Promise<void>): Promise<void> => {
+  const drainClients = (drainMs: number, close: () => Promise<void>): Promise<void> => {
     const deadlineMs = performance.now() + drainMs
     connections.drain()
     const disconnected = Promise.all([kafka?.stop(drainMs), subscriptions.drain(drainMs)])
@@ -355,7 +351,14 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
       link?.transport.close()
     })
   }
-  await shutDown({ broker, router: coordinators.router, clock, drainMs, hasProxies: proxies !== null, drainClients })
+  await shutDown({
+    broker,
+    router: coordinators.router,
+    clock,
+    drainMs: config.drainMs,
+    hasProxies: proxies !== null,
+    drainClients,
+  })
   monitor.end()
   await spans?.close()
   unwatch()

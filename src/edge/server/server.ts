@@ -33,7 +33,7 @@ import type { PeerRequestSender } from './forwarding/forwarded-request.ts'
 import type { Tracer } from './tracing/tracer.ts'
 import { version } from '../../../package.json'
 
-export interface HttpServerDeps extends AdmissionDeps, Pick<HttpAppOptions, 'searches' | 'coordinators'> {
+export interface HttpServerDeps extends AdmissionDeps, Pick<HttpAppOptions, 'searches' | 'coordinators' | 'host'> {
   /** Request metrics, updated when a request reaches the broker and when it completes. */
   readonly counts: RequestMetricsRecorder
   readonly monitor: ProcessMonitor
@@ -99,6 +99,7 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
     subscriptions: deps.subscriptions,
     coordinators: deps.coordinators,
     limits: deps.limits,
+    host: deps.host,
     counts: deps.counts,
     meter: deps.meter,
     events: deps.events,

@@ -1,7 +1,7 @@
 // Tests when the broker requests garbage collections in addition to those of the runtime.
 
-import { expect, test } from 'bun:test'
-import { createCollectionCheck } from '../../../src/edge/host/garbage-collection.ts'
+import { expect, spyOn, test } from 'bun:test'
+import { createCollectionCheck, watchMemory } from '../../../src/edge/host/garbage-collection.ts'
 
 const TICK_MS = 100
 
@@ -69,4 +69,14 @@ test.each([
   })
   for (rssMib of [300, 500, 520, 560, 630, 630]) check(0)
   expect(collectedAt).toEqual(expected)
+})
+
+test('reading the resident memory runs the check only if its timer is overdue', () => {
+  let nowMs = 1_000
+  using _ = spyOn(performance, 'now').mockImplementation(() => nowMs)
+  const checkedAt = []
+  const memory = watchMemory(2 ** 30, (atMs) => checkedAt.push(atMs))
+  memory.check(nowMs)
+  for (nowMs of [1_100, 1_200, 1_300, 1_400]) expect(memory.residentBytes()).toBeGreaterThan(0)
+  expect(checkedAt).toEqual([1_000, 1_200, 1_400])
 })

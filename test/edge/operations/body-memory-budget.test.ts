@@ -210,6 +210,24 @@ describe('while one topic fills the budget', () => {
     expect([third.bytes, waiting.bytes, room.usedBytes, room.spare.retries.size]).toEqual([MIB, 0, 10 * MIB, 1])
   })
 
+  const SIZES = [2_000, 30_000, 65_536, 65_537, MIB]
+
+  test.each(SIZES)('with bodies of %d bytes, a body of any size to another topic is admitted at once', (crowdBytes) => {
+    const room = new BodyMemoryBudget({ add() {}, delete() {} }, 8 * MIB, 0, 16 * MIB)
+    for (let bytes = 0; bytes < 10 * MIB; bytes += crowdBytes) void room.reserve('crowd').acquire(crowdBytes)
+    const crowdedBytes = room.usedBytes
+    for (const bytes of SIZES) {
+      const share = room.reserve('other')
+      expect([share.acquire(bytes / 2), share.acquire(bytes / 2), share.tryExtend(bytes + 2_000)]).toEqual([
+        true,
+        true,
+        true,
+      ])
+      expect([share.bytes, room.usedBytes - crowdedBytes]).toEqual([bytes + 2_000, bytes + 2_000])
+      share.end()
+    }
+  })
+
   test('many topics together stay within the spare memory', () => {
     const { room } = createCrowdedBudget()
     const entered = Array.from({ length: 20 }, (_, i) => room.reserve(`t${i}`).tryExtend(MIB))
@@ -220,20 +238,184 @@ describe('while one topic fills the budget', () => {
     const step = fc.tuple(
       fc.nat(3),
       fc.constantFrom('extend', 'tryExtend', 'set'),
-      fc.constantFrom(0, 9, 99_000, MIB, 3 * MIB),
+      fc.constantFrom(0, 9, 30_000, 99_000, MIB, 3 * MIB),
     )
-    const property = fc.property(fc.array(step, { maxLength: 30, size: 'max' }), (steps) => {
-      const { room, crowd } = createCrowdedBudget()
-      const shares = ['a', 'a', 'b', 'crowd'].map((topic) => room.reserve(topic))
-      for (const [i, method, bytes] of steps) {
-        const before = shares[i].bytes
-        const isRefused = shares[i][method](bytes) === false
-        expect(shares[i].bytes).toBe(isRefused ? before : method === 'set' ? bytes : Math.max(before, bytes))
-        expect(room.usedBytes).toBe(sum([...crowd, ...shares].map((share) => share.bytes)))
-      }
-      for (const share of [...crowd, ...shares]) share.end()
-      expect(room.usedBytes).toBe(0)
-    })
+    const property = fc.property(
+      fc.array(step, { maxLength: 30, size: 'max' }),
+      fc.boolean(),
+      (steps, areSmallBodiesCrowded) => {
+        const { room, crowd } = createCrowdedBudget()
+        const small = Array.from({ length: areSmallBodiesCrowded ? 16 : 0 }, () => room.reserve('crowd'))
+        for (const share of small) expect(share.acquire(MIB / 16)).toBe(true)
+        crowd.push(...small)
+        const shares = ['a', 'a', 'b', 'crowd'].map((topic) => room.reserve(topic))
+        for (const [i, method, bytes] of steps) {
+          const before = shares[i].bytes
+          const isRefused = shares[i][method](bytes) === false
+          expect(shares[i].bytes).toBe(isRefused ? before : method === 'set' ? bytes : Math.max(before, bytes))
+          expect(room.usedBytes).toBe(sum([...crowd, ...shares].map((share) => share.bytes)))
+        }
+        for (const share of [...crowd, ...shares]) share.end()
+        expect(room.usedBytes).toBe(0)
+      },
+    )
     fc.assert(property)
   })
+})
+
+describe('streamed uploads that need more memory', () => {
+  const MIB = 1 << 20
+
+  /** Three uploads fill the 56 MiB for large bodies. */
+  function createUploads() {
+    const waits: Deadline[] = []
+    const room = new BodyMemoryBudget({ add: (wait) => waits.push(wait), delete() {} }, 64 * MIB)
+    const uploads = [16, 20, 20].map((mib) => {
+      const share = room.reserve()
+      share.set(mib * MIB)
+      return share
+    })
+    return { room, waits, uploads }
+  }
+
+  test('wait behind each other until another upload has stored its records', async () => {
+    const { room, uploads } = createUploads()
+    const growing = uploads.slice(1).map((share) => share.extendInTurn(24 * MIB))
+    expect(room.usedBytes).toBe(56 * MIB)
+    uploads[0].set(MIB)
+    expect(await Promise.all(growing)).toEqual([true, true])
+    expect(room.usedBytes).toBe(49 * MIB)
+  })
+
+  test('fail only as far as needed if all wait for each other', async () => {
+    const { room, waits, uploads } = createUploads()
+    const growing = uploads.map((share) => share.extendInTurn(24 * MIB))
+    for (const wait of waits) wait.expire()
+    expect(await Promise.all(growing)).toEqual([false, true, true])
+    expect(room.usedBytes).toBe(48 * MIB)
+  })
+})
+
+describe('while the budgets are full', () => {
+  const MIB = 1 << 20
+
+  /** Each way to hold memory until the client sends more. It resolves to the function that frees it, or to false. */
+  const HOLDS = {
+    'an unfinished line': async (room: BodyMemoryBudget, bytes: number) => {
+      const share = room.reserve()
+      return (await share.extendInTurn(bytes / 2)) && (await share.extendInTurn(bytes)) && (() => share.end())
+    },
+    'a decompression window': (room: BodyMemoryBudget, bytes: number) => room.reserveWindow(bytes).catch(() => false),
+  }
+
+  /** Both budgets have 56 MiB, and every wait times out at once. */
+  function createBudget(memoryMib: number, residentMib: number) {
+    const deadlines = { add: (wait: Deadline) => queueMicrotask(() => wait.expire()), delete() {} }
+    const host = { memoryBytes: memoryMib * MIB, residentBytes: () => residentMib * MIB }
+    return new BodyMemoryBudget(deadlines, 64 * MIB, 56 * MIB, 0, host)
+  }
+
+  describe.each(Object.entries(HOLDS))('%s', (_, hold) => {
+    test.each([
+      [1_000, 200, 256],
+      [1_000, 720, 80],
+      [1_000, 800, 0],
+      [100_000, 200, 256],
+    ])(
+      'with a limit of %d MiB, of which %d are resident, borrows up to %d MiB',
+      async (memoryMib, residentMib, mib) => {
+        const room = createBudget(memoryMib, residentMib)
+        const releases = []
+        for (let release; releases.length < 100 && (release = await hold(room, 8 * MIB));) releases.push(release)
+        expect([8 * releases.length, room.borrowed.usedBytes / MIB]).toEqual([56 + mib, mib])
+        for (const release of releases) release()
+        expect(room.usedBytes).toBe(0)
+      },
+    )
+  })
+
+  test('a line borrows before it waits or takes the spare memory, but not while the budget has room', async () => {
+    const host = { memoryBytes: 1_000 * MIB, residentBytes: () => 0 }
+    const room = new BodyMemoryBudget({ add() {}, delete() {} }, 64 * MIB, 0, 16 * MIB, host)
+    const share = room.reserve()
+    const borrowed = []
+    for (const mib of [55, 56, 57]) {
+      expect(await share.extendInTurn(mib * MIB)).toBe(true)
+      borrowed.push(room.borrowed.usedBytes / MIB)
+    }
+    expect(borrowed).toEqual([0, 0, 1])
+  })
+
+  test('an upload that shrinks returns the budget first, and never overdraws it', async () => {
+    const room = createBudget(1_000, 200)
+    room.reserve().set(50 * MIB)
+    const share = room.reserve()
+    for (const mib of [6, 16]) expect(await share.extendInTurn(mib * MIB)).toBe(true)
+    const sizes = [16, 12, 4, 0].map((mib) => {
+      share.set(mib * MIB)
+      return [share.bytes, room.budgets[1].used, room.borrowed.usedBytes].map((bytes) => bytes / MIB)
+    })
+    expect(sizes).toEqual([
+      [16, 56, 10],
+      [12, 52, 10],
+      [4, 50, 4],
+      [0, 50, 0],
+    ])
+  })
+})
+
+describe('small bodies', () => {
+  const KIB = 1 << 10
+
+  /** Eight bodies fill the 512 KiB for small ones. */
+  function createFullBudget() {
+    const waits: Deadline[] = []
+    const room = new BodyMemoryBudget({ add: (wait) => waits.push(wait), delete() {} }, 4096 * KIB)
+    const holders = Array.from({ length: 8 }, () => room.reserve())
+    for (const share of holders) expect(share.acquire(64 * KIB)).toBe(true)
+    return { room, waits, holders }
+  }
+
+  test('wait for their own share, and count only if they get it', async () => {
+    const { room, waits, holders } = createFullBudget()
+    const [served, late] = [room.reserve(), room.reserve()]
+    const results = [served, late].map((share) => Promise.resolve(share.acquire(64 * KIB)))
+    holders[0].end()
+    waits[1].expire()
+    expect(await Promise.all(results)).toEqual([true, false])
+    expect([served.bytes, late.bytes, room.usedBytes]).toEqual([64 * KIB, 0, 512 * KIB])
+  })
+
+  test.each(['extend', 'tryExtend'])('stay in their share when %s leaves them small', (method) => {
+    const room = new BodyMemoryBudget(new DeadlineList(), 4096 * KIB)
+    room.reserve()[method](64 * KIB)
+    expect(room.budgets.map(({ used }) => used / KIB)).toEqual([64, 0])
+  })
+
+  test('leave their share when their records become large', () => {
+    const { room, holders } = createFullBudget()
+    holders[0].extend(100 * KIB)
+    expect(room.budgets.map(({ used }) => used / KIB)).toEqual([448, 100])
+  })
+})
+
+test('a topic can use its spare memory again after it has returned it', () => {
+  const room = new BodyMemoryBudget(new DeadlineList(), 8 << 20, 0, 16 << 20)
+  room.reserve('crowd').set(7 << 20)
+  for (let i = 0; i < 3; i++) {
+    const share = room.reserve('other')
+    expect(share.tryExtend(2 << 20)).toBe(true)
+    share.end()
+  }
+})
+
+test('a second buffered body that must wait to grow is rejected at once', async () => {
+  const waits: Deadline[] = []
+  const room = new BodyMemoryBudget({ add: (wait) => waits.push(wait), delete() {} }, 8 << 20)
+  const [growing, second] = [room.reserve(), room.reserve()]
+  for (const share of [growing, second]) share.set(3 << 20)
+  const waiting = growing.acquire(2 << 20)
+  expect(second.acquire(2 << 20)).toBe(false)
+  waits[0].expire()
+  expect(await waiting).toBe(false)
 })

@@ -37,7 +37,8 @@ export const MEMORY_BUDGETS = {
   },
   kafkaResponseBytesMax: {
     limit: 'KAFKA_RESPONSE_BYTES_MAX',
-    share: 1 / 32,
+    // A smaller budget could not serve a large record beside one slow consumer.
+    share: null,
     holds: 'Kafka responses',
     whenFull: WAITS,
   },
@@ -56,18 +57,19 @@ export const MEMORY_BUDGETS = {
   socketInputBytesMax: {
     limit: 'SOCKET_INPUT_BYTES_MAX',
     share: 1 / 24,
-    holds: 'Incoming WebSocket frames',
-    whenFull: 'They borrow free memory, then writers wait',
+    holds: 'Incoming WebSocket frames, and as much for the bodies that Bun reads ahead',
+    whenFull: 'They borrow free memory, then writers wait or retry',
   },
   decompressionBytesMax: {
     limit: 'DECOMPRESSION_BYTES_MAX',
-    share: 1 / 16,
+    share: 1 / 32,
     holds: 'zstd and Brotli windows above 1 MiB',
-    whenFull: 'Writers wait',
+    whenFull: 'They borrow free memory, then writers wait',
   },
   kafkaExpansionBytesMax: {
     limit: 'KAFKA_EXPANSION_BYTES_MAX',
-    share: 1 / 64,
+    // Each compressed write first reserves the largest batch, so a smaller budget would run them one at a time.
+    share: null,
     holds: 'Kafka batches that have been decompressed',
     whenFull: 'Writers wait',
   },

@@ -15,6 +15,7 @@ import {
 } from '../../operations/index.ts'
 import { parseContentEncoding } from './content-encoding.ts'
 import { DecompressedRequestBody } from './decompressed-request-body.ts'
+import type { ReadAheadMemory } from './read-ahead-memory.ts'
 
 export interface UploadLimits {
   /** Maximum size of a buffered body. */
@@ -37,10 +38,16 @@ const DRAIN_QUIET_MS = 250
  * size of one batch. A larger body reserves memory chunk by chunk.
  */
 const UPFRONT_RESERVATION_BYTES_MAX = limits.BATCH_BYTES_MAX
+/** A smaller chunk shows that its client sends too slowly to fill Bun's buffer while the broker processes that chunk. */
+const FAST_CHUNK_BYTES_MIN = 16 * 1024
 const NO_BYTES = new Uint8Array(0)
 const CLOSE = { connection: 'close' }
 
 const disconnectedProblem = new Problem('malformed', 'The connection closed before the request body was complete')
+const noRoomProblem = new Problem(
+  'busy',
+  'The broker is short of memory, because many request bodies are arriving faster than it can store them. Retry shortly.',
+)
 
 /** Parses a Content-Length header. Returns -1 if it is absent. */
 export function parseContentLength(contentLength: string | null | undefined): number {
@@ -69,12 +76,19 @@ type ReadRequest = Request & { [KEPT_BODY]?: Uint8Array }
 export class RequestBodyReader {
   readonly #deadlines: DeadlineList
   readonly #limits: UploadLimits
+  readonly #readAhead: ReadAheadMemory
   readonly #reserveWindow: DecoderMemory | undefined
   readonly #open: OpenUploads = { all: new Set(), isStopping: false }
   /** The bodies that are read whole. A stop does not end them early, because they would have stored nothing. */
   readonly #whole: OpenUploads = { all: new Set(), isStopping: false }
 
-  constructor(deadlines: DeadlineList, limits: UploadLimits, reserveWindow?: DecoderMemory) {
+  constructor(
+    deadlines: DeadlineList,
+    limits: UploadLimits,
+    readAhead: ReadAheadMemory,
+    reserveWindow?: DecoderMemory,
+  ) {
+    this.#readAhead = readAhead
     this.#reserveWindow = reserveWindow
     this.#deadlines = deadlines
     this.#limits = limits
@@ -175,8 +189,10 @@ export class RequestBodyReader {
   }
 
   async #readReserved(request: Request, declared: number, share: BodyMemoryReservation): Promise<Uint8Array | Problem> {
-    const entered = share.acquire(declared)
-    if (entered !== true && !(await entered)) return share.memory.refusal()
+    const entered = this.#readAhead.tryAdd(share, declared) ? share.acquire(declared) : share.tryExtend(declared)
+    const hasMemory = typeof entered === 'boolean' ? entered : await entered
+    this.#readAhead.delete(share)
+    if (!hasMemory) return share.memory.refusal()
     const wait = this.#buffered(request, declared, null)
     return share.waitForClient(wait.promise, declared, () => this.#deadlines.bringForward(wait, performance.now()))
   }
@@ -235,7 +251,7 @@ export class RequestBodyReader {
 
   /** Opens a body for reading chunk by chunk. */
   openStream(body: ReadableStream<Uint8Array>, among = this.#open): StreamedUpload {
-    return new StreamedUpload(body.getReader(), this.#deadlines, among)
+    return new StreamedUpload(body.getReader(), this.#deadlines, this.#readAhead, among)
   }
 }
 
@@ -293,18 +309,21 @@ interface ChunkReader {
 class StreamedUpload implements RequestBodyStream {
   readonly #reader: ChunkReader
   readonly #deadlines: DeadlineList
+  readonly #readAhead: ReadAheadMemory
   readonly #open: OpenUploads
   #wait: BodyWait<Uint8Array | null> | null = null
 
-  constructor(reader: ChunkReader, deadlines: DeadlineList, open: OpenUploads) {
+  constructor(reader: ChunkReader, deadlines: DeadlineList, readAhead: ReadAheadMemory, open: OpenUploads) {
+    this.#readAhead = readAhead
     this.#reader = reader
     this.#deadlines = deadlines
     this.#open = open
     open.all.add(this)
   }
 
-  /** Resolves to the next chunk, to null at the end, or to a problem on a timeout or disconnect. */
+  /** Resolves to the next chunk, to null at the end, or to a problem on a timeout, a disconnect or a lack of memory. */
   next(withinMs: number): Promise<Uint8Array | null | Problem> {
+    this.#readAhead.delete(this)
     const waitMs = this.#open.isStopping ? Math.min(withinMs, STOPPING_QUIET_MS) : withinMs
     const wait = new BodyWait<Uint8Array | null>(this.#deadlines, performance.now() + waitMs, this)
     this.#wait = wait
@@ -331,7 +350,8 @@ class StreamedUpload implements RequestBodyStream {
     const untilMs = performance.now() + DRAIN_MS
     for (let bytes = 0; bytes < DRAIN_BYTES;) {
       const chunk = await this.next(Math.min(DRAIN_QUIET_MS, untilMs - performance.now()))
-      if (chunk === null) return true
+      // Bun discards the rest of a cancelled body by itself.
+      if (chunk === null || chunk === noRoomProblem) return true
       if (chunk instanceof Problem) return false
       bytes += chunk.length
     }
@@ -343,13 +363,19 @@ class StreamedUpload implements RequestBodyStream {
   abort(): Problem {
     this.#wait = null
     this.#open.all.delete(this)
+    this.#readAhead.delete(this)
     this.#reader.cancel().catch(() => {})
     return this.#open.isStopping ? stopping() : stalled()
   }
 
   #arrived(wait: BodyWait<Uint8Array | null>, arrived: Uint8Array | null | Problem): void {
     this.#wait = null
-    if (arrived === null || arrived instanceof Problem) this.#open.all.delete(this)
+    if (arrived === null || arrived instanceof Problem) {
+      this.#open.all.delete(this)
+    } else if (arrived.length >= FAST_CHUNK_BYTES_MIN && !this.#readAhead.tryAdd(this)) {
+      this.abort()
+      return wait.end(noRoomProblem)
+    }
     wait.end(arrived)
   }
 }

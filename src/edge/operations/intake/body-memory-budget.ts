@@ -4,12 +4,14 @@
 //
 // Part of the budget is reserved for small bodies. Otherwise a few stalled large bodies could occupy all of it until
 // their deadlines, and many quick small requests would be rejected. A large body that has stalled, or is below the
-// minimum rate, keeps its memory only while no other request needs it. Faster ones keep it, so the bodies that do not
-// fit beside them take what they lack from `SpareBodyMemory`.
+// minimum rate, keeps its memory only while no other request needs it. All other bodies keep it, so a body of any size
+// that does not fit beside them takes what it lacks from `SpareBodyMemory`.
 
 import { WeightedSemaphore, limits } from '../../../core/foundation/base/index.ts'
 import { type DecoderMemory, DecodingError, Problem } from '../../wire/index.ts'
+import { BorrowedBodyMemory } from './borrowed-body-memory.ts'
 import { Deadline, type DeadlineList } from './deadlines.ts'
+import type { ResidentMemory } from './resident-memory.ts'
 import { SpareBodyMemory } from './spare-body-memory.ts'
 
 /** How long a request may wait for body memory. */
@@ -57,6 +59,7 @@ export class BodyMemoryBudget {
   /** The budgets for small bodies and for all others. */
   readonly budgets: readonly [small: WeightedSemaphore, large: WeightedSemaphore]
   readonly spare: SpareBodyMemory
+  readonly borrowed: BorrowedBodyMemory
   readonly clientWaits = new Set<ClientWait>()
   /** Windows have their own budget, because a streamed upload keeps its window for as long as it is open. */
   readonly #windows: WeightedSemaphore
@@ -67,7 +70,9 @@ export class BodyMemoryBudget {
     bytesMax: number = limits.PRODUCE_BYTES_MAX,
     windowBytesMax: number = limits.DECOMPRESSION_BYTES_MAX,
     spareBytesMax = 0,
+    host?: ResidentMemory,
   ) {
+    this.borrowed = new BorrowedBodyMemory(host)
     this.spare = new SpareBodyMemory(spareBytesMax)
     this.#deadlines = deadlines
     this.bytesMax = bytesMax
@@ -82,7 +87,7 @@ export class BodyMemoryBudget {
 
   get usedBytes(): number {
     const [small, large] = this.budgets
-    return small.used + large.used + this.spare.usedBytes
+    return small.used + large.used + this.spare.usedBytes + this.borrowed.usedBytes
   }
 
   /** Whether a streamed upload or a WebSocket should wait for its records to be stored before it reads more. */
@@ -100,20 +105,22 @@ export class BodyMemoryBudget {
 
   /**
    * Reserves memory for a request body. Requests are served in arrival order, except that a body that needs to grow its
-   * existing reservation goes first. Returns false if the wait times out, or if another body is already waiting to
-   * grow. The caller must then release its reservation. A body larger than the entire budget is admitted when no other
-   * body holds memory. The wait also ends with false as soon as `takeSpare` succeeds.
+   * existing reservation goes first. Returns false if the wait times out, or, without `mayQueue`, if another body is
+   * already waiting to grow. The caller must then release its reservation. A body larger than the entire budget is admitted
+   * when no other body holds memory. The wait also ends with false as soon as `takeSpare` succeeds.
    */
   acquire(
     budget: WeightedSemaphore,
     acquired: number,
     bytes: number,
     takeSpare?: () => boolean,
+    mayQueue = false,
   ): boolean | Promise<boolean> {
     if (acquired > 0 ? budget.tryGrow(acquired, bytes) : budget.tryTake(bytes)) return true
     this.#displaceSlowBodies(budget, bytes)
     if (takeSpare?.()) return false
-    const waiter = acquired > 0 ? budget.waitToGrow(acquired, bytes) : budget.wait(bytes)
+    const growing = acquired > 0 ? budget.waitToGrow(acquired, bytes) : null
+    const waiter = growing ?? (acquired === 0 || mayQueue ? budget.wait(bytes) : null)
     if (waiter === null) return false
     const retry = (): void => {
       if (!waiter.isSettled && takeSpare?.()) waiter.end()
@@ -147,6 +154,8 @@ export class BodyMemoryBudget {
   }
 
   readonly reserveWindow: DecoderMemory = async (bytes) => {
+    const source = [this.#windows, this.borrowed].find((memory) => memory.tryTake(bytes))
+    if (source !== undefined) return () => source.release(bytes)
     if (await this.acquire(this.#windows, 0, bytes)) return () => this.#windows.release(bytes)
     const bytesMax = this.#windows.limit
     const detail = `The broker has reached its limit of ${bytesMax} bytes for decompression. Retry shortly, or use gzip.`
@@ -171,9 +180,10 @@ export class BodyMemoryReservation {
   readonly memory: BodyMemoryBudget
   #budget: WeightedSemaphore
   readonly #topic: string
-  /** The bytes from `#budget`, and those from the spare memory. Only a large body has spare bytes. */
+  /** The bytes from `#budget`, from the spare memory, and from the borrowed memory. */
   #bytes = 0
   #spareBytes = 0
+  #borrowedBytes = 0
   /** How long the client may now be silent. Each byte that it sends adds time at the minimum rate. */
   #allowedMs = UPLOAD_STALL_MS
 
@@ -188,24 +198,22 @@ export class BodyMemoryReservation {
    * wait.
    */
   acquire(bytes: number): boolean | Promise<boolean> {
-    const total = this.#bytes + bytes
     const [small, large] = this.memory.budgets
-    if (this.#budget === small && total > this.memory.smallBytesMax) {
+    if (this.#budget === small && this.bytes + bytes > this.memory.smallBytesMax) {
+      bytes += this.#bytes
       small.release(this.#bytes)
       this.#bytes = 0
       this.#budget = large
-      bytes = total
     }
-    if (this.#budget === large) return this.#acquireLarge(bytes)
-    const entered = this.memory.acquire(small, this.#bytes, bytes)
-    if (typeof entered !== 'boolean') return this.#awaitAcquired(bytes, entered)
-    if (entered) this.#bytes += bytes
-    return entered
+    if (this.#bytes > 0 || !this.#budget.tryTake(bytes)) return this.#acquireInTurn(bytes)
+    this.#bytes = bytes
+    return true
   }
 
-  #acquireLarge(bytes: number): boolean | Promise<boolean> {
+  #acquireInTurn(bytes: number, mayQueue = false): boolean | Promise<boolean> {
     let isSpare = false
-    const entered = this.memory.acquire(this.#budget, this.#bytes, bytes, () => (isSpare = this.#takeSpare(bytes)))
+    const takeSpare = (): boolean => (isSpare = this.#takeSpare(bytes))
+    const entered = this.memory.acquire(this.#budget, this.#bytes, bytes, takeSpare, mayQueue)
     const count = (isTaken: boolean): boolean => {
       if (isTaken) this.#bytes += bytes
       return isTaken || isSpare
@@ -225,8 +233,26 @@ export class BodyMemoryReservation {
     if (bytes > 0) this.memory.spare.release(this.#topic, bytes)
   }
 
+  #borrowUpTo(bytes: number): boolean {
+    const lackingBytes = bytes - this.bytes
+    const isTaken = this.memory.borrowed.tryTake(lackingBytes)
+    if (isTaken) this.#borrowedBytes += lackingBytes
+    return isTaken
+  }
+
+  /** Lowers the borrowed bytes to at most `bytesMax`. */
+  #repay(bytesMax: number): void {
+    if (this.#borrowedBytes <= bytesMax) return
+    this.memory.borrowed.release(this.#borrowedBytes - bytesMax)
+    this.#borrowedBytes = bytesMax
+  }
+
   get bytes(): number {
-    return this.#bytes + this.#spareBytes
+    return this.#bytes + this.#extraBytes
+  }
+
+  get #extraBytes(): number {
+    return this.#spareBytes + this.#borrowedBytes
   }
 
   /**
@@ -257,9 +283,9 @@ export class BodyMemoryReservation {
   /** Grows the reservation to `bytes`, even above the limit. */
   extend(bytes: number): void {
     if (bytes <= this.bytes) return
-    if (bytes > this.memory.smallBytesMax || this.#spareBytes > 0) return this.set(bytes)
-    this.#budget.take(bytes - this.#bytes)
-    this.#bytes = bytes
+    if (bytes > this.memory.smallBytesMax) return this.set(bytes)
+    this.#budget.take(bytes - this.bytes)
+    this.#bytes = bytes - this.#extraBytes
   }
 
   /** Grows the reservation to `bytes` if the memory is free now. Otherwise returns false and changes nothing. */
@@ -267,15 +293,11 @@ export class BodyMemoryReservation {
     if (bytes <= this.bytes) return true
     const budget = bytes > this.memory.smallBytesMax ? this.memory.budgets[1] : this.#budget
     const acquired = budget === this.#budget ? this.#bytes : 0
-    const lackingBytes = bytes - acquired - this.#spareBytes
-    if (
-      !budget.tryGrow(acquired, lackingBytes) &&
-      !(budget === this.memory.budgets[1] && this.#takeSpare(lackingBytes))
-    )
-      return false
+    const lackingBytes = bytes - acquired - this.#extraBytes
+    if (!budget.tryGrow(acquired, lackingBytes) && !this.#takeSpare(lackingBytes)) return false
     if (budget !== this.#budget) this.#budget.release(this.#bytes)
     this.#budget = budget
-    this.#bytes = bytes - this.#spareBytes
+    this.#bytes = bytes - this.#extraBytes
     return true
   }
 
@@ -291,31 +313,35 @@ export class BodyMemoryReservation {
       this.#budget = large
     }
     if (bytes < this.#spareBytes) this.#releaseSpare()
-    bytes -= this.#spareBytes
+    this.#repay(bytes - this.#spareBytes)
+    bytes -= this.#extraBytes
     if (bytes > this.#bytes) large.take(bytes - this.#bytes)
     else if (bytes < this.#bytes) large.release(this.#bytes - bytes)
     this.#bytes = bytes
   }
 
-  /** Waits while the other bodies alone exceed the limit. Resolves to false if that lasts too long. */
-  async waitWhileOverdrawn(): Promise<boolean> {
-    const large = this.memory.budgets[1]
-    if (large.used - this.#bytes <= large.limit) return true
-    const hasRoom = await this.memory.acquire(large, 0, 1)
-    if (hasRoom) large.release(1)
-    return hasRoom || large.used - this.#bytes <= large.limit
+  /**
+   * Grows the reservation of a streamed upload to `bytes`, or releases it and resolves to false. Unlike `acquire`, it
+   * borrows free memory, and waits behind another body that is waiting to grow, because a part of the upload may already
+   * be stored.
+   */
+  async extendInTurn(bytes: number): Promise<boolean> {
+    if (bytes <= this.bytes) return true
+    this.set(this.bytes)
+    const { used, limit, hasWaiters } = this.#budget
+    if ((hasWaiters || used + bytes - this.bytes > limit) && this.#borrowUpTo(bytes)) return true
+    if (await this.#acquireInTurn(bytes - this.bytes, true)) return true
+    // The waits of several uploads can end together, and the memory of the first may suffice for the others.
+    if (this.tryExtend(bytes) || this.#borrowUpTo(bytes)) return true
+    this.end()
+    return false
   }
 
   end(): void {
     if (this.#bytes > 0) this.#budget.release(this.#bytes)
     this.#bytes = 0
     this.#releaseSpare()
-  }
-
-  async #awaitAcquired(bytes: number, entered: Promise<boolean>): Promise<boolean> {
-    if (!(await entered)) return false
-    this.#bytes += bytes
-    return true
+    this.#repay(0)
   }
 }
 

@@ -8,11 +8,11 @@
 import { limits, yieldToEventLoop } from '../../../../core/foundation/base/index.ts'
 import type { Clock, EventLogger } from '../../../../core/foundation/ports/index.ts'
 import type { KernelConnection, RemoteAddress } from '../../../host/index.ts'
+import { EXHAUSTED_SHARE, type ResidentMemory } from '../../../operations/index.ts'
 import { FrameBuffer, type FrameSender } from './frame-buffer.ts'
 
-/** The shares of the memory limit above which resident memory is short, and nearly exhausted. */
+/** The share of the memory limit above which resident memory is short. */
 const SHORT_SHARE = 0.5
-const EXHAUSTED_SHARE = 0.8
 /** Idle holders give way to waiting sockets a little earlier, so that those are not closed along with them. */
 const IDLE_SHARE = 0.75
 const CHECK_INTERVAL_MS = 50
@@ -23,10 +23,7 @@ const SOCKETS_PER_SLICE = 2_048
 const LOG_INTERVAL_MS = 60_000
 
 /** What the operating system knows about the process. */
-export interface FrameMemoryHost {
-  readonly memoryBytes: number
-  /** Returns null if the size cannot be read now. */
-  residentBytes(): number | null
+export interface FrameMemoryHost extends ResidentMemory {
   findConnections(remotes: readonly RemoteAddress[]): Promise<(KernelConnection | null)[]>
 }
 

@@ -266,7 +266,8 @@ class ProduceStream {
       if (chunk !== null && first === null) this.#intake.receiveChunk(chunk.length)
       // Reading pauses while the quota is exceeded, which applies backpressure to the client.
       if (chunk !== null) await this.#allowance?.throttle('produceBytes', 0)
-      const problem = this.#permit.denial ?? (await this.#parse(chunk, lines))
+      const refusal = chunk && (await this.#reserveLongLine(chunk))
+      const problem = this.#permit.denial ?? refusal ?? (await this.#parse(chunk, lines))
       if (problem === null && this.#session.refusal === null && chunk !== null) continue
       if (chunk !== null) await body?.drain()
       return this.#session.refusal === null ? problem : null
@@ -276,6 +277,16 @@ class ProduceStream {
   /** An upload that pauses between lines frees its memory. One that pauses within a long line may have to give way. */
   #nextChunk(body: RequestBodyStream, withinMs: number): Promise<Uint8Array | null | Problem> {
     return this.#holdsLongLine() ? this.#intake.share.readChunk(body, withinMs) : body.next(withinMs)
+  }
+
+  /** Reserves the memory for a chunk that will enlarge the buffer for a long line. */
+  async #reserveLongLine(chunk: Uint8Array): Promise<Problem | null> {
+    const parser = this.#body
+    const bufferedBytes = parser.lineCount === null ? 0 : parser.bufferedBytesAfter(chunk)
+    if (bufferedBytes <= Math.max(parser.bufferedBytes, limits.TRANSFER_ALLOWANCE_BYTES)) return null
+    const { share } = this.#intake
+    const bytes = chunk.length + bufferedBytes + this.#session.builderBytes + this.#session.backlogBytes
+    return (await share.extendInTurn(bytes)) ? null : share.memory.refusal()
   }
 
   /** Parses a chunk, or the end of the body if `chunk` is null, and waits for capacity after each step. */
@@ -289,9 +300,7 @@ class ProduceStream {
       if (chunk === null && !parser.isPaused) break
       await this.#waitForCapacity(chunk?.length ?? 0, lines)
       this.#pauseAtBytes = session.heldBytes + STEP_BYTES
-      const { share } = this.#intake
-      if (!parser.isPaused)
-        return this.#holdsLongLine() && !(await share.waitWhileOverdrawn()) ? share.memory.refusal() : null
+      if (!parser.isPaused) return null
       await this.#allowance?.throttle('produceBytes', 0)
       const prescan = parser.longLine && (await this.#prescan(parser.longLine))
       const denied = this.#permit.denial
