@@ -3,6 +3,7 @@
 // 1. Readiness fails. Behind trusted proxies, the broker keeps serving until their health checks have noticed.
 // 2. The broker hands over the controller role and its leaderships, even with a `drainMs` of 0.
 // 3. It takes no new work. Requests, the jobs of WebSocket workers and pushes then have `drainMs` to finish, together.
+//    Step 1 counts towards that time, because operators derive their supervisor's kill timeout from it.
 // 4. Their last settlements reach the coordinators.
 // 5. The broker leaves the in-sync sets, and syncs and closes its files.
 
@@ -14,6 +15,8 @@ import type { CoordinatorRouter } from '../operations/index.ts'
 
 /** HAProxy needs three failed checks, which the manual sets one second apart. */
 const PROXY_NOTICE_MS = 4_000
+/** The rest of a short `drainMs` is left for the requests that have arrived during that notice. */
+const PROXY_NOTICE_SHARE_MAX = 0.8
 /** How long the handover waits for pushes if the feature level does not let their results follow their queue. */
 const LEGACY_PUSH_WAIT_MS = 2_000
 const SETTLEMENT_WAIT_MS = 2_000
@@ -26,20 +29,22 @@ export interface ShutdownParts {
   readonly drainMs: number
   readonly hasProxies: boolean
   /** Ends the requests and connections of clients, waits for at most `drainMs`, and then calls `close`. */
-  readonly drainClients: (close: () => Promise<void>) => Promise<void>
+  readonly drainClients: (drainMs: number, close: () => Promise<void>) => Promise<void>
 }
 
 export async function shutDown(parts: ShutdownParts): Promise<void> {
-  const { broker, clock, drainMs, hasProxies, drainClients } = parts
+  const { broker, clock, hasProxies, drainClients } = parts
   const { push } = broker.queues
   broker.failReadiness()
-  if (hasProxies) await sleep(clock, Math.min(drainMs, PROXY_NOTICE_MS))
+  const noticeMs = hasProxies ? Math.min(PROXY_NOTICE_MS, Math.floor(parts.drainMs * PROXY_NOTICE_SHARE_MAX)) : 0
+  const drainMs = parts.drainMs - noticeMs
+  if (noticeMs > 0) await sleep(clock, noticeMs)
   if (!broker.isStandalone && !hasFeature(broker.image, 'handover'))
     await push.drain(Math.min(drainMs, LEGACY_PUSH_WAIT_MS))
   await broker.transferLeaderships()
   broker.beginDrain()
   const pushed = push.drain(drainMs)
-  await drainClients(async () => {
+  await drainClients(drainMs, async () => {
     await pushed
     await awaitSettlements(parts)
     await broker.close()

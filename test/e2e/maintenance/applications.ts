@@ -11,8 +11,8 @@ export type Application = (stage: Stage, name: string) => Promise<void>
 
 const ONE_ATTEMPT = { attemptsMax: 1, leaseMs: 60_000 }
 const ORDERED = { order: 'key', leaseMs: 60_000 }
-/** Pushes are promised only if they end within `--drain-ms`. */
-const PUSH_MS_MAX = 6_000
+/** Pushes are promised only if they end within `--drain-ms` of the signal, and one can start four seconds after it. */
+const PUSH_MS_MAX = 5_000
 
 /** Sends with the library, which also hides the time during which a standalone broker is down. */
 function feedWithProducer(stage: Stage, name: string): void {
@@ -180,6 +180,12 @@ export const PLAIN_APPLICATIONS: Record<string, Application> = {
     await stage.declare(name)
     await stage.call('PUT', 'topics/silent', {})
     await stage.call('PUT', 'topics/silent/queues/q', {})
+    await stage.call('PUT', 'topics/absent', { config: { keyIndex: 'on' } })
+    const expectAbsent = (error: Error): void => {
+      if (!error.message.includes('key-not-found')) throw error
+    }
+    for (let n = 0; n < 6; n++)
+      stage.loop(name, () => stage.call('GET', 'topics/absent/keys/k?wait=60s').catch(expectAbsent))
     for (let n = 0; n < 3; n++) {
       await stage.call('PUT', `groups/silent-${n}/members/m`, { topics: ['silent'] })
       for (const path of [`groups/silent-${n}/members/m/poll`, 'topics/silent/queues/q/receive'])

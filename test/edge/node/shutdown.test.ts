@@ -34,7 +34,7 @@ function listSteps(changes: Partial<typeof DEFAULTS> = {}): string[] {
     beginDrain: step('drain'),
     close: step('close'),
   }
-  const drainClients = (close: () => Promise<void>) => step('clients')().then(close)
+  const drainClients = (_: number, close: () => Promise<void>) => step('clients')().then(close)
   clock.run(shutDown({ broker, router: idleAfter(callMs), clock, drainMs, hasProxies, drainClients } as never))
   return steps
 }
@@ -42,7 +42,8 @@ function listSteps(changes: Partial<typeof DEFAULTS> = {}): string[] {
 test.each([
   ['an idle broker waits for nothing', {}, 0, 0],
   ['proxies get four seconds to notice', { hasProxies: true }, 4_000, 4_000],
-  ['proxies get no more than the drain time', { hasProxies: true, drainMs: 1_000 }, 1_000, 1_000],
+  ['proxies get only a part of a short drain time', { hasProxies: true, drainMs: 1_000 }, 800, 800],
+  ['the notice counts towards the drain time', { hasProxies: true, pushMs: 60_000 }, 4_000, 10_000],
   ['pushes finish after the handover', { pushMs: 6_000 }, 0, 6_000],
   ['pushes get no more than the drain time', { pushMs: 60_000 }, 0, 10_000],
   ['pushes delay the handover in an older cluster', { pushMs: 6_000, featureLevel: 11 }, 2_000, 6_000],
