@@ -102,6 +102,7 @@ class WebSocketSession {
   #owedRecords = 0
   #owedBytes = 0
   #hasEnded = false
+  #asksToKeepMember = true
   /** The partitions that the member owned before it connected, until the broker has listed those that it still has. */
   #carried: readonly GroupPartition[] = []
 
@@ -141,6 +142,9 @@ class WebSocketSession {
     clearTimeout(this.#idleTimer)
     this.#context.inbox.onTaken = null
     this.#channel.end(error ?? new Error('the WebSocket was closed'))
+    // Otherwise the broker would keep the member for a reconnection, even one whose join is not confirmed yet.
+    if (this.#context.member !== null && this.#context.closing.aborted)
+      this.#send({ op: 'unsubscribe', id: 'unsubscribe', sub: SUBSCRIPTION_ID })
     this.#socket.close()
     this.#onEnd(error)
   }
@@ -212,6 +216,11 @@ class WebSocketSession {
       case 'state-complete':
         return inbox.push({ kind: 'state-complete', cursor: message.cursor })
       case 'error':
+        // Brokers before 0.8.0 reject this field.
+        if (message.id === SUBSCRIPTION_ID && this.#asksToKeepMember && text.includes('keepMember')) {
+          this.#asksToKeepMember = false
+          return this.#subscribe()
+        }
         return this.end(this.#failureOf(message.id, message.problem))
       case 'drain':
         return this.end(new Error('the broker is shutting down'))
@@ -266,6 +275,7 @@ class WebSocketSession {
         member: membership.member,
         ...membership.settings,
         from: this.#context.from,
+        ...(this.#asksToKeepMember && { keepMember: true }),
       }
     }
     const { records, bytes } = inbox.freeCapacity

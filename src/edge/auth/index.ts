@@ -7,6 +7,6 @@ export { deriveSigningHash, type ParsedApiKey, parseApiKey, generateApiKey } fro
 export { PrincipalQuota, QuotaRegistry } from './quotas.ts'
 export { AuthFailureThrottle } from './auth-failure-throttle.ts'
 export { JwtVerifier } from './jwt-verifier.ts'
-export { TrustedProxies } from './trusted-proxies.ts'
+export { hasForwardingHeader, TrustedProxies } from './trusted-proxies.ts'
 export { isScopedTicket } from './ticket.ts'
 export { describePresentedKey } from './presented-key.ts'

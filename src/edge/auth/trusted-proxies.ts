@@ -44,6 +44,11 @@ export class TrustedProxies {
   }
 }
 
+/** Whether a request says that it has passed through a proxy. A client can forge this. */
+export function hasForwardingHeader(headers: Headers): boolean {
+  return headers.has('forwarded') || headers.has('x-forwarded-for')
+}
+
 function familyOf(address: string): 'ipv4' | 'ipv6' {
   return isIP(address) === 6 ? 'ipv6' : 'ipv4'
 }

@@ -7,6 +7,7 @@
 // end offsets are committed before the chunk is sent.
 
 import { limits } from '../../../core/foundation/base/index.ts'
+import { hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { CursorEntry } from '../../../core/data/contracts/index.ts'
 import type {
   GroupServiceRefusal,
@@ -171,6 +172,17 @@ export class SocketGroupMember implements ActiveSubscription {
   /** Leaves the group. A static member keeps its partitions for `sessionMs`. */
   async leave(): Promise<void> {
     await this.#groups.leave(this.group, this.member, this.#joinedGeneration)
+  }
+
+  /**
+   * Leaves the member in the group with the shortest session, in which its client can reconnect. A static member keeps
+   * its session, which reserves its partitions anyway.
+   */
+  async awaitReconnection(): Promise<void> {
+    if (!hasFeature(this.#context.broker.image, 'keptMembers')) return this.leave()
+    if (this.#join.static !== undefined) return
+    const ifGeneration = this.#joinedGeneration
+    await this.#groups.join({ ...this.#join, sessionMs: limits.GROUP_SESSION_MS_MIN, ifGeneration })
   }
 
   /** Fences this member because another socket or polling client has joined under the same name. */

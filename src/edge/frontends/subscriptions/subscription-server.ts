@@ -4,12 +4,13 @@
 import { InvariantViolationError, limits, MemoryPool, yieldToEventLoop } from '../../../core/foundation/base/index.ts'
 import type { Clock, EventLogger, Meter } from '../../../core/foundation/ports/index.ts'
 import { BATCHES_SUBPROTOCOL } from '../../../core/storage/record/index.ts'
-import type {
-  AuditLog,
-  AuthenticatedCaller,
-  QuotaRegistry,
-  RequestAuthenticator,
-  TrustedProxies,
+import {
+  type AuditLog,
+  type AuthenticatedCaller,
+  hasForwardingHeader,
+  type QuotaRegistry,
+  type RequestAuthenticator,
+  type TrustedProxies,
 } from '../../auth/index.ts'
 import type { RemoteAddress } from '../../host/index.ts'
 import {
@@ -43,6 +44,9 @@ import { SubscriptionSocket } from './socket/socket.ts'
 import { negotiateSubprotocol } from './socket/upgrade.ts'
 import type { SubscriptionContext } from './context.ts'
 
+/** The close codes of a page that has ended (1001) and of a process that has (1006). A proxy's reload causes them too. */
+const CLIENT_GONE_CODES: ReadonlySet<number> = new Set([1001, 1006])
+
 export interface SubscriptionServerOptions {
   readonly broker: Broker
   readonly gate: RequestAuthenticator
@@ -73,6 +77,8 @@ export interface SubscriptionSocketData {
   readonly acceptsBatches?: boolean
   /** The other end of the connection, which may be a proxy. */
   readonly remote?: RemoteAddress | null
+  /** True if the connection is known to pass through a proxy. */
+  readonly isProxied?: boolean
   socket: SubscriptionSocket | null
 }
 
@@ -174,7 +180,9 @@ export class SubscriptionServer {
     const { proxies } = this.#options
     const remote = server.requestIP?.(request) ?? null
     const clientAddress = proxies?.resolveClientAddress(remote?.address ?? '', request.headers)
-    const data = { caller, clientAddress, acceptsBatches: protocol === BATCHES_SUBPROTOCOL, remote, socket: null }
+    const isProxied = hasForwardingHeader(request.headers) || proxies?.isTrusted(remote?.address ?? '') === true
+    const acceptsBatches = protocol === BATCHES_SUBPROTOCOL
+    const data = { caller, clientAddress, acceptsBatches, remote, isProxied, socket: null }
     if (server.upgrade(request, { data, ...headers })) return null
     return new Problem('malformed', 'This endpoint requires a WebSocket upgrade request')
   }
@@ -265,8 +273,8 @@ export class SubscriptionServer {
       drain: (raw) => raw.data.socket!.onDrained(),
       ping: (raw, data) => raw.data.socket!.onPing(data.length),
       pong: (raw, data) => raw.data.socket!.onPong(data.length),
-      close: (raw) => {
-        this.#onSocketClosed(raw.data.socket!)
+      close: ({ data }, code) => {
+        this.#onSocketClosed(data.socket!, data.isProxied !== true && CLIENT_GONE_CODES.has(code))
       },
     }
   }
@@ -304,8 +312,8 @@ export class SubscriptionServer {
     return stream
   }
 
-  #onSocketClosed(socket: SubscriptionSocket): void {
-    socket.onClosed()
+  #onSocketClosed(socket: SubscriptionSocket, isClientGone: boolean): void {
+    socket.onClosed(isClientGone)
     this.#sockets.delete(socket)
     this.#stopIfEmpty()
   }

@@ -80,6 +80,7 @@ const CALLS = {
       rebalanceMs: optional(isNumber),
       static: optional(isString),
       takeOver: optional(isBoolean),
+      ifGeneration: optional(isCount),
     }),
   },
   // Only HTTP requests use `by`, `owned`, `metadata` and `from` in a heartbeat, commit or leave, or omit a commit's member

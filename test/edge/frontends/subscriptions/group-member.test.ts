@@ -1,7 +1,7 @@
 // Tests WebSockets as group members: partition assignment, handover and offset commits.
 
-import { expect, spyOn, test } from 'bun:test'
-import { type FakeSocket, SubscriptionRig } from './subscription-rig.ts'
+import { expect, mock, spyOn, test } from 'bun:test'
+import { ANONYMOUS_CALLER, type FakeSocket, SubscriptionRig } from './subscription-rig.ts'
 
 interface JoinOptions {
   readonly [field: string]: unknown
@@ -140,6 +140,99 @@ test('a member that disconnects or unsubscribes leaves the group, and its uncomm
   expect(eve.values('s')).toEqual(['a', 'b', 'x', 'y'])
   rig.produce('t', ['c'], 0)
   expect(bob.values('s').length).toBe(4)
+})
+
+function memberNames(rig: SubscriptionRig): string[] {
+  const described = rig.clock.run(rig.broker.groups.describe('g'))
+  return 'group' in described && typeof described.group === 'object' ? [...described.group.members.keys()] : []
+}
+
+const behindProxy = (socket: FakeSocket): FakeSocket => {
+  Object.assign(socket.raw.data, { isProxied: true })
+  return socket
+}
+
+const ENDINGS: [string, boolean, (socket: FakeSocket) => unknown][] = [
+  ['its process ends', false, (socket) => socket.hangUp()],
+  ['its page ends', false, (socket) => socket.hangUp(1001)],
+  ['it unsubscribes', false, (socket) => socket.ask({ op: 'unsubscribe', id: 'u', sub: 's' })],
+  ['it closes the socket', true, (socket) => socket.hangUp(1000)],
+  ['a proxy drops the socket', true, (socket) => behindProxy(socket).hangUp()],
+  ['a proxy closes the socket', true, (socket) => behindProxy(socket).hangUp(1001)],
+  ['the broker closes the socket', true, (socket) => socket.sayBinary()],
+]
+
+test.each(ENDINGS)('when %s, whether a member with keepMember stays for six seconds is %p', (_, isKept, end) => {
+  for (const keepMember of [true, false, undefined]) {
+    const rig = createTwoPartitionRig()
+    end(joinGroup(rig, 'ann', { keepMember }))
+    rig.pass(5_500)
+    expect(memberNames(rig)).toEqual(isKept && keepMember === true ? ['ann'] : [])
+    rig.pass(1_000)
+    expect(memberNames(rig)).toEqual([])
+  }
+})
+
+test.each([
+  [{}, false],
+  [{ 'x-forwarded-for': '192.0.2.1' }, true],
+  [{ forwarded: 'for=192.0.2.1' }, true],
+])('whether a socket with the headers %j counts as proxied is %p', (headers, isProxied) => {
+  const upgrade = mock(() => true)
+  const request = new Request('http://localhost/v1/ws', { headers })
+  new SubscriptionRig().subscriptions.upgrade(request, ANONYMOUS_CALLER, undefined, { upgrade })
+  expect(upgrade.mock.calls).toMatchObject([[request, { data: { isProxied } }]])
+})
+
+test('a member with keepMember leaves at once below feature level 12', () => {
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann', { keepMember: true })
+  const image = Object.create(rig.broker.image, { featureLevel: { value: 11 } })
+  Object.defineProperty(rig.broker, 'image', { value: image })
+  ann.hangUp(1000)
+  rig.settle()
+  expect(memberNames(rig)).toEqual([])
+})
+
+test('a kept member that reconnects has its partitions and its own session timeout again', () => {
+  const rig = createTwoPartitionRig()
+  const first = joinGroup(rig, 'ann', { keepMember: true })
+  commitAll(rig, first)
+  const bob = joinGroup(rig, 'bob')
+  const [held, messageCount] = [assignedPartitions(first), bob.of('assigned').length]
+  first.hangUp(1000)
+  rig.pass(3_000)
+  const again = joinGroup(rig, 'ann', { keepMember: true })
+  rig.produce('t', ['c'], held[0])
+  commitAll(rig, again)
+  rig.pass(60_000)
+  expect([again.closed, assignedPartitions(again), bob.of('assigned').length]).toEqual([null, held, messageCount])
+})
+
+test('a static member with keepMember keeps its partitions for its whole session', () => {
+  const rig = createTwoPartitionRig()
+  joinGroup(rig, 'ann', { keepMember: true, static: 'one' }).hangUp(1000)
+  rig.pass(40_000)
+  expect(memberNames(rig)).toEqual(['ann'])
+})
+
+test.each([
+  ['removed', (rig: SubscriptionRig) => rig.broker.groups.leave('g', 'ann'), []],
+  [
+    'replaced',
+    (rig: SubscriptionRig) => rig.broker.groups.join({ group: 'g', member: 'ann', topics: ['t'], takeOver: true }),
+    ['ann'],
+  ],
+])('the socket of a member that was just %s does not change the group when it closes', (_, change, members) => {
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann', { keepMember: true })
+  const changing = change(rig)
+  ann.hangUp(1000)
+  rig.clock.run(changing as Promise<unknown>)
+  rig.settle()
+  expect(memberNames(rig)).toEqual(members)
+  rig.pass(10_000)
+  expect(memberNames(rig)).toEqual(members)
 })
 
 test('at-most-once delivery commits the records that it sends, so that no other member receives them', () => {

@@ -208,8 +208,8 @@ export class FakeSocket {
     if (this.closed === null) void this.#rig.subscriptions.websocket.drain!(this.raw)
   }
 
-  hangUp(): void {
-    if (this.closed === null) this.#end(1006, '')
+  hangUp(code = 1006): void {
+    if (this.closed === null) this.#end(code, '')
   }
 
   of(op: string): ReceivedSubscriptionMessage[] {

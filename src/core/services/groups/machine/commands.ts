@@ -124,6 +124,8 @@ export interface JoinCommand extends Partial<GroupSettings>, CallerIdentity {
    * generation.
    */
   takeOver?: boolean
+  /** If set, the join only changes a current member that has this generation. */
+  ifGeneration?: number
   /**
    * The end offsets of the partitions that other brokers lead, keyed by `<topic id>/<partition>`. Used for `from:
    * latest`.

@@ -55,6 +55,14 @@ export const groupSubscribeFields = {
       'Static membership id. If this member stops, its partitions stay reserved until its session times out. ' +
         'A member that joins with the same id during that time receives those partitions without a rebalance.',
     ),
+  keepMember: z
+    .boolean()
+    .optional()
+    .describe(
+      `If true, the member keeps its partitions for ${limits.GROUP_SESSION_MS_MIN / 1_000} seconds after the ` +
+        'connection ends, so that it can continue on another connection or over HTTP. It still leaves at once if it ' +
+        'is connected without a proxy and its process or page ends. By default, it always leaves at once.',
+    ),
 }
 
 /** The group fields as they appear in the API documentation, including all bounds. */
@@ -82,6 +90,7 @@ export const documentedGroupSubscribeFields = {
     'Static membership id. If this member stops, its partitions stay reserved until its session times out. ' +
       'A member that joins with the same id during that time receives those partitions without a rebalance.',
   ),
+  keepMember: groupSubscribeFields.keepMember,
 }
 
 export const CommitOffsetsSchema = z
@@ -120,7 +129,16 @@ interface SubscribeInput {
   keys?: readonly string[] | undefined
 }
 
-const GROUP_ONLY_FIELDS = ['member', 'delivery', 'assignor', 'sessionMs', 'pollMs', 'rebalanceMs', 'static'] as const
+const GROUP_ONLY_FIELDS = [
+  'member',
+  'delivery',
+  'assignor',
+  'sessionMs',
+  'pollMs',
+  'rebalanceMs',
+  'static',
+  'keepMember',
+] as const
 const GROUP_START_POSITIONS: ReadonlySet<string> = new Set(['earliest', 'latest', 'none'])
 
 /**

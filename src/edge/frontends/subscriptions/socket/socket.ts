@@ -92,6 +92,8 @@ export class SubscriptionSocket
   #servesUntilMs: number | null = null
   #hasWritten = false
   #isClosed = false
+  /** True once the socket has closed in a way that its client may have survived. */
+  #mayReconnect = false
   /**
    * The time at which the client last read data while the socket was stalled. `#stalledBytes` is the number of bytes
    * that were buffered at that time.
@@ -214,10 +216,14 @@ export class SubscriptionSocket
     this.#close(SocketCloseCode.slow, 'the broker needs the memory of large frames: reconnect')
   }
 
-  /** Releases the socket's subscriptions and resources. Called when either side closes the connection. */
-  onClosed(): void {
+  /**
+   * Releases the socket's subscriptions and resources. Called when either side closes the connection. `isClientGone`
+   * means that the client will not reconnect.
+   */
+  onClosed(isClientGone = false): void {
     if (this.#isClosed) return
     this.#isClosed = true
+    this.#mayReconnect = !isClientGone
     this.#auth.end()
     this.#context.frames.delete(this.#frameBuffer)
     this.#sendQueue.clear()
@@ -583,7 +589,10 @@ export class SubscriptionSocket
     // During a broker shutdown, members keep their partitions so that their clients can resume after the restart.
     if (!(subscription instanceof SocketGroupMember) || !this.#context.members.delete(subscription) || this.#isStopping)
       return
-    await subscription.leave().catch((error: unknown) => this.#context.onFailure(error))
+    const op = this.#openings.get(subscription)?.op
+    const isKept = isLost && this.#mayReconnect && op?.op === 'subscribe' && op.keepMember === true
+    const ending = isKept ? subscription.awaitReconnection() : subscription.leave()
+    await ending.catch((error: unknown) => this.#context.onFailure(error))
   }
 
   // --- Ordering and backpressure ---

@@ -7,7 +7,7 @@ import { isSameList } from '../partition-set.ts'
 import { renewSessionTimers } from '../state/timers.ts'
 import type { ConsumerGroupState } from '../state/group.ts'
 import type { MemberStateRecord } from '../state/records.ts'
-import type { JoinCommand } from '../commands.ts'
+import type { GroupRefusal, JoinCommand } from '../commands.ts'
 import { pinEndOffsets } from './committing.ts'
 import {
   buildMembershipFromChangeSet,
@@ -21,6 +21,7 @@ import {
   findActiveMember,
   groupRecordOf,
   rejectGroupCommand,
+  validateGeneration,
 } from './decision.ts'
 import {
   diffGroupSettings,
@@ -39,7 +40,7 @@ export function decideJoin(
   now: number,
   context: GroupDecisionContext,
 ): GroupDecision {
-  const error = validateJoin(join)
+  const error = validateJoin(join) ?? validateRequiredGeneration(group, join)
   if (error !== null) return rejectGroupCommand(error)
   if (group.classicMembers.size > 0)
     return rejectGroupCommand({ kind: 'group-not-empty', group: group.name, members: group.memberCount })
@@ -102,6 +103,16 @@ export function decideJoin(
   const records = [...pins.records, ...draft.records()]
   const timers = renewSessionTimers(draft.members.get(join.member)!, 0, true)
   return { records, reply: { kind: 'joined', ...buildMembershipFromChangeSet(draft, join.member) }, timers }
+}
+
+function validateRequiredGeneration(
+  group: ConsumerGroupState,
+  { member, ifGeneration }: JoinCommand,
+): GroupRefusal | null {
+  if (ifGeneration === undefined) return null
+  const present = findActiveMember(group, member)
+  if (present === null) return { kind: 'unknown-member', group: group.name, member }
+  return validateGeneration(present, ifGeneration)
 }
 
 /** Whether an existing member adds a topic that has removed partitions, which it must not be reported to have missed. */
