@@ -267,7 +267,7 @@ async function rotateKey(remote: ApiClient, id: string, request: object): Promis
   if (grants.some(({ actions }) => actions.includes('consume') || actions.includes('work')))
     warn(
       'a job that is running now counts as failed unless it finishes before the old secret ends, so choose an ' +
-        '--overlap that outlasts your longest job. Give the workers the new secret within it, and restart naru work',
+        '--overlap that outlasts your longest job. Give the workers the new secret within it',
     )
 }
 

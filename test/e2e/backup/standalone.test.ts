@@ -323,6 +323,13 @@ test('a backup prints one error line and exits with code 1 if its location is no
   }
 })
 
+test('a backup to a mistyped S3 URL warns that it is stored in a folder', async () => {
+  const create = Bun.$`${binaryPath()} backup create s3:/bucket/naru --server ${source.url}`
+  const { stderr } = await create.cwd(scratch.folder).quiet()
+  expect(String(stderr)).toContain('not stored in S3')
+  expect(listFiles(inScratch('s3:/bucket/naru'))).not.toEqual([])
+})
+
 test('a backup in S3 is incremental, survives throttling and restores all state', async () => {
   const [s3, target] = await Promise.all([S3Server.start(), startBroker('from-s3')])
   try {

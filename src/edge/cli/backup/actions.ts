@@ -48,6 +48,10 @@ export interface BackupOptions extends StorageOptions, ApiClientOptions {
 }
 
 export function create(location: string, options: BackupOptions): Promise<void> {
+  if (/^s3:(?!\/\/)/i.test(location))
+    warn(
+      `"${location}" is a folder on this host, so this backup is not stored in S3. For a bucket, write s3://bucket/prefix`,
+    )
   return withBackup(BackupStorage.open(location, options, true), async (context) => {
     const summary = await new BackupRun(context, new HttpBackupCluster(options)).run(options.keep)
     const kept = summary.points > 1 ? ` Keeping ${summary.points} points.` : ''
