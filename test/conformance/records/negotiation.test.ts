@@ -135,15 +135,15 @@ forEachTarget((target) => {
       expect([query, response.status]).toEqual([query, 200])
       let text = ''
       const reader = response.body!.getReader()
-      while (!text.includes('two')) text += new TextDecoder().decode((await reader.read()).value)
+      while (!text.includes('"two"')) text += new TextDecoder().decode((await reader.read()).value)
       await reader.cancel()
       return text
     }
-    expect(await eventsFrom('lastEventId=&_=1690000000000')).toContain('one')
-    expect(await eventsFrom(`lastEventId=${String(firstCursor)}&_=1690`)).not.toContain('one')
+    expect(await eventsFrom('lastEventId=&_=1690000000000')).toContain('"one"')
+    expect(await eventsFrom(`lastEventId=${String(firstCursor)}&_=1690`)).not.toContain('"one"')
     // The Last-Event-ID header is more recent than the URL parameter, so it takes precedence.
     expect(await eventsFrom('lastEventId=0.0&from=earliest', { 'last-event-id': String(firstCursor) })).not.toContain(
-      'one',
+      '"one"',
     )
   })
 })
