@@ -5,7 +5,7 @@ import { drainMicrotasks } from 'bun:jsc'
 import type { Clock } from '../../src/core/foundation/ports/index.ts'
 import { SimWorld } from './world.ts'
 
-const WALL_START_MS = Date.UTC(2026, 0, 1)
+export const WALL_START_MS = Date.UTC(2026, 0, 1)
 
 /** Thrown if a promise is still pending and no events remain, so that it can never settle. */
 export class SimDeadlockError extends Error {}

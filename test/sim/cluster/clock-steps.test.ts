@@ -1,7 +1,8 @@
 // Tests that one wrong host clock among three never becomes the time of a broker.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import type { Broker } from '../../../src/core/broker/index.ts'
+import { MetadataService } from '../../../src/core/cluster/membership/index.ts'
 import type { FetchSession } from '../../../src/core/data/fetch/index.ts'
 import type { ProduceOutcome, ProduceSession } from '../../../src/core/data/produce/index.ts'
 import {
@@ -82,6 +83,27 @@ for (const days of repetitions([30, -30])) {
     expect(running().hostClockAheadMs).toBe(0)
   })
 }
+
+test('a topic gets the true time although its controller has a wrong clock and is still starting', () => {
+  const cluster = startHealthyCluster()
+  const [wrong, other, lagging] = cluster.brokers
+  const trueOffsetMs = wrong.disk.clock.wallOffsetMs
+  // Only the first broker can be elected, because the second is down and the third has a shorter log.
+  lagging.end(null)
+  cluster.finish(wrong.life!.broker!.submit({ kind: 'create-topic', name: 'earlier', replicationFactor: 1 }))
+  for (const broker of [wrong, other]) broker.end(null)
+  wrong.disk.clock.wallOffsetMs += 30 * DAY_MS
+  using decide = spyOn(MetadataService.prototype, 'decide')
+  for (const broker of [wrong, lagging]) broker.start()
+  const controller = () => decide.mock.contexts.find((one) => (one as MetadataService).isController) as MetadataService
+  cluster.until('the first broker is the controller', 10_000, () => controller() !== undefined)
+  expect(wrong.isReady).toBeFalse()
+  const command = { kind: 'create-topic', name: 't', replicationFactor: 1 } as const
+  cluster.finish(controller().decide(command))
+  cluster.until('the first broker is ready', 10_000, () => wrong.isReady)
+  cluster.finish(wrong.life!.broker!.submit(command))
+  expect(cluster.image!.topicNamed('t')!.createdAt).toBeLessThan(trueOffsetMs + DAY_MS)
+})
 
 test.each([2, 3])('all brokers follow a step of %d clocks', (count) => {
   const cluster = startHealthyCluster()

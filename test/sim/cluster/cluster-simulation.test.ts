@@ -7,8 +7,8 @@ import { repetitionCount, repetitions, SKIPS_REPETITIONS } from '../../support/r
 import { runClusterSim } from './cluster.ts'
 import { generateClusterSwarmConfig } from './swarm.ts'
 
-/** Number of seeds in the regular test run. The smoke test runs two others, and `scripts/nightly` more. */
-const SEEDS = repetitionCount(3, 1)
+/** The seeds of the regular test run. The smoke test runs two others, and `scripts/nightly` more. */
+const SEEDS = [3, 2, 1].slice(0, repetitionCount(3, 1))
 const SEARCH_SEEDS = 40
 /** A seed whose workload includes groups, queues and transactions. */
 const ALL_WORKLOADS_SEED = 2
@@ -29,13 +29,13 @@ test(
   () => {
     const failures: string[] = []
     let acknowledged = 0
-    for (let seed = 1; seed <= SEEDS; seed++) {
+    for (const seed of SEEDS) {
       const outcome = runClusterSim(seed)
       if (outcome.failure !== null) failures.push(`${seed}: ${outcome.failure}`)
       acknowledged += outcome.acknowledged
     }
     expect(failures).toEqual([])
-    expect(acknowledged).toBeGreaterThan(50 * SEEDS)
+    expect(acknowledged).toBeGreaterThan(50 * SEEDS.length)
   },
   TIMEOUT_MS,
 )

@@ -3,7 +3,7 @@
 // guarantee to clients must hold.
 
 import { drainMicrotasks } from 'bun:jsc'
-import { type InjectedBug, isClusterIdRecoveredFrom } from '../../../src/core/foundation/base/index.ts'
+import { type InjectedBug, isClusterIdRecoveredFrom, isInternalName } from '../../../src/core/foundation/base/index.ts'
 import { type ClusterImage, NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import { BurstSender, createSimClients, type SimBrokerClient, type SimClientContext } from '../broker/clients.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
@@ -22,6 +22,7 @@ import { LastingCutScenario } from './lasting-cuts.ts'
 import { SimPeerNetwork } from './links.ts'
 import { createGroupClients } from './group-clients.ts'
 import { ClusterNemesis } from './nemesis.ts'
+import { ObservedClocks } from './observed-clocks.ts'
 import { QueueExpiryClients } from './expiry-clients.ts'
 import { QueueBatchClients } from './queue-batch-clients.ts'
 import { QueueControlClients } from './queue-control-clients.ts'
@@ -70,11 +71,10 @@ export interface ClusterSimOptions extends RequiredWorkloads {
 /** Interval at which every API key is tested against every broker. */
 const KEY_CHECK_INTERVAL_MS = 100
 const FORMATION_TIMEOUT_MS = 20_000
-/**
- * The pools that may keep bytes at rest. A queue without receivers keeps what it has read from other brokers, and an open
- * WebSocket keeps the buffer of its largest frame.
- */
-const CACHES = new Set(['recent-writes', 'archive', 'place-reads', 'socket-frames'])
+/** The pools that may keep bytes without any client or topic. */
+const CACHES = ['recent-writes', 'archive']
+/** An idle queue also keeps the records that it has read from other brokers. */
+const POOLS_OF_IDLE_TOPICS = [...CACHES, 'place-reads']
 const CONVERGENCE_TIMEOUT_MS = 90_000
 /** Events that fail the run, because each indicates a lost record or corrupt data. */
 const FORBIDDEN_EVENTS = [
@@ -91,7 +91,10 @@ export function runClusterSim(seed: number, options: ClusterSimOptions = {}): Cl
   const { QUEUE_HELD_MAX: _, ...drawn } = drawLimits(seed, options.largeRecords)
   try {
     withLimits({ ...drawn, ...(options.keptJobs && FREQUENT_CLEANUP) }, () =>
-      withInjectedBug(options.bug, () => cluster.run()),
+      withInjectedBug(options.bug, () => {
+        cluster.run()
+        cluster.checkMemoryIsReturned()
+      }),
     )
   } catch (error) {
     const { message, stack = '', name } = error as Error
@@ -110,6 +113,9 @@ export class ClusterSimulation {
   readonly random: SimRandom
   readonly keptJobs: KeptJobClients | null
   readonly filters: FilterClients | null
+  /** The partitions in which a replica has deleted records without a producer snapshot, as `topic id/partition`. */
+  readonly unsavedProducerStates = new Set<string>()
+  readonly #clocks = new ObservedClocks(this)
   readonly #options: ClusterSimOptions
   readonly #clients: SimBrokerClient[]
   readonly #queue: QueueClients | null
@@ -153,7 +159,7 @@ export class ClusterSimulation {
       ? new QueueControlClients(
           new SimRandom(swarm.seed, 'limited workers'),
           () => this.world.now,
-          (wallMs) => this.hasSeen('clock-jump') || this.brokers.some(({ disk }) => disk.clock.now() >= wallMs),
+          (wallMs) => this.#clocks.latestMs >= wallMs,
         )
       : null
     this.#clients.push(...(this.#queueControls?.clients ?? []))
@@ -182,13 +188,12 @@ export class ClusterSimulation {
         new ScheduleClients(
           new SimRandom(swarm.seed, 'schedulers'),
           () => this.world.now,
-          () => this.hasSeen('clock-jump'),
+          () => this.#clocks.spreadMs,
         ),
       )
     if (swarm.hasDebounce) {
-      const latestMs = (): number => Math.max(...this.brokers.map(({ disk }) => disk.clock.now()))
-      const isOrdered = (): boolean =>
-        !this.hasSeen('clock-jump') && !this.hasSeen('flip') && !this.hasSeen('flip-everywhere')
+      const latestMs = (): number => this.#clocks.latestMs
+      const isOrdered = (): boolean => !this.hasSeen('flip') && !this.hasSeen('flip-everywhere')
       this.#schedules.push(new DebounceClients(new SimRandom(swarm.seed, 'debouncers'), { latestMs, isOrdered }))
     }
     for (const { clients } of this.#schedules) this.#clients.push(...clients)
@@ -311,13 +316,22 @@ export class ClusterSimulation {
       this.#keys?.check(life.broker!)
       this.finish(this.ledger.check(life.broker!))
     }
-    this.waitUntilMemoryIsReturned()
+    this.#waitUntilPoolsAreEmpty(POOLS_OF_IDLE_TOPICS)
   }
 
-  waitUntilMemoryIsReturned(): void {
+  /** Checks the pools before and after it deletes every topic. */
+  checkMemoryIsReturned(): void {
+    this.#waitUntilPoolsAreEmpty(POOLS_OF_IDLE_TOPICS)
+    const topics = [...this.image!.topics()].filter(({ name }) => !isInternalName(name))
+    const { broker } = this.ready()[0].life!
+    this.finish(Promise.all(topics.map(({ name, id }) => broker!.submit({ kind: 'delete-topic', name, id }))))
+    this.#waitUntilPoolsAreEmpty(CACHES)
+  }
+
+  #waitUntilPoolsAreEmpty(except: readonly string[]): void {
     const held = (): string[] =>
       this.brokers.flatMap(({ life }) =>
-        [...(life?.pools ?? [])].filter(([pool, read]) => !CACHES.has(pool) && read() > 0).map(([pool]) => pool),
+        [...(life?.pools ?? [])].filter(([pool, read]) => !except.includes(pool) && read() > 0).map(([pool]) => pool),
       )
     this.until(
       'all reserved memory is returned',
@@ -409,6 +423,9 @@ export class ClusterSimulation {
 
   #note(nodeId: number, event: string, fields: unknown): void {
     this.say(`${nodeId} ${event}${fields === undefined ? '' : ` ${JSON.stringify(fields)}`}`)
+    if (event === 'clock-unchecked') this.#nemesis?.onClockUnchecked(nodeId)
+    if (event === 'producer-snapshot-unwritable')
+      this.unsavedProducerStates.add(/^topics\/([^/]+\/\d+)/.exec((fields as { path: string }).path)![1])
     // A repair would hide this from the final comparison of the replicas.
     if (event === 'log-damaged' && this.hasSeen('flip-on-the-way') && !DISK_FLIPS.some((fault) => this.hasSeen(fault)))
       this.fail(`broker ${nodeId} stored a batch that was corrupted in transit: ${JSON.stringify(fields)}`)
@@ -422,6 +439,7 @@ export class ClusterSimulation {
     const hasStepped = this.world.runUntil(endMs, () => true)
     drainMicrotasks()
     this.watch.look()
+    if (this.#nemesis !== null) this.#clocks.look()
     if (this.#failure !== null) throw new ClusterInvariantError(this.#failure)
     return hasStepped
   }

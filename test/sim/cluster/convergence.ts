@@ -149,18 +149,13 @@ export class ConvergenceChecker {
 
   check(): void {
     for (const topic of this.#cluster.image!.topics()) {
-      // Replicas remove finished jobs independently. `KeptJobClients` compares their records.
-      if (topic.config.keep !== undefined) continue
       for (const one of topic.partitions) {
         const lives = this.#livesOf(topic, one) as Partition[]
         // Compare from the highest start offset, because a trim may not have reached all replicas yet.
         const start = Math.max(...lives.map(({ startOffset }) => startOffset))
-        // The producer state of trimmed records exists only in a snapshot. A full disk may have no space for the
-        // snapshot, and after the loss of unsynced data it may be ahead of the log.
-        const mayForget = start > 0 && (this.#cluster.swarm.shape.isLazy || this.#cluster.hasSeen('disk-full'))
-        // Replicas compact independently, so compare only the latest record of each key.
-        const told = topic.config.cleanup === 'compact' ? formatLatestByKey : hexOf
-        const contents = this.#readAtSameEnd(lives, start).map(told)
+        // The producer state of deleted records exists only in a snapshot, for which a full disk may have no room.
+        const mayForget = start > 0 && this.#cluster.unsavedProducerStates.has(`${topic.id}/${one.partition}`)
+        const contents = this.#readAtSameEnd(lives, start).map(formatterOf(topic))
         for (const [i, live] of lives.entries()) {
           const place = `${topic.name}/${one.partition}: replicas ${one.replicas[0]} and ${one.replicas[i]}`
           if (contents[i] !== contents[0]) throw new ClusterInvariantError(`P3: ${place} differ`)
@@ -170,6 +165,13 @@ export class ConvergenceChecker {
       }
     }
   }
+}
+
+/** Returns a function that describes the records that all replicas of a partition must share. */
+function formatterOf({ config }: TopicImage): (content: readonly Uint8Array[]) => string {
+  // Replicas remove finished jobs and compact independently. `KeptJobClients` compares their jobs.
+  if (config.keep !== undefined) return () => ''
+  return config.cleanup === 'compact' ? formatLatestByKey : hexOf
 }
 
 function hexOf(content: readonly Uint8Array[]): string {

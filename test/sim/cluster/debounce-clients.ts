@@ -21,9 +21,9 @@ const CHANGES_PER_BURST_MAX = 8
 const encoder = new TextEncoder()
 
 interface Clocks {
-  /** The latest wall-clock time of any broker. */
+  /** The latest time that any broker has had. */
   latestMs(): number
-  /** False after a clock jump or a corrupt record, which can change the order of deliveries. */
+  /** False after a corrupt record, which can change the order of deliveries. */
   isOrdered(): boolean
 }
 

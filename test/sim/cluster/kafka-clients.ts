@@ -26,7 +26,7 @@ import type { ClusterSimulation } from './cluster.ts'
 import { KafkaConsumers } from './kafka-consumers.ts'
 import { KafkaMembers } from './kafka-members.ts'
 import { KafkaTransactions } from './kafka-transactions.ts'
-import { KafkaSessions } from './kafka-sessions.ts'
+import { isSessionMemoryScarce, KafkaSessions } from './kafka-sessions.ts'
 
 const TOPIC = 'kafka'
 const TRANSACTIONAL_TOPIC = 'kafka-transactional'
@@ -56,6 +56,7 @@ export class KafkaClients {
   readonly #random: SimRandom
   readonly #transactions: KafkaTransactions
   readonly #consumers: KafkaConsumers
+  readonly #sessions: KafkaSessions
   readonly #listeners = new WeakMap<Broker, InProcessListener>()
   readonly #producers = ['a', 'b'].map((name): Producer => ({ name, id: -1, sent: [], unacknowledged: [] }))
   /** The values that any client has seen, by offset. */
@@ -71,9 +72,9 @@ export class KafkaClients {
     cluster.ledger.checkedElsewhere.add(TOPIC).add(TRANSACTIONAL_TOPIC)
     this.#transactions = new KafkaTransactions(TRANSACTIONAL_TOPIC, random, () => cluster.world.now)
     this.#consumers = new KafkaConsumers(TRANSACTIONAL_TOPIC, random)
-    const sessions = new KafkaSessions(TRANSACTIONAL_TOPIC, random, cluster.swarm.hasKeys)
+    this.#sessions = new KafkaSessions(TRANSACTIONAL_TOPIC, random, cluster.swarm.hasKeys)
     const steps = [
-      (_: WireClient, broker: Broker) => sessions.step(broker, () => this.#listeners.get(broker)!.connect()),
+      (_: WireClient, broker: Broker) => this.#sessions.step(broker, () => this.#listeners.get(broker)!.connect()),
       ...this.#producers.map((producer) => (client: WireClient) => this.#produce(client, producer)),
       (client: WireClient, broker: Broker) => this.#consume(client, broker),
       ...new KafkaMembers(TOPIC, random, (line) => cluster.say(line)).steps,
@@ -92,6 +93,7 @@ export class KafkaClients {
       this.#finishAttempts++ < FINISH_ATTEMPTS_MAX,
       `F3: some records cannot be stored or read. Unchecked in transactions: ${[...this.#transactions.unchecked].join()}`,
     )
+    this.#sessions.close()
     await this.#connected(broker, async (client) => {
       for (const producer of this.#producers) await this.#flush(client, producer)
       await this.#consume(client, broker, 8 << 20)
@@ -129,10 +131,10 @@ export class KafkaClients {
         }))
     const { hasKeys } = this.#cluster.swarm
     if (hasKeys && !broker.image.access.keys.has(PARSED_KEY.id)) return createKey(broker)
-    const { clock } = this.#cluster.brokerOf(broker.identity.nodeId)!.life!
+    const { clock, meter } = this.#cluster.brokerOf(broker.identity.nodeId)!.life!
     const listener = this.#listeners.getOrInsertComputed(
       broker,
-      () => new InProcessListener(broker, clock, this.#random),
+      () => new InProcessListener(broker, clock, this.#random, { meter }),
     )
     using client = listener.connect()
     const used = hasKeys ? logIn(client).then(() => use(client)) : use(client)
@@ -205,6 +207,7 @@ async function fetchInSession(
 ): ReturnType<WireClient['fetch']> {
   const request = fetchRequest(TOPIC, from, options)
   const { sessionId, responses } = await client.send('Fetch', { ...request, sessionEpoch: 0, maxWaitMs: 0 }, 12)
+  if (sessionId === 0 && isSessionMemoryScarce()) return client.fetch(TOPIC, from, options)
   const news = await client.send('Fetch', { ...request, topics: [], sessionId, sessionEpoch: 1 }, 12)
   assertGuarantee(news.errorCode === 0, `F3: a fetch session got ${errorOf(news)}`)
   return news.responses[0]?.partitions[0] ?? { ...responses[0].partitions[0], records: null }

@@ -6,7 +6,9 @@
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { isClusterActionAllowed } from '../../../src/core/foundation/access/index.ts'
+import { limits } from '../../../src/core/foundation/base/index.ts'
 import { generateApiKey, parseApiKey } from '../../../src/edge/auth/index.ts'
+import { errorOf } from '../../edge/frontends/kafka/kafka-rig.ts'
 import { decodeBatches } from '../../support/kafka/batches.ts'
 import type { WireClient } from '../../support/kafka/wire-client.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
@@ -26,7 +28,7 @@ export class KafkaSessions {
   readonly #random: SimRandom
   readonly #hasKeys: boolean
   /** The readers without a request in flight. */
-  readonly #readers = new WeakMap<Broker, Reader>()
+  readonly #readers = new Map<Broker, Reader>()
 
   constructor(topic: string, random: SimRandom, hasKeys: boolean) {
     this.#topic = topic
@@ -44,6 +46,12 @@ export class KafkaSessions {
     if (id !== null && this.#random.chance(0.1))
       await broker.member.changeAccess({ kind: 'remove-key', by: adminOf(broker), id })
     this.#readers.set(broker, reader)
+  }
+
+  /** Closes the connections, and with them their sessions. */
+  close(): void {
+    for (const { client } of this.#readers.values()) client.close()
+    this.#readers.clear()
   }
 
   async #open(broker: Broker, client: WireClient): Promise<Reader | null> {
@@ -90,6 +98,13 @@ export class KafkaSessions {
       12,
     )
     assertGuarantee(!isRevoked, 'F15: a session has outlasted its key')
+    const isEvicted = errorOf(response) === 'FETCH_SESSION_ID_NOT_FOUND'
+    if (isSessionMemoryScarce() && (isEvicted || response.sessionId === 0)) {
+      // As in KIP-227, the next request is a full one.
+      Object.assign(reader, { sessionId: 0, sessionEpoch: 0 })
+      for (const position of assigned.values()) position.sent = null
+      if (isEvicted) return
+    }
     assertGuarantee(response.errorCode === 0, `F14: a session got the error ${response.errorCode}`)
     reader.sessionId = response.sessionId
     const returned = new Map(
@@ -108,6 +123,11 @@ export class KafkaSessions {
       )
     }
   }
+}
+
+/** Whether the budget is scaled down, so that a broker may refuse a session or end one that grows. */
+export function isSessionMemoryScarce(): boolean {
+  return limits.KAFKA_FETCH_SESSIONS_BYTES_MAX < 1 << 20
 }
 
 function adminOf({ image }: Broker): string {

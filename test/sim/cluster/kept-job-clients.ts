@@ -105,8 +105,6 @@ export class KeptJobClients {
     const { produced, acknowledged, mayBeAcknowledged } = this.jobs
     if (produced.size === 0) return
     const unfinished = produced.difference(mayBeAcknowledged)
-    // Segments close by the wall clock.
-    const isExact = !cluster.hasSeen('clock-jump')
     repeatUntil(cluster, 'L5: the finished jobs are deleted', () => {
       // Only segments that the queue has read to their end are cleaned.
       for (const broker of brokersOf(cluster))
@@ -119,7 +117,7 @@ export class KeptJobClients {
       if (stored === null) return false
       const missing = [...unfinished.difference(stored.everywhere)]
       assertGuarantee(missing.length === 0, `L2: a replica lacks the unfinished jobs ${missing.join()}`)
-      return !isExact || stored.anywhere.isDisjointFrom(acknowledged)
+      return stored.anywhere.isDisjointFrom(acknowledged)
     })
     if (!leavesJobs) runKeptJobs(cluster, unfinished, acknowledged)
   }

@@ -14,6 +14,7 @@ import type { ClusterFaultKind } from './swarm.ts'
 
 /** Matches no node id. */
 const EVERY_BROKER = -1
+const DAY_MS = 86_400_000
 const STALE_PROPOSAL_POLL_MS = 50
 /** Capacity of a disk after a disk-full fault. It is finite because errors send disk sizes to other brokers. */
 export const HEALED_DISK_BYTES = 2 ** 50
@@ -24,6 +25,7 @@ export class ClusterNemesis extends Nemesis<ClusterFaultKind> {
   readonly #rollbacks: RollbackInjector
   /** The broker whose metadata has a flipped bit. Once it is set, no other broker may lose its disk. */
   #corruptMetadataBroker: SimBroker | null = null
+  #wrongClockBroker: SimBroker | null = null
   /** The only broker on which each partition has been corrupted, keyed by partition folder. */
   readonly #corruptedPartitions = new Map<string, number>()
 
@@ -109,9 +111,7 @@ export class ClusterNemesis extends Nemesis<ClusterFaultKind> {
           this.#reviveFrom(victim)
         })
       case 'clock-jump':
-        // The jumps add up to less than one day, the retention time of producer state and idempotency keys.
-        clock.wallOffsetMs += random.between(-1, 1) * random.pick([500, 60_000, 3_600_000])
-        return true
+        return this.#jumpClock(victim)
       case 'flip-on-the-way':
         links.flips++
         return true
@@ -122,7 +122,7 @@ export class ClusterNemesis extends Nemesis<ClusterFaultKind> {
       case 'flip-metadata':
         return this.#flipMetadata(victim)
       case 'lost-disk':
-        return this.#mayLoseOne && this.#replace(victim)
+        return this.#mayLoseOne && this.#haveIntactReplicasWithout(victim) && this.#replace(victim)
       case 'founder-wiped':
         return this.#mayLoseOne && this.#wipeFounder()
       case 'rollback':
@@ -149,6 +149,15 @@ export class ClusterNemesis extends Nemesis<ClusterFaultKind> {
       leader?.life!.clock.turn(() => void leader.life!.broker!.member.forwarding.submit(proposal))
     }
     if (late.length === 0 && !isCalm) world.after(STALE_PROPOSAL_POLL_MS, () => this.#proposeLate(then))
+    return true
+  }
+
+  /** Without a majority of correct clocks, brokers may follow a wrong one. A jump of a day then expires idempotency keys. */
+  #jumpClock(victim: SimBroker): true {
+    const { isOneClockWrong } = this.#cluster.swarm
+    const { clock } = (isOneClockWrong ? (this.#wrongClockBroker ??= victim) : victim).disk
+    const sizesMs = isOneClockWrong ? [60_000, 2 * DAY_MS, 30 * DAY_MS] : [500, 60_000, 3_600_000]
+    clock.wallOffsetMs += this.random.between(-1, 1) * this.random.pick(sizesMs)
     return true
   }
 
@@ -190,13 +199,23 @@ export class ClusterNemesis extends Nemesis<ClusterFaultKind> {
     const place = path.slice(0, path.lastIndexOf('/'))
     const [, topicId, partition] = place.split('/')
     const image = this.#cluster.image?.topicById(topicId as TopicId)?.partitions[Number(partition)]
-    const others = [...(image?.isr ?? []), ...(image?.elr ?? [])].filter((other) => other !== nodeId)
+    const others = [...(image?.isr ?? []), ...(image?.elr ?? [])].filter(
+      (other) => other !== nodeId && this.#cluster.brokerOf(other) !== null,
+    )
     if (others.length === 0 || (this.#corruptedPartitions.get(place) ?? nodeId) !== nodeId) return false
     this.#corruptedPartitions.set(place, nodeId)
     const byte = this.random.int(0, disk.contentOf(path).length - 1)
     this.#cluster.say(`flip ${nodeId} ${path} at ${byte}`)
     disk.flip(path, byte, this.random.int(0, 7))
     return true
+  }
+
+  #haveIntactReplicasWithout({ nodeId }: SimBroker): boolean {
+    return this.#corruptedPartitions.entries().every(([folder, corrupted]) => {
+      const [, topicId, partition] = folder.split('/')
+      const image = this.#cluster.image!.topicById(topicId as TopicId)?.partitions[Number(partition)]
+      return image?.isr.some((other) => other !== nodeId && other !== corrupted) ?? true
+    })
   }
 
   /** Corrupts every replica of a partition that has not been corrupted before. */
@@ -240,6 +259,12 @@ export class ClusterNemesis extends Nemesis<ClusterFaultKind> {
     disk.flip(path, byte, this.random.int(0, 7))
     this.#corruptMetadataBroker = victim
     return true
+  }
+
+  /** Restarts a broker that is about to use its wrong clock, because no other broker has reported the time. */
+  onClockUnchecked(nodeId: number): void {
+    const broker = this.#wrongClockBroker
+    if (broker?.nodeId === nodeId) this.#end(broker, null)
   }
 
   /** Returns true if corrupt metadata explains why the broker halted, and in that case replaces the broker. */

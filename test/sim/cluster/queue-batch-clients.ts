@@ -231,6 +231,7 @@ export class QueueBatchClients {
     }
     const session = await broker.openFetch(buildFetchRequest(DEAD_LETTER_TOPIC))
     const copies = session instanceof FetchSession ? [...(await drainFetchSession(session)).values()].flat() : []
+    if (session instanceof FetchSession) session.close()
     for (const job of this.#jobs.values()) {
       const isOver = job.storedAt === Infinity || job.mayBeFinished || this.#mayBePurged(job)
       assertGuarantee(isOver, `B5: ${job.value} left the queue without being processed`)

@@ -398,6 +398,7 @@ export class QueueClients {
       const session = await broker.openFetch(buildFetchRequest(DEAD_LETTER_TOPIC))
       const read =
         session instanceof FetchSession ? await drainFetchSession(session) : new Map<number, DecodedTestRecord[]>()
+      if (session instanceof FetchSession) session.close()
       const found = [...read.values()].flatMap((records) => records.map(({ value }) => value)).toSorted()
       assertGuarantee(new Set(found).size === found.length, `Q5: dead-lettered twice: ${found.join(' ')}`)
       if (found.join(' ') === expected.join(' ')) return

@@ -1,6 +1,6 @@
 // Workload that schedules delayed records through any broker. It checks these invariants:
 //
-//   S1  No record is delivered before its due time, within the clock drift of the brokers.
+//   S1  No record is delivered before its due time, within the disagreement of the brokers' clocks.
 //   S2  A record whose scheduling was acknowledged is delivered once.
 //   S3  A rejected, cancelled or replaced record is never delivered.
 //   S4  No record is delivered twice, whatever the responses were.
@@ -30,8 +30,6 @@ const LONG_DELAY_MS_MIN = 3_600_000
 const LONG_DELAY_MS_MAX = 300 * 24 * 3_600_000
 /** A record that is due within this time postpones the replica comparison, which takes less time than this. */
 const DUE_SOON_MS = 10_000
-/** Maximum fraction by which a broker clock runs fast. */
-const CLOCK_DRIFT_MAX = 0.03
 /** Error kinds that leave the outcome of a request unknown. */
 const UNKNOWN_OUTCOME_KINDS = ['unknown-outcome', 'leader-lost', 'commit-unknown', 'ack-timeout']
 
@@ -132,12 +130,12 @@ export class ScheduleClients {
   readonly clients: readonly SimBrokerClient[]
   readonly #all = new Map<string, TrackedDelayedRecord>()
   readonly #nowMs: () => number
-  readonly #hasJumped: () => boolean
+  readonly #clockSpreadMs: () => number
   #hasCoordinatorMoved = false
 
-  constructor(random: SimRandom, nowMs: () => number, hasJumped: () => boolean) {
+  constructor(random: SimRandom, nowMs: () => number, clockSpreadMs: () => number) {
     this.#nowMs = nowMs
-    this.#hasJumped = hasJumped
+    this.#clockSpreadMs = clockSpreadMs
     const schedulers = ['a', 'b', 'c'].map((name) => new Scheduler(name, random, this.#all, nowMs))
     this.clients = [...schedulers, { step: (site) => this.#look(site) }]
   }
@@ -184,6 +182,7 @@ export class ScheduleClients {
 
   #check(values: readonly string[]): void {
     const nowMs = this.#nowMs()
+    const spreadMs = this.#clockSpreadMs()
     const seen = new Set<string>()
     for (const value of values) {
       const wanted = this.#all.get(value)
@@ -193,9 +192,8 @@ export class ScheduleClients {
         wanted !== undefined && wanted.fate !== 'never',
         `S3: ${value} was delivered although it was cancelled, rejected or never scheduled`,
       )
-      const isEarly = nowMs < wanted!.dueMs - 1 - nowMs * CLOCK_DRIFT_MAX
       assertGuarantee(
-        !isEarly || this.#hasJumped(),
+        nowMs >= wanted!.dueMs - 1 - spreadMs,
         `S1: ${value} was delivered at ${nowMs}, but was due at ${wanted!.dueMs}`,
       )
     }

@@ -64,16 +64,16 @@ export interface SimBrokerEnvironment {
 const CLUSTER_ID = 'simulated'
 const ARCHIVE_CACHE_BYTES = 16 << 20
 const JOURNAL = { filesMin: 1, bytesPerFileMax: 64 * 1024, halfBytes: 16 * 4096 }
-const meter: Meter = {
-  counter: () => ({ add: () => {} }),
-  gauge: () => {},
-  histogram: () => ({ observe: () => {} }),
-}
 
 /** One process of a broker, from its start to its end. */
 export class SimBrokerProcess implements NetworkedProcess {
   /** Reads the bytes in use of each memory pool. */
   readonly pools = new Map<string, () => number>()
+  readonly meter: Meter = {
+    counter: () => ({ add: () => {} }),
+    gauge: (name, read, labels) => void (name === 'naru_budget_used_bytes' && this.pools.set(labels!['pool'], read)),
+    histogram: () => ({ observe: () => {} }),
+  }
   peer!: Peer
   readonly clock: SimClock
   readonly peers: SimPeers
@@ -208,11 +208,7 @@ export class SimBroker {
       codec: bunCodec,
       freeing: POISONING,
       ...(shape.recentBytesMax !== undefined && { recentBytesMax: shape.recentBytesMax, directBytesMin: 1 }),
-      meter: {
-        ...meter,
-        gauge: (name, read, labels) =>
-          void (name === 'naru_budget_used_bytes' && life.pools.set(labels!['pool'], read)),
-      },
+      meter: life.meter,
       events,
       ...(pushSender && { pushSender: pushSender(life.clock) }),
       settings: {

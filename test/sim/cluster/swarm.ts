@@ -41,6 +41,8 @@ export interface ClusterSwarmConfig {
   readonly times: LinkLatencies
   /** The clock speed of each broker, relative to simulated time. */
   readonly clockRates: readonly number[]
+  /** Whether the clock jumps all hit one broker of at least three, so that the others must overrule it. */
+  readonly isOneClockWrong: boolean
   readonly senders: number
   readonly hasGroups: boolean
   readonly hasQueues: boolean
@@ -112,12 +114,15 @@ function drawSwarmConfig(seed: number, needs: RequiredWorkloads): ClusterSwarmCo
   const harm = random.pick([isJournaled && !isLazy ? 'flip' : 'neither', 'lost-disk', 'neither'] as const)
   const faults = BASE_FAULT_KINDS.filter((fault) => {
     if (fault === 'power-loss-all' && isLazy) return false
-    // Each of these faults destroys a replica. They are not combined, so that one intact replica always remains.
+    // Each of these faults destroys a replica, and one intact replica must remain.
     if (fault === 'flip-metadata') return harm === 'lost-disk'
     if (fault === 'flip' || fault === 'lost-disk') return fault === harm
     return random.chance(0.35)
   })
   const flipsEverywhere = harm === 'flip' && new SimRandom(seed, 'flip everywhere').chance(0.6)
+  // The nemesis can tell whether a third replica is intact, unless a rollback has removed records from it.
+  if (harm === 'flip' && !flipsEverywhere && new SimRandom(seed, 'flip and loss').chance(0.6)) faults.push('lost-disk')
+  const brokersMin = brokers - (faults.includes('lost-disk') ? 1 : 0)
   const driftMax = random.pick([0, 0.001, 0.02])
   const racks = brokers === 4 && new SimRandom(seed, 'racks').chance(0.7) ? ['a', 'a', 'b', 'c'] : []
   const cache = new SimRandom(seed, 'cache')
@@ -142,6 +147,11 @@ function drawSwarmConfig(seed: number, needs: RequiredWorkloads): ClusterSwarmCo
       connectMsMean: random.pick([5, 50]),
     },
     clockRates: Array.from({ length: brokers }, () => 1 + random.between(-driftMax, driftMax)),
+    isOneClockWrong:
+      faults.includes('clock-jump') &&
+      brokersMin >= 3 &&
+      needs.impairments !== true &&
+      new SimRandom(seed, 'one wrong clock').chance(0.6),
     senders: random.int(3, 6),
     hasGroups: random.chance(0.5),
     // These options use separate random streams, so that they do not change the other choices of a seed.

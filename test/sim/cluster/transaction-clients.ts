@@ -345,6 +345,7 @@ class CommittedReader extends TransactionClient {
       if ((await session.wait(site.broker.monotonicMs() + random.int(1, 200))) === 'closing') return
       cursors.look(session)
     }
+    session.close()
   }
 }
 

@@ -92,8 +92,7 @@ class DeletionSimulation {
   #replaceQueue(): void {
     this.#produce(this.#random.int(1, 5))
     this.#rig.run(this.#rig.broker.queues.delete(JOBS_QUEUE))
-    // Only an archive stores the end of the finished jobs.
-    if (this.#scenario.isArchived) this.#rig.crash()
+    this.#rig.crash()
     this.#createQueue()
   }
 

@@ -30,6 +30,8 @@ export class Applications {
   readonly #received = new Map<string, Set<number>>()
   #nextValue = 0
   #writers = 0
+  readonly #sockets: SimSocket[] = []
+  #isClosed = false
   /** The jobs and pushes that have started and are not settled. */
   #running = 0
 
@@ -71,6 +73,7 @@ export class Applications {
     for (const queue of ['once', 'ordered', 'results']) for (let n = 0; n < 2; n++) this.#run(() => this.#work(queue))
     this.#run(() => this.#workOnSockets())
     this.#run(() => this.#readLog())
+    for (let n = 0; n < 4; n++) this.#run(() => this.#awaitKey(`never-${n}`))
     this.#startWriters()
   }
 
@@ -91,6 +94,12 @@ export class Applications {
       if (ready + leased + waiting + dead !== 0)
         this.#fail(`queue ${name} has jobs left: ${JSON.stringify({ ready, leased, waiting, dead })}`)
     }
+  }
+
+  /** Closes the WebSockets. The long polls continue until they fail, which is no longer an error. */
+  close(): void {
+    this.#isClosed = true
+    for (const socket of this.#sockets) socket.close()
   }
 
   #startWriters(): void {
@@ -169,7 +178,7 @@ export class Applications {
       unsent.push(receipt)
       acknowledge()
     }
-    for (;;) {
+    while (!this.#isClosed) {
       socket = this.#connect(({ op, id, records = [] }) => {
         if (op === 'ok' && id !== 'r') this.#running--
         for (const job of records) this.#run(() => runJob(job))
@@ -203,6 +212,17 @@ export class Applications {
         latest.set(key, number)
       }
       await this.#cluster.sim.sleep(30)
+    }
+  }
+
+  /** Waits for a key that nobody writes. Each wait is shorter than a drain, and must last its full time. */
+  async #awaitKey(key: string): Promise<void> {
+    for (;;) {
+      const endMs = this.#cluster.sim.world.now + 8_000
+      const response = await this.#cluster.pick().fetch(`topics/state/keys/${key}?wait=8s`, {})
+      if (this.#cluster.sim.world.now < endMs - 100)
+        return this.#fail(`a wait for a key ended early with ${response.status}`)
+      if (response.status !== 404) return this.#fail(`a wait for a key got ${await response.text()}`)
     }
   }
 
@@ -242,10 +262,12 @@ export class Applications {
   }
 
   #connect(onMessage: (message: Json) => void): SimSocket {
-    return new SimSocket(this.#cluster.pick(), (message) => {
+    const socket = new SimSocket(this.#cluster.pick(), (message) => {
       if (message.op === 'error') this.#fail(`a WebSocket got ${JSON.stringify(message)}`)
       else onMessage(message)
     })
+    this.#sockets.push(socket)
+    return socket
   }
 
   async #call(...call: Parameters<ServedCluster['call']>): Promise<Json> {
@@ -270,7 +292,7 @@ export class Applications {
   }
 
   #fail(why: string): void {
-    this.#cluster.sim.fail(why)
+    if (!this.#isClosed) this.#cluster.sim.fail(why)
   }
 }
 
@@ -283,9 +305,17 @@ export class SimSocket {
   isDraining = false
   readonly closed: Promise<void>
   readonly send: (message: object) => void
+  readonly close: () => void
 
   constructor({ subscriptions, gate }: ReturnType<ServedCluster['pick']>, onMessage: (message: Json) => void) {
     const { promise, resolve } = Promise.withResolvers<void>()
+    let isOpen = true
+    this.close = () => {
+      if (!isOpen) return
+      isOpen = false
+      void subscriptions.websocket.close!(raw, 1012, '')
+      resolve()
+    }
     const raw = {
       data: { caller: gate.authenticate(undefined), socket: null },
       sendText: (text: string) => {
@@ -298,10 +328,7 @@ export class SimSocket {
       pause() {},
       resume() {},
       getBufferedAmount: () => 0,
-      close: () => {
-        void subscriptions.websocket.close!(raw, 1012, '')
-        resolve()
-      },
+      close: this.close,
     } as never
     this.closed = promise
     this.send = (message) => void subscriptions.websocket.message(raw, JSON.stringify(message))

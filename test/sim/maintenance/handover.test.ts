@@ -1,6 +1,7 @@
 // Directed tests of planned moves and stops, including the faults that can interrupt them.
 
 import { expect, spyOn, test } from 'bun:test'
+import openapi from '../../../openapi/openapi.json'
 import { Timers } from '../../../src/core/foundation/timers/index.ts'
 import { TransactionMarkerWriter } from '../../../src/core/services/transactions/marker-writer.ts'
 import { SimSocket } from './applications.ts'
@@ -60,9 +61,37 @@ const OTHER_WAITS = {
   heartbeat: ['POST', 'groups/idle/members/m/heartbeat?wait=20s', { generation: 1 }, /"generation":1/],
   'fetch of a partition': ['GET', 'topics/t/partitions/0/records?wait=20s', undefined, /"records":\[\]/],
   'fetch of several topics': ['GET', 'records?topics=t,kv&wait=20s', undefined, /"records":\[\]/],
+  'fetch of batches': ['GET', 'topics/t/partitions/0/batches?wait=20s', undefined, /^$/],
   'event stream': ['GET', 'topics/t/records/stream', undefined, /retry: \d{3}\n\nevent: drain/],
   'SQS receive': ['POST', '/', { QueueUrl: 'sqs', WaitTimeSeconds: 20 }, /^\{\}$/],
 } as const
+
+test('the tables of waiting requests have every operation that can wait for a change', () => {
+  const paths = Object.values({ ...WAITS, ...OTHER_WAITS }).map(([, path]) => `/v1/${path}`)
+  const untested = Object.entries<Json>(openapi.paths).filter(
+    ([template, methods]) =>
+      Object.values<Json>(methods).some(({ parameters }) => parameters?.some(({ name }) => name === 'wait')) &&
+      !paths.some((path) =>
+        new RegExp(`^${template.replace(/\{\w+\}/g, '[^/]+')}\\?wait=`).test(path.replace(/\?.*wait=/, '?wait=')),
+      ),
+  )
+  // These continue to wait during the drain, and have tests of their own.
+  expect(untested.map(([template]) => template.split('/').at(-1))).toEqual(['commit', 'abort', '{recordKey}'])
+})
+
+test.each([1, 2, 3])('a wait for a key continues during the drain when broker %d stops', (nodeId) => {
+  const cluster = start()
+  const { sim } = cluster
+  sim.finish(cluster.call('PUT', 'topics/kv', { partitions: 1, config: { keyIndex: 'on' } }))
+  sim.pass(500)
+  const waiting = cluster.call('GET', 'topics/kv/keys/k?wait=20s', undefined, {}, cluster.frontOf(nodeId))
+  sim.pass(500)
+  const stopped = cluster.stop(nodeId)
+  sim.pass(5_000)
+  sim.finish(cluster.call('PUT', 'topics/kv/keys/k', 'value'))
+  expect(sim.finish(waiting)).toBe('value')
+  expect(time(cluster, stopped)).toBeLessThan(1_000)
+})
 
 // One of the three brokers is the coordinator or leader of each request, and the others forward it.
 test.each([1, 2, 3])('waiting requests end at once and take nothing when broker %d stops', (nodeId) => {
@@ -369,6 +398,7 @@ test('a broker hands over its leaderships even if it has no time to drain', () =
 })
 
 const SLOW_REQUESTS = {
+  'long poll': ['POST', 'topics/t/queues/q/receive?wait=20s', {}],
   records: ['POST', 'topics/t/records', JOB],
   'records with an idempotency key': ['POST', 'topics/t/records', JOB, { 'idempotency-key': 'k' }],
   'records of a new topic': ['POST', 'topics/new/records', JOB],
@@ -412,6 +442,25 @@ test('a stopping broker serves the requests whose bodies are still arriving', as
   sim.finish(stopped)
 })
 
+test.each([1, 2])(
+  'the controller returns no leadership to broker %d while it stops, but after its restart',
+  (nodeId) => {
+    const cluster = start()
+    const { sim } = cluster
+    sim.finish(cluster.call('PUT', 'topics/spread', { partitions: 3 }))
+    const partitions = () => sim.image!.topicNamed('spread')!.partitions
+    const leads = (): boolean => partitions().some(({ leader }) => leader === nodeId)
+    expect(leads()).toBeTrue()
+    sim.finish(cluster.frontOf(nodeId).broker.transferLeaderships())
+    const handedOver = partitions()
+    sim.pass(12_000)
+    expect(partitions()).toEqual(handedOver)
+    sim.finish(cluster.stop(nodeId))
+    sim.finish(cluster.start(nodeId))
+    sim.until('the broker leads again', 20_000, leads)
+  },
+)
+
 test('a stopping broker hands over to a drained broker if no other is in sync', () => {
   const cluster = start()
   const { sim } = cluster
@@ -433,6 +482,23 @@ test('behind a proxy, a stopping broker fails its readiness check first and keep
   sim.finish(post(cluster, leader))
   expect(leaderOf(cluster)).toBe(leader)
   expect(time(cluster, stopped)).toBeLessThan(1_500)
+})
+
+test.each([
+  [10_000, false],
+  [10_000, true],
+  [2_000, true],
+])('a job that never ends holds a stop for the drain time of %d ms (behind a proxy: %p)', (drainMs, hasProxies) => {
+  const cluster = start()
+  const { sim } = cluster
+  const jobs: Json[] = []
+  const socket = new SimSocket(cluster.frontOf(1), ({ records = [] }) => jobs.push(...records))
+  socket.send({ op: 'receive', id: 'r', topic: 't', queue: 'q', credit: 1 })
+  sim.finish(post(cluster, 1))
+  sim.pass(500)
+  expect(jobs).toHaveLength(1)
+  const overtimeMs = time(cluster, cluster.stop(1, drainMs, hasProxies)) - drainMs
+  expect(Math.abs(overtimeMs)).toBeLessThan(1_000)
 })
 
 test("every broker reads a group's offsets, for the Kafka clients that still ask the previous coordinator", () => {

@@ -95,7 +95,8 @@ function simulate(seed: number, { plan, print }: MaintenanceSimOptions): Mainten
     // The last pushes may still be in flight.
     sim.pass(7_000)
     sim.finish(applications.checkQueues())
-    sim.waitUntilMemoryIsReturned()
+    applications.close()
+    sim.checkMemoryIsReturned()
     if (applications.slowestMs > PAUSE_MS_MAX) sim.fail(`a request took ${Math.round(applications.slowestMs)} ms`)
   } catch (error) {
     sim.fail((error as Error).message)

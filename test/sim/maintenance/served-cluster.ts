@@ -33,9 +33,9 @@ class FrontEnds {
   isStopping = false
 
   constructor({ life }: SimBroker, sendPeerRequest: (url: URL, init: RequestInit) => Promise<Response>) {
-    const { clock, peers, pools } = life!
+    const { clock, peers } = life!
     const meter = new MetricsRegistry()
-    meter.gauge = (name, read, labels) => void (name === 'naru_budget_used_bytes' && pools.set(labels!['pool'], read))
+    meter.gauge = (...gauge) => life!.meter.gauge(...gauge)
     this.broker = life!.broker!
     this.gate = new RequestAuthenticator(this.broker, clock, null, new ForwardingSigner(() => ['secret']))
     this.subscriptions = createSubscriptions(this.broker, this.gate, { clock, peers, meter })
@@ -104,10 +104,10 @@ export class ServedCluster {
     const { clock } = simBroker.life!
     front.isStopping = true
     sim.say(`${nodeId} SIGTERM`)
-    const drainClients = async (close: () => Promise<void>): Promise<void> => {
-      const deadlineMs = sim.world.now + drainMs
-      const socketsClosed = subscriptions.drain(drainMs)
-      app.stop(drainMs)
+    const drainClients = async (leftMs: number, close: () => Promise<void>): Promise<void> => {
+      const deadlineMs = sim.world.now + leftMs
+      const socketsClosed = subscriptions.drain(leftMs)
+      app.stop(leftMs)
       while (front.requestsInFlight > 0 && sim.world.now < deadlineMs) await sim.sleep(5)
       await socketsClosed
       simBroker.life!.isClosing = true
