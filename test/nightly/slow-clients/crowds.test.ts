@@ -22,6 +22,7 @@ async function onStage(options: StageOptions, use: (stage: CrowdStage, rows: Row
       stage,
       ROWS.filter((row) => stage.carries(row)),
     )
+    await stage.waitUntilReturned()
   } finally {
     await cluster.end()
   }
@@ -38,7 +39,7 @@ async function check(stage: CrowdStage, name: string, report: CrowdReport, peakM
     name,
   ).toEqual([])
   expect(report.statuses[500], name).toBeUndefined()
-  await stage.waitUntilReturned()
+  await stage.waitUntilReturned({ isLastRun: false })
 }
 
 const lasting = (ms: number) => (elapsedMs: number) => elapsedMs >= ms

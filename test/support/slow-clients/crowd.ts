@@ -15,6 +15,9 @@ export const CROWD_FLAGS = ['--kafka-port', '0']
 const TICK_MS = 50
 /** These pools may keep their contents after the clients have left. */
 const CACHES = ['recent-writes', 'archive']
+const BODY_POOLS = ['small-bodies', 'bodies']
+/** The most that the headers of a row's batch and record add to its body. */
+const RECORD_OVERHEAD_BYTES_MAX = 512
 
 export interface CrowdShape {
   readonly clients: number
@@ -135,11 +138,15 @@ export class CrowdStage {
     return { ...report, ...healthy, peakMib: this.#brokers.map(peakMibOf), statuses }
   }
 
-  /** Resolves when every pool of every broker is empty, apart from the caches. */
-  waitUntilReturned(): Promise<void> {
+  /**
+   * Resolves when every pool of every broker is empty, apart from the caches. Between two runs, it need not wait the ten
+   * seconds after which the paused fetches of the healthy client end.
+   */
+  waitUntilReturned({ isLastRun = true } = {}): Promise<void> {
+    const ignored = isLastRun ? CACHES : [...CACHES, 'place-reads']
     return waitUntil(async () => {
       const pools = (await Promise.all(this.#brokers.map(readPools))).flat()
-      return pools.every(({ pool, usedBytes }) => usedBytes === 0 || CACHES.includes(pool))
+      return pools.every(({ pool, usedBytes }) => usedBytes === 0 || ignored.includes(pool))
     })
   }
 
@@ -170,17 +177,22 @@ export class CrowdStage {
     do {
       for (const { pool, usedBytes, limitBytes } of (await Promise.all(this.#brokers.map(readPools))).flat())
         if (usedBytes > 0 && !CACHES.includes(pool))
-          report.poolShares[pool] = Math.max(report.poolShares[pool] ?? 0, usedBytes / this.#allowedBytes(limitBytes))
+          report.poolShares[pool] = Math.max(
+            report.poolShares[pool] ?? 0,
+            usedBytes / this.#allowedBytes(pool, limitBytes),
+          )
       await Bun.sleep(4 * TICK_MS)
     } while (!report.isOver)
   }
 
   /**
    * A record must be served however small its pool is, so it may run alone beside the shares for small transfers. A pool
-   * of at least twice the record's cost gets no such exemption.
+   * of at least twice the record's cost gets no such exemption. An admitted body also keeps its place when its record turns
+   out to be larger.
    */
-  #allowedBytes(limitBytes: number): number {
-    return Math.max(limitBytes, limitBytes / 2 + JOB_COPIES * this.recordBytes)
+  #allowedBytes(pool: string, limitBytes: number): number {
+    const growth = BODY_POOLS.includes(pool) ? 1 + RECORD_OVERHEAD_BYTES_MAX / this.recordBytes : 1
+    return Math.max(growth * limitBytes, limitBytes / 2 + JOB_COPIES * this.recordBytes)
   }
 }
 

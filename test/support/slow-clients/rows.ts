@@ -44,6 +44,7 @@ const QUERIES: Record<string, readonly string[]> = {
   streamTopics: [`topics=${READ_TOPIC}&cursor=0.OFFSET`],
   search: ['cursor=0.OFFSET&contains=x'],
   fetchBatches: ['cursor=0.OFFSET'],
+  getKeyValue: ['', 'wait=59s'],
   poll: ['wait=60s'],
   receive: ['wait=60s&lease=1h', 'wait=60s&ack=now'],
   getQueueRecords: ['state=leased&offset=0&partition=0'],
@@ -55,7 +56,12 @@ const BODY_TYPES: Record<string, readonly string[]> = {
   produceTopics: ['application/json'],
 }
 
-function httpRequest(method: string, target: string, headers: Record<string, string> = {}, body?: Buffer): Buffer[] {
+export function httpRequest(
+  method: string,
+  target: string,
+  headers: Record<string, string> = {},
+  body?: Buffer,
+): Buffer[] {
   const all = { host: 'localhost', ...headers, ...(method !== 'GET' && { 'content-length': body?.length ?? 0 }) }
   const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`)
   return [Buffer.from(`${method} ${target} HTTP/1.1\r\n${lines.join('')}\r\n`), ...(body ? [body] : [])]

@@ -1,0 +1,34 @@
+// Sends large bodies from many clients at full speed to one broker, and checks its resident memory. Bun buffers a part of
+// each body while the broker is busy with the others.
+
+import { expect, test } from 'bun:test'
+import { startStage } from '../../support/slow-clients/brokers.ts'
+import { httpRequest, ROWS, WRITE_TOPIC } from '../../support/slow-clients/rows.ts'
+
+const LINES = Buffer.from(`"${'x'.repeat(100)}"\n`.repeat(100_000))
+const SHORT_LINES = {
+  name: 'produce (short lines)',
+  direction: 'in',
+  port: 'http',
+  request: () =>
+    httpRequest('POST', `/v1/topics/${WRITE_TOPIC}/records`, { 'content-type': 'application/x-ndjson' }, LINES),
+}
+
+test.each([1_000_000, 10 << 20])('1,000 writers of %d bytes at full speed stay within 1 GiB', async (recordBytes) => {
+  const { stage, cluster } = await startStage({ brokers: 1, recordBytes, recordCount: 1, memoryBytes: 2 ** 30 })
+  try {
+    const writers = ROWS.filter(({ name }) => /^produce\b|^(SQS send|Kafka produce)/.test(name))
+    for (const row of [SHORT_LINES, ...writers.filter((one) => stage.carries(one))]) {
+      const shape = { clients: 1_000, bytesPerS: 50_000_000, isOver: (elapsedMs: number) => elapsedMs >= 8_000 }
+      const { peakMib, healthyErrors, healthyMsMax } = await stage.run([row], shape)
+      console.log(
+        `${row.name}, ${recordBytes} bytes: peak ${peakMib[0]} MiB, healthy client ${Math.round(healthyMsMax)} ms`,
+      )
+      expect(healthyErrors, row.name).toEqual([])
+      expect(peakMib[0], row.name).toBeLessThan(1_024)
+      await stage.waitUntilReturned()
+    }
+  } finally {
+    await cluster.end()
+  }
+})
