@@ -3,7 +3,7 @@
 //
 //   bun test/bench/backup-growth.ts [--days 90] [--unmerged]
 //
-// `--unmerged` also measures the first run on the location that version 0.7.0 leaves after the longer period.
+// `--unmerged` instead measures the first run on the location that version 0.7.0 leaves after the longer period.
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -145,17 +145,18 @@ async function measure(days: number, merges: boolean, rounds = ROUNDS): Promise<
   const peaksMib: number[] = []
   for (let round = 1; round <= rounds; round++) {
     using s3 = serveFiles(files)
+    const startMs = performance.now()
     peaksMib.push(await runBackup(s3))
+    const seconds = Math.round((performance.now() - startMs) / 1_000)
     if (round === rounds)
-      console.log(JSON.stringify({ days, merges, files: files.length, listings: s3.listings, peaksMib }))
+      console.log(JSON.stringify({ days, merges, files: files.length, listings: s3.listings, peaksMib, seconds }))
   }
 }
 
 try {
   await source.call('PUT', '/v1/topics/t', { partitions: PARTITIONS, config: { flush: 'os', retentionMs: -1 } })
-  await measure(7, true)
-  await measure(Number(options.days), true)
   if (options.unmerged) await measure(Number(options.days), false, 1)
+  else for (const days of [7, Number(options.days)]) await measure(days, true)
 } finally {
   await source.kill()
   scratch.remove()

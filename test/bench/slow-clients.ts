@@ -41,7 +41,7 @@ try {
       `${pools.join(', ')}; statuses ${JSON.stringify(statuses)}`,
       healthyErrors[0] ?? '',
     )
-    await stage.waitUntilReturned()
+    await stage.waitUntilReturned({ isLastRun: false })
   }
 } finally {
   await cluster.end()

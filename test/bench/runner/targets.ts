@@ -17,8 +17,8 @@ export const TARGETS: Readonly<Record<string, Readonly<Record<string, Target>>>>
   'Drain by pages': DRAIN,
   'Drain by polls, with keep': DRAIN,
   'Drain by pages, with keep': DRAIN,
-  'Records with one binary header': { [CPU]: { ratio: 0.5 } },
-  'Records with three text headers': { [CPU]: { ratio: 0.67 } },
+  'Kafka records with one binary header': { [CPU]: { ratio: 0.5 } },
+  'Kafka records with three text headers': { [CPU]: { ratio: 0.67 } },
   'Keys written in batches of 1,000': { [CPU]: { ratio: 0.5 } },
   'Keys written in batches of 8,000': { [CPU]: { ratio: 0.2 } },
   // Relative to 0.5.0.

@@ -122,20 +122,22 @@ export async function compareCaughtUpPolls(run: ComparisonRun): Promise<void> {
   })
 }
 
-/** Compares a group that polls Naru over HTTP with one that uses a Kafka client, on Naru and on Kafka. */
+/** Compares a group that uses a Kafka client, and one that polls over HTTP, with the same rounds on Kafka. */
 export async function compareGroupBacklog(run: ComparisonRun): Promise<void> {
-  const [naru, ...kafka] = run.select('kafka')
-  const [listener] = await deployListeners(run, [naru])
-  const contenders = [
-    { ...(await createContender(run, listener)), name: 'Naru, Kafka port' },
-    ...(await Array.fromAsync(kafka, (system) => createContender(run, system))),
-    { ...(await createContender(run, naru)), name: 'Naru, HTTP polls' },
-  ]
+  const [naru, ...others] = run.select('kafka')
+  const listener = await createContender(run, (await deployListeners(run, [naru]))[0])
+  const polled = { ...(await createContender(run, naru)), name: 'Naru, HTTP' }
+  const kafka = await Array.fromAsync(others, (system) => createContender(run, system))
+  const contenders = [listener, polled, ...kafka]
   for (const { topic } of contenders) await topic.run('batches', BACKLOG)
-  const metrics = rateAndCpuMetrics(SECTION, `One group drains ${PARTITIONS} partitions`, 'record')
-  await run.interleaveRates(metrics, contenders, async ({ topic, deployment }, timing) => {
-    if (deployment.system === naru) return measureDrains(topic, openPolls, timing)
+  const labelOf = (client: string): string => `Three brokers, a group drains ${PARTITIONS} partitions, ${client}`
+  const samples = await run.sampleRates(labelOf('Kafka client'), contenders, async ({ topic }, timing) => {
+    if (topic === polled.topic) return measureDrains(topic, openPolls, timing)
     // A new group waits for more members, which would take most of the time of a warm-up.
     return rateAndCpu(await topic.run(timing.warmupSeconds === 0 ? 'readers' : 'groups', { ...BACKLOG, ...timing }))
   })
+  for (const [client, own] of Object.entries({ 'Kafka client': listener, 'HTTP polls': polled })) {
+    const metrics = rateAndCpuMetrics(SECTION, labelOf(client), 'record')
+    run.addRows(metrics, samples, [own, ...kafka], ({ deployment }) => deployment.system.name)
+  }
 }

@@ -35,9 +35,9 @@ const ROWS: readonly Row[] = [
 ]
 const HEADER_RECORDS = 1_000_000
 const HEADER_ROWS: Readonly<Record<string, Partial<LoadSpec>>> = {
-  'Records without headers': {},
-  'Records with one binary header': { headers: 'binary' },
-  'Records with three text headers': { headers: 'text' },
+  'Kafka records without headers': {},
+  'Kafka records with one binary header': { headers: 'binary' },
+  'Kafka records with three text headers': { headers: 'text' },
 }
 
 export async function compareKafkaListener(run: ComparisonRun): Promise<void> {
