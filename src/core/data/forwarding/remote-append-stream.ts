@@ -5,7 +5,7 @@
 // a transaction marker. Idempotent batches are resent in order after a connection failure or a leader change. Other
 // batches are resent only if the leader confirms that it did not append them.
 
-import { isBugInjected, type TopicId } from '../../foundation/base/index.ts'
+import { isBugInjected, limits, type TopicId } from '../../foundation/base/index.ts'
 import { HOLD_LEASE_MS, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { TimerHandle, Timers } from '../../foundation/timers/index.ts'
 import {
@@ -277,7 +277,8 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
     // The deadline counts from the first attempt, so sending the batch again never moves it.
     const byMs = batch.sinceMs + (this.#options.timeoutMs ?? RESPONSE_TIMEOUT_MS)
     batch.timer = timers.at(byMs + RESPONSE_GRACE_MS, { expire: () => this.#expired(batch) })
-    return Math.max(0, Math.floor(byMs - timers.nowMs()))
+    // A transaction's timeout can exceed the longest one that a leader accepts.
+    return Math.min(limits.PRODUCE_TIMEOUT_MS_MAX, Math.max(0, Math.floor(byMs - timers.nowMs())))
   }
 
   #expireWithin(batch: ForwardedBatch, ms: number): void {
