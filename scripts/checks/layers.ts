@@ -506,6 +506,7 @@ const LAYERS: readonly Layer[] = [
         'core/storage/partition',
         'core/cluster/membership',
         'core/data/fetch',
+        'core/services/coordinator',
         'core/services/transactions',
         'core/broker',
       ],

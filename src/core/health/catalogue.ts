@@ -238,7 +238,8 @@ export const HEALTH_FINDING_CATALOGUE = {
     means:
       'Stored records are corrupt: their checksums do not match. Intact records can still be read. If the partition ' +
       'has other replicas, the broker repairs the corrupt batches from them automatically. If no replica has an ' +
-      'intact copy of those batches, the partition rejects writes.',
+      'intact copy of those batches, the partition rejects writes. The health report also uses this code for a ' +
+      'coordinator that is offline because it cannot load a record of its internal topic. That finding has its own remedy.',
     doNext:
       'Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the ' +
       'corruption, run `naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group ' +

@@ -1,8 +1,10 @@
-// Health findings for the groups, queues and transactions that this broker coordinates.
+// Health findings for this broker's coordinators and their groups, queues and transactions.
 
 import type { Broker } from '../broker/index.ts'
 import { type TopicConfig, refusedCopies } from '../cluster/metadata/index.ts'
 import type { UnreadOffsetWithAppendTime } from '../data/fetch/index.ts'
+import { TopicRoutingTable } from '../data/replicas/index.ts'
+import { Coordinator } from '../services/coordinator/index.ts'
 import { isOpenAsPlanned } from '../services/transactions/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, formatPartitionList, reportWorst } from './finding.ts'
 
@@ -23,16 +25,41 @@ const ACCEPTED_LOSS_ADVICE =
   'Run `naru topic describe TOPIC` to see the offsets from which records were lost, and produce those records again ' +
   'if they are still needed. The queue continues with new records, and this finding ends an hour after the loss. ' +
   'To survive the loss of a disk, use a replication factor of 3.'
+const OFFLINE_ADVICE =
+  'If a newer version of Naru wrote the record, upgrade broker BROKER. Otherwise run `naru topic verify TOPIC`, which ' +
+  'repairs corrupt records from other replicas, and restart broker BROKER. If the finding remains, keep the data ' +
+  'directory and report the error as a bug.'
 
 export type UnattendedQueue = Awaited<ReturnType<Broker['queues']['measure']>>[number]
 
 export async function collectCoordinatorFindings(broker: Broker): Promise<HealthFinding[]> {
   return [
+    ...offlineFindings(broker),
     ...groupFindings(broker),
     ...(await queueFindings(broker)),
     ...pushFindings(broker),
     ...transactionFindings(broker),
   ]
+}
+
+/** Returns one finding for each internal topic that has offline coordinators on this broker. */
+function offlineFindings(broker: Broker): HealthFinding[] {
+  const { nodeId } = broker.identity
+  return broker.image.internalNames.flatMap((topic) => {
+    const route = broker.routeOf(topic)
+    const replicas = route instanceof TopicRoutingTable ? route.replicas : []
+    const offline = replicas.filter((replica) => Coordinator.failureOf(replica) !== null)
+    if (offline.length === 0) return []
+    const partitions = offline.map(({ partition }) => partition)
+    return {
+      code: 'damaged',
+      subject: { broker: nodeId, topic, partitions },
+      what:
+        `The coordinator of ${formatPartitionList(partitions)} of topic ${topic} is offline and rejects all requests, ` +
+        `because broker ${nodeId} cannot load a record (${Coordinator.failureOf(offline[0])})`,
+      doNext: OFFLINE_ADVICE,
+    }
+  })
 }
 
 /** Returns the findings for those of the measured unattended queues that still have no receiver. */

@@ -2,6 +2,7 @@
 // a virtual clock.
 
 import { expect, test } from 'bun:test'
+import { INTERNAL_TOPICS } from '../../../src/core/cluster/metadata/internal-names.ts'
 import { HealthMonitor, type HostMeasurements } from '../../../src/core/health/index.ts'
 import { collectBrokerFindings } from '../../../src/core/health/broker-findings.ts'
 import { registerQueueMetrics } from '../../../src/edge/metrics/coordinators/queue-metrics.ts'
@@ -34,6 +35,27 @@ function rigWithHealth(host: () => HostMeasurements = () => HEALTHY_HOST) {
   }
   return { rig, health, found }
 }
+
+test.each([...INTERNAL_TOPICS])('the health check reports a coordinator that cannot load its log in %s', (topic) => {
+  const { rig, found } = rigWithHealth()
+  rig.run(rig.broker.submit({ kind: 'create-internal-topic', name: topic }))
+  rig.pass(1_000)
+  expect(found()).toEqual([])
+  rig.appendUnchecked(0, 'unknown', 'invalid', topic)
+  rig.restart()
+  rig.pass(1_000)
+  expect(rig.complaints).toContain(`${topic.slice(2)}-unreadable`)
+  const health = new HealthMonitor(rig.broker, () => HEALTHY_HOST)
+  rig.run(health.measure())
+  expect(rig.run(health.evaluate()).own).toMatchObject([
+    {
+      code: 'damaged',
+      subject: { broker: 1, topic, partitions: [0] },
+      what: expect.stringMatching(/is offline.*Error/),
+      doNext: expect.stringContaining('upgrade'),
+    },
+  ])
+})
 
 test('the health check reports group-stuck only for a consumer group that has left records unread for over 10 minutes', () => {
   const { rig, found } = rigWithHealth()

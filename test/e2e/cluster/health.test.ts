@@ -1,6 +1,10 @@
 // Causes real faults and checks that each broker's health report includes the finding and its remedy.
 
 import { expect, test } from 'bun:test'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { recomputeBatchChecksums } from '../../../src/core/storage/record/batch-record-filter.ts'
+import { BATCH_HEADER_BYTES, batchBytesOf } from '../../../src/core/storage/record/index.ts'
+import { bunCodec } from '../../../src/edge/host/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { NetworkFaultProxy } from '../chaos/network-proxy.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
@@ -64,6 +68,29 @@ test('health reports a killed broker and its affected partitions, and returns to
     await cluster.startBroker(killed)
     for (const id of cluster.up) {
       await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await fetchHealth(cluster, id)).status === 'ok')
+    }
+  })
+})
+
+test('every broker reports a queue coordinator that cannot apply a record with a valid checksum', async () => {
+  await FailoverCluster.run(3, async (cluster) => {
+    await cluster.broker(1).setUp('PUT', '/v1/topics/jobs', {})
+    await cluster.broker(1).setUp('PUT', '/v1/topics/jobs/queues/q', {})
+    const { topicId } = await cluster.broker(1).call<{ topicId: string }>('GET', '/v1/topics/__queues')
+    for (const id of [3, 2, 1]) await cluster.stop(id)
+    for (const path of new Bun.Glob(`*/topics/${topicId}/*/*.log`).scanSync({ cwd: cluster.folder, absolute: true })) {
+      const bytes = readFileSync(path)
+      if (bytes.length === 0) continue
+      bytes.write('!', bytes.indexOf('{"', BATCH_HEADER_BYTES))
+      recomputeBatchChecksums(bytes.subarray(0, batchBytesOf(bytes, 0)), bunCodec)
+      writeFileSync(path, bytes)
+    }
+    await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
+    for (const id of cluster.up) {
+      await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
+        const { status, findings } = await fetchHealth(cluster, id)
+        return status === 'failing' && findings.filter(({ what }) => what.includes('__queues is offline')).length === 1
+      })
     }
   })
 })

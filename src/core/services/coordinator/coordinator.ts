@@ -65,6 +65,8 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
 }
 
 export class Coordinator<Command, Rec, Reply, View> {
+  /** The failures of the open coordinators of every kind. Each leader epoch has a new replica object. */
+  static readonly #failures = new WeakMap<Replica, string>()
   readonly #options: CoordinatorOptions<Command, Rec, Reply, View>
   readonly #stateLog: PartitionStateLog
   /** Resolves to the loaded runtime, or to null if loading failed. */
@@ -73,8 +75,11 @@ export class Coordinator<Command, Rec, Reply, View> {
   #runtime: StateMachineRuntime<Command, Rec, Reply, View> | null = null
   /** The reason why the coordinator stopped, or null while it is running. */
   #stopReason: 'closing' | 'lead-ended' | null = null
-  /** The error message if the state machine failed to apply a record. */
-  #failure: string | null = null
+
+  /** Returns the error message if the replica's coordinator is offline because it failed to apply a record. */
+  static failureOf(replica: Replica): string | null {
+    return Coordinator.#failures.get(replica) ?? null
+  }
 
   constructor(options: CoordinatorOptions<Command, Rec, Reply, View>) {
     this.#options = options
@@ -203,6 +208,7 @@ export class Coordinator<Command, Rec, Reply, View> {
   async close(): Promise<void> {
     const { clock } = this.#options
     this.#stopReason ??= 'closing'
+    Coordinator.#failures.delete(this.#options.replica)
     // The timeout also applies while the coordinator is still loading. Loading depends on the followers too, because it
     // waits until the existing log records are committed.
     const cancel = clock.wakeAt(clock.monotonic() + CLOSE_TIMEOUT_MS, () => this.#stateLog.endLead())
@@ -218,8 +224,8 @@ export class Coordinator<Command, Rec, Reply, View> {
     // A coordinator is also closed when its replica moves to another broker.
     if (this.#stopReason === 'closing') return notCoordinator().leader === null ? { kind: 'closing' } : notCoordinator()
     if (this.#stopReason === 'lead-ended') return notCoordinator()
-    if (this.#failure === null) return null
-    return { kind: 'coordinator-offline', topic, partition: replica.partition, why: this.#failure }
+    const why = Coordinator.failureOf(replica)
+    return why === null ? null : { kind: 'coordinator-offline', topic, partition: replica.partition, why }
   }
 
   /**
@@ -244,8 +250,9 @@ export class Coordinator<Command, Rec, Reply, View> {
   #goOffline(error: unknown): void {
     const { events, topic, replica, offlineEvent, onEnded } = this.#options
     if (this.#stopReason !== null) return
-    this.#failure = String(error)
-    events.error(offlineEvent, { topic, partition: replica.partition, why: this.#failure })
+    const why = String(error)
+    Coordinator.#failures.set(replica, why)
+    events.error(offlineEvent, { topic, partition: replica.partition, why })
     onEnded()
   }
 }

@@ -82,11 +82,11 @@ export class GroupRig extends BrokerRig {
   }
 
   /**
-   * Appends a record to `__groups` without validation, as a faulty or newer version might. The caller must restart the
+   * Appends a record to `topic` without validation, as a faulty or newer version might. The caller must restart the
    * broker afterwards.
    */
-  appendUnchecked(partition: number, key: string, value: string): void {
-    const route = this.broker.routeOf('__groups')
+  appendUnchecked(partition: number, key: string, value: string, topic = '__groups'): void {
+    const route = this.broker.routeOf(topic)
     const replica = route instanceof TopicRoutingTable ? route.replica(partition) : null
     const journal = new PartitionStateLog(
       replica!,
