@@ -63,7 +63,8 @@ export class KeyLeader {
     cancellation: Cancellation,
     isServedWhileClosing: boolean,
   ): KeyResponse | Promise<KeyResponse> {
-    const { routes, timers, host } = this.#context
+    const { routes, timers, host, waiting } = this.#context
+    if (waiting.isClosing && !isServedWhileClosing) return { kind: 'closing' }
     const route = this.#context.isReady() || isServedWhileClosing ? routes.route(topicId) : null
     const replica = route?.replica(partition) ?? null
     if (route === null || replica === null) return { kind: 'not-leader', topic: '', leader: null }

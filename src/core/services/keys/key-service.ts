@@ -17,6 +17,7 @@ import type {
 import { type ProduceService, ProduceSession } from '../../data/produce/index.ts'
 import { markAsJobResults } from '../../storage/record/index.ts'
 import { TopicRoutingTable } from '../../data/replicas/index.ts'
+import type { Clock } from '../../foundation/ports/index.ts'
 import { IF_ABSENT } from './condition.ts'
 import { JobResultBatcher } from './job-result-batcher.ts'
 import { forwardKeyRequest, type KeyForwarderContext } from './key-forwarder.ts'
@@ -38,6 +39,9 @@ const encoder = new TextEncoder()
 export interface KeyServiceContext extends KeyForwarderContext, Omit<KeyLeaderContext, 'extractor' | 'host'> {
   readonly nodeId: number
   readonly producePath: ProduceService
+  readonly clock: Clock
+  /** Whether the broker is ready, or is letting the requests of its clients finish before it closes. */
+  isServing(): boolean
 }
 
 export interface KeyReadRequest {
@@ -47,7 +51,7 @@ export interface KeyReadRequest {
   readonly wait?: KeyWaitCondition & { readonly ms: number }
   /** Ends the long poll early. */
   readonly cancellation?: Cancellation
-  /** Set for requests that the broker has admitted, and for the results of the jobs that finish while it stops. */
+  /** Set for the results of the jobs that finish while the broker stops. */
   readonly isServedWhileClosing?: true
 }
 
@@ -180,7 +184,7 @@ export class KeyService {
   async routeOf(topic: string): Promise<TopicRoutingTable | ProduceRefusal> {
     const known = this.#routeOf(topic)
     if (known !== null) return known
-    if (!this.#context.isReady()) return { kind: 'closing' }
+    if (!this.#context.isServing()) return { kind: 'closing' }
     if (await this.#context.barrier?.pass()) return { kind: 'loading' }
     const route = await this.#context.routes.openedRouteOf(topic)
     if (!(route instanceof TopicRoutingTable)) return route
@@ -210,21 +214,22 @@ export class KeyService {
     { cancellation = new Cancellation(), isServedWhileClosing = false, reservedBytes }: SendOptions,
   ): Promise<KeyOperationResult | ProduceRefusal> {
     const context = this.#context
-    const { timers, locator, peers, waiting } = context
+    const { timers, locator, peers, clock } = context
     const startMs = timers.nowMs()
     const wait = first.kind === 'read' ? first.wait : null
     const waitEndMs = startMs + (wait?.ms ?? 0)
     const retryEndMs = waitEndMs + Math.min(timeoutMs, READ_TIMEOUT_MS)
     for (let nowMs = startMs; ; nowMs = timers.nowMs()) {
-      if (!context.isReady() && !isServedWhileClosing) return { kind: 'closing' }
+      if (!context.isServing() && !isServedWhileClosing) return { kind: 'closing' }
       const location = locator.locate(topicId, name, partition)
       if (location.kind === 'gone') return location.refusal
       if (context.routes.image.topicById(topicId)?.config.keyIndex !== 'on')
         return { kind: 'key-index-off', topic: name }
-      const wasClosing = waiting.isClosing
+      const wasReady = context.isReady()
       // `waitEndMs - startMs` can exceed the wait by a rounding error, and the leader rejects more than the longest wait.
       const ms = Math.max(0, Math.ceil((wait?.ms ?? 0) - (nowMs - startMs)))
-      const isLocal = location.kind === 'led' && location.nodeId === context.nodeId
+      const isReachable = location.kind === 'led' && peers.isUp(location.nodeId)
+      const isLocal = isReachable && location.nodeId === context.nodeId
       const mayReserve =
         reservedBytes !== undefined && (isLocal || hasFeature(context.routes.image, 'reservedKeyResults'))
       const request: KeyRequest = {
@@ -237,8 +242,8 @@ export class KeyService {
       }
       let result: KeyOperationResult | ProduceRefusal | null = null
       if (isLocal) {
-        result = await this.leader.run(request, key, batch, cancellation, isServedWhileClosing)
-      } else if (location.kind === 'led' && peers.isUp(location.nodeId)) {
+        result = await this.leader.run(request, key, batch, cancellation, true)
+      } else if (isReachable) {
         result = await forwardKeyRequest(context, location.nodeId, request, [key, batch], cancellation)
         if (result === null && isKeyWrite(first)) return { kind: 'leader-lost', topic: name, partition }
       }
@@ -247,10 +252,12 @@ export class KeyService {
       const retryAtMs = timers.nowMs() + LEADER_RETRY_INTERVAL_MS
       if (retryAtMs >= retryEndMs || cancellation.isCancelled)
         return result?.kind === 'loading' ? result : locator.notLeaderRefusal(topicId, name, partition)
-      // A stopping broker cannot pause, so it makes one more attempt. A long poll continues there during the drain, because
-      // clients take an early response for the end of their wait.
-      if (wasClosing) return { kind: 'closing' }
-      await waiting.wait([], retryAtMs, () => {})
+      // A drain waits only for a running leader, so that a whole cluster stops promptly. A long poll continues there,
+      // because clients take an early response for the end of their wait.
+      const isLeaderRunning = isReachable && result?.kind !== 'closing'
+      if (!wasReady && !(context.isServing() && isLeaderRunning)) return { kind: 'closing' }
+      // Unlike the timers, the clock still fires if the broker closes meanwhile.
+      await new Promise<void>((resolve) => clock.wakeAt(retryAtMs, resolve))
     }
   }
 }

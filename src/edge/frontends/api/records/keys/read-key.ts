@@ -58,7 +58,7 @@ async function readKeyValue(
 ): Promise<Response | number> {
   const { ifMatch, ifNoneMatch } = condition
   const result = await (ms === 0
-    ? path.broker.keys.read({ topic, key, isServedWhileClosing: true }, share.memory.bytes)
+    ? path.broker.keys.read({ topic, key }, share.memory.bytes)
     : longPoll(path, call, topic, key, { ms, ifNoneMatch }))
   if (result instanceof Problem) return problemResponse(result)
   if (result.kind === 'unreserved') return result.bytes
@@ -89,7 +89,7 @@ async function longPoll(
   const release = permit.hold(() => cancellation.cancel(), { signal: request.signal })
   disableIdleTimeout(call)
   try {
-    const result = await broker.keys.read({ topic, key, wait, cancellation, isServedWhileClosing: true }, 0)
+    const result = await broker.keys.read({ topic, key, wait, cancellation }, 0)
     return permit.denial ?? result
   } finally {
     release()

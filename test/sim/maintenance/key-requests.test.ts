@@ -1,0 +1,80 @@
+// A stopping broker finishes the key requests that it has admitted, even if their leader is not ready at first.
+
+import { expect, spyOn, test } from 'bun:test'
+import { KeyLeader } from '../../../src/core/services/keys/key-leader.ts'
+import { ServedCluster } from './served-cluster.ts'
+
+const NODE_IDS = [1, 2, 3]
+const INDEXED = { partitions: 1, config: { cleanup: 'compact', keyIndex: 'on' } }
+
+const REQUESTS = [
+  [200, 'GET', 'topics/kv/keys/k'],
+  [404, 'GET', 'topics/kv/keys/absent?wait=5s'],
+  [200, 'GET', 'topics/kv/keys'],
+  [200, 'GET', 'topics/kv/records?from=state'],
+  [200, 'PUT', 'topics/kv/keys/k', 'next'],
+  [200, 'DELETE', 'topics/kv/keys/old'],
+  [200, 'GET', 'topics/t/queues/q/job?id=one'],
+] as const
+
+function start(): ServedCluster {
+  const cluster = new ServedCluster(1)
+  const { sim } = cluster
+  for (const topic of ['kv', 'results']) sim.finish(cluster.call('PUT', `topics/${topic}`, INDEXED))
+  sim.finish(cluster.call('PUT', 'topics/t', { partitions: 1 }))
+  sim.finish(cluster.call('PUT', 'topics/t/queues/q', { results: 'results' }))
+  sim.finish(cluster.call('POST', 'topics/t/records', [{ value: 'job', headers: { 'job-id': 'one' } }]))
+  for (const key of ['k', 'old']) sim.finish(cluster.call('PUT', `topics/kv/keys/${key}`, 'value'))
+  sim.pass(500)
+  return cluster
+}
+
+test.each(NODE_IDS)('key requests wait for a loading leader while broker %d drains', (nodeId) => {
+  const cluster = start()
+  const { sim } = cluster
+  using loading = spyOn(KeyLeader.prototype, 'run').mockReturnValue({ kind: 'loading' })
+  const results = REQUESTS.map(async ([, method, path, body]) => {
+    const { status } = await cluster.frontOf(nodeId).fetch(path, { method, body })
+    return [status, method, path]
+  })
+  sim.pass(100)
+  const stopped = cluster.stop(nodeId)
+  sim.pass(2_000)
+  loading.mockRestore()
+  expect(sim.finish(Promise.all(results))).toEqual(REQUESTS.map((request) => request.slice(0, 3)))
+  sim.finish(stopped)
+})
+
+test.each(['has exited', 'is stopping too'])('a wait for a key does not prolong a drain if its leader %s', (state) => {
+  const cluster = start()
+  const { sim } = cluster
+  const leader = sim.image!.topicNamed('kv')!.partitions[0].leader!
+  const [via, third] = NODE_IDS.filter((nodeId) => nodeId !== leader)
+  const front = cluster.frontOf(via)
+  sim.brokerOf(third)!.end(null)
+  if (state === 'has exited') sim.brokerOf(leader)!.end(null)
+  else cluster.frontOf(leader).broker.beginDrain()
+  const waiting = front.fetch('topics/kv/keys/absent?wait=60s', {})
+  sim.pass(500)
+  expect(front.requestsInFlight).toBe(1)
+  front.broker.beginDrain()
+  sim.pass(200)
+  expect(front.requestsInFlight).toBe(0)
+  expect(sim.finish(waiting).status).toBe(503)
+})
+
+test('a wait for a loading leader gets a retryable error when the drain ends', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const front = cluster.frontOf(1)
+  using _ = spyOn(KeyLeader.prototype, 'run').mockReturnValue({ kind: 'loading' })
+  const waiting = front.fetch('topics/kv/keys/absent?wait=60s', {})
+  sim.pass(100)
+  front.broker.beginDrain()
+  sim.pass(9_000)
+  expect(front.requestsInFlight).toBe(1)
+  front.broker.stopTakingWork()
+  sim.pass(200)
+  expect(front.requestsInFlight).toBe(0)
+  expect(sim.finish(sim.finish(waiting).json())).toMatchObject({ code: 'shutting-down', retryable: true })
+})
