@@ -501,6 +501,34 @@ test.each([
   expect(Math.abs(overtimeMs)).toBeLessThan(1_000)
 })
 
+test.each([
+  ['outlasts the drain', 1],
+  ['came from an earlier connection', 2],
+])('a worker whose job %s gets a response to all that it sends until 500 ms after `drain`', (_, receivedAt) => {
+  const cluster = start()
+  const { sim } = cluster
+  const messages: Json[] = []
+  const connect = (nodeId: number): SimSocket => {
+    const socket = new SimSocket(cluster.frontOf(nodeId), (message) => messages.push(message))
+    socket.send({ op: 'receive', id: 'r', topic: 't', queue: 'q', credit: 1, keepLeases: true })
+    return socket
+  }
+  const first = connect(receivedAt)
+  sim.finish(post(cluster, 1))
+  sim.pass(500)
+  const socket = receivedAt === 1 ? first : connect(1)
+  const receipts = messages.flatMap(({ records = [] }) => records).map(({ receipt }) => receipt)
+  for (const broker of sim.brokers) broker.extraSyncMs = 50
+  const stopped = cluster.stop(1, 2_000)
+  let sent = 0
+  for (let lateMs = 0; lateMs < 500; lateMs += socket.isDraining ? 20 : 0, sent++) {
+    socket.send({ op: 'extend', id: 'e', sub: 'r', receipts, leaseMs: 30_000 })
+    sim.pass(20)
+  }
+  sim.finish(stopped)
+  expect(messages.filter(({ op, id }) => op === 'ok' && id === 'e').length).toBe(sent)
+})
+
 test("every broker reads a group's offsets, for the Kafka clients that still ask the previous coordinator", () => {
   const cluster = start()
   const { sim } = cluster

@@ -102,6 +102,8 @@ const EVENT_STREAM_HEADERS = {
 /** Bytes reserved in a frame for everything except the records: the names and the longest possible cursor. */
 const FRAME_MARGIN_BYTES = limits.CURSOR_BYTES_MAX + 1024
 const DRAIN_CHECK_INTERVAL_MS = 10
+/** The time in which a socket that gets `drain` only at the end of the drain serves and completes its last operations. */
+const DRAIN_GRACE_MS_MAX = 1_000
 
 export class SubscriptionServer {
   readonly #options: SubscriptionServerOptions
@@ -238,15 +240,16 @@ export class SubscriptionServer {
     this.#context.bodyMemory = memory
   }
 
-  /** Ends every connection, after the running jobs of its workers. Closes the remaining sockets after `afterMs`. */
+  /** Ends every connection, after waiting up to `afterMs` for the running jobs of its workers. */
   async drain(afterMs: number): Promise<void> {
     const { monotonicMs, sleep } = this.#context
     const deadlineMs = monotonicMs() + afterMs
+    const graceMs = Math.min(afterMs, DRAIN_GRACE_MS_MAX)
     this.#isDraining = true
     for (const stream of this.#streams) stream.drain(afterMs)
-    for (const socket of this.#sockets) socket.drain(afterMs)
-    while (!this.#isEmpty && monotonicMs() < deadlineMs) {
-      await sleep(Math.min(DRAIN_CHECK_INTERVAL_MS, deadlineMs - monotonicMs()))
+    for (const socket of this.#sockets) socket.drain(afterMs, graceMs)
+    while (!this.#isEmpty && monotonicMs() < deadlineMs + (this.#sockets.size > 0 ? graceMs : 0)) {
+      await sleep(DRAIN_CHECK_INTERVAL_MS)
       for (const socket of this.#sockets) socket.continueDrain()
     }
     for (const socket of this.#sockets) socket.closeForRestart()

@@ -2,6 +2,7 @@
 
 import { withLimits } from '../../../sim/small-limits.ts'
 import { expect, spyOn, test } from 'bun:test'
+import { SocketQueueReceiver } from '../../../../src/edge/frontends/subscriptions/queue/queue-receiver.ts'
 import { limits } from '../../../../src/core/foundation/base/index.ts'
 import { type FakeSocket, type ReceivedSubscriptionMessage, SubscriptionRig } from './subscription-rig.ts'
 
@@ -160,6 +161,26 @@ test('a stopping broker does not wait for a job whose lease has expired', () => 
   rig.pass(500)
   expect(socket.closed?.code).toBe(1012)
 })
+
+test.each([
+  [10_000, false, 10_000],
+  [10_000, true, 1_000],
+  [200, true, 200],
+])(
+  'a drain of %d ms closes a socket whose operation hangs when it says so (running job: %p)',
+  (drainMs, hasJob, afterMs) => {
+    const { rig, socket, receipts } = startOrderedJob()
+    using _ = spyOn(SocketQueueReceiver.prototype, 'settle').mockReturnValue(new Promise(() => {}))
+    socket.ask({ op: 'ack', id: 'a', sub: 'r', receipts })
+    if (!hasJob) socket.ask({ op: 'unsubscribe', id: 'u', sub: 'r' })
+    void rig.subscriptions.drain(drainMs)
+    rig.pass((hasJob ? drainMs : 0) + afterMs - 50)
+    expect(socket.of('drain')).toMatchObject([{ afterMs }])
+    expect(socket.closed).toBeNull()
+    rig.pass(100)
+    expect(socket.closed?.code).toBe(1012)
+  },
+)
 
 const SOCKET_ENDS = {
   'a job outlasts the drain': (rig: SubscriptionRig) => rig.clock.run(rig.subscriptions.drain(1_000)),

@@ -88,9 +88,12 @@ export class SubscriptionSocket
   #isPaused = false
   /** When a stopping broker closes the socket at the latest. Null unless the broker is stopping. */
   #closesAtMs: number | null = null
+  /** The least time that is left when the client gets `drain`. A late `drain` postpones `#closesAtMs`. */
+  #graceMs = 0
   /** Set once the client has been sent `drain`. Operations that arrive from this time on are rejected. */
   #servesUntilMs: number | null = null
-  #hasWritten = false
+  /** True if the client has written before, or may settle the jobs of an earlier connection. */
+  #mayWrite = false
   #isClosed = false
   /** True once the socket has closed in a way that its client may have survived. */
   #mayReconnect = false
@@ -141,7 +144,7 @@ export class SubscriptionSocket
     if (op === null || text === null)
       return this.#close(SocketCloseCode.badFrame, 'each frame must be a text frame with one JSON object')
     if (this.#hasStoppedServing) return this.#refuse(op, refusalToProblem({ kind: 'closing' }))
-    this.#hasWritten ||= op.op === 'produce' || op.op === 'commit'
+    this.#mayWrite ||= op.op === 'produce' || op.op === 'commit' || (op.op === 'receive' && op.keepLeases === true)
     if (this.#pendingOperation === null) {
       const done = this.#perform(op, text.length)
       if (done instanceof Promise) this.#blockLaterOperations(done, 0)
@@ -235,7 +238,8 @@ export class SubscriptionSocket
   }
 
   /** Sends no more records, and closes the socket once its jobs are settled and its operations have responses. */
-  drain(afterMs: number): void {
+  drain(afterMs: number, graceMs: number): void {
+    this.#graceMs = graceMs
     this.#closesAtMs = this.#context.monotonicMs() + afterMs
     for (const receiver of this.#receivers) receiver.stopReceiving()
     this.continueDrain(afterMs)
@@ -243,14 +247,19 @@ export class SubscriptionSocket
 
   /** Takes the next step of a drain if it is due. Call it regularly, because a lease can expire without an event. */
   continueDrain(leftMs?: number): void {
-    if (this.#closesAtMs === null || (this.#servesUntilMs === null && this.#hasUnfinishedWork)) return
-    this.#announceDrain(leftMs ?? Math.max(0, Math.round(this.#closesAtMs - this.#context.monotonicMs())))
-    if (this.#inFlightCount === 0 && this.#hasStoppedServing) this.closeForRestart()
+    if (this.#closesAtMs === null) return
+    leftMs ??= Math.max(0, Math.round(this.#closesAtMs - this.#context.monotonicMs()))
+    if (leftMs > 0 && this.#servesUntilMs === null && this.#hasUnfinishedWork) return
+    this.#announceDrain(Math.max(leftMs, this.#graceMs))
+    const isDone = this.#inFlightCount === 0 && this.#hasStoppedServing
+    if (isDone || this.#context.monotonicMs() >= this.#closesAtMs) this.closeForRestart()
   }
 
   #announceDrain(afterMs: number): void {
     if (this.#servesUntilMs !== null) return
-    this.#servesUntilMs = this.#context.monotonicMs() + (this.#hasWritten ? DRAIN_NOTICE_MS : 0)
+    const nowMs = this.#context.monotonicMs()
+    this.#closesAtMs = nowMs + afterMs
+    this.#servesUntilMs = nowMs + (this.#mayWrite || this.#hasUnfinishedWork ? DRAIN_NOTICE_MS : 0)
     this.#send(encodeDrainMessage(afterMs))
   }
 
