@@ -138,6 +138,8 @@ export class ServedCluster {
     const served = new AbortController()
     const travel = (): Promise<void> => this.sim.sleep(this.sim.links.times.delayMsMin)
     const { promise, resolve, reject } = Promise.withResolvers<Response>()
+    // The forwarder's deadline uses the real clock. It can fire after the run has ended with this request still travelling.
+    promise.catch(() => {})
     init.signal?.addEventListener('abort', () => reject(new Error('the request was cancelled')))
     for (const signal of [init.signal, endWait])
       signal?.addEventListener('abort', () => void travel().then(() => served.abort()))
