@@ -43,8 +43,8 @@ const MESSAGE_BYTES = 512 * 1024
 const MESSAGE_ITEMS = 500
 /** From this size, it accepts no more fetched batches, because a paused fetch must copy those that share a message. */
 const FETCH_MESSAGE_BYTES = 64 * 1024
-/** Replies are part of the header, whose size the receiver limits. */
-const MESSAGE_REPLY_CHARS = 256 * 1024
+/** Lists and texts are part of the header, which the receiver limits to 1 MiB. A character has up to three bytes. */
+const MESSAGE_HEADER_CHARS = 256 * 1024
 /** Maximum number of event-loop ticks during which batches are collected for one message. */
 const BATCHING_TICKS_MAX = 4
 /** Delay before retrying a send if the channel's buffer is full. */
@@ -287,13 +287,13 @@ export class PeerDataTransport implements PeerListener {
     while (queue.count > 0) {
       const items: PeerItemWithPayload[] = []
       let payloadBytes = 0
-      let replyChars = 0
+      let headerChars = 0
       while (items.length < queue.count && items.length < MESSAGE_ITEMS && payloadBytes < MESSAGE_BYTES) {
         const carried = queue.at(items.length)
         if (items.length > 0 && payloadBytes + carried.bytes.length > 2 * MESSAGE_BYTES) break
         if (carried.item.kind === 'batches' && payloadBytes >= FETCH_MESSAGE_BYTES) break
-        if (carried.item.kind === 'reply') replyChars += JSON.stringify(carried.item.reply).length
-        if (items.length > 0 && replyChars > MESSAGE_REPLY_CHARS) break
+        if (!isSmallItem(carried.item)) headerChars += JSON.stringify(carried.item).length
+        if (items.length > 0 && headerChars > MESSAGE_HEADER_CHARS) break
         items.push(carried)
         payloadBytes += carried.bytes.length
       }
@@ -307,4 +307,10 @@ export class PeerDataTransport implements PeerListener {
       for (let left = items.length; left > 0; left--) queue.shift()!.memory?.release()
     }
   }
+}
+
+/** Whether an item is one of the frequent ones without lists or texts, which need not be measured. */
+function isSmallItem(item: PeerDataItem): boolean {
+  if (item.kind === 'kept') return item.repeats === undefined
+  return item.kind === 'append' || item.kind === 'end-pipe' || item.kind === 'batches' || item.kind === 'grant'
 }

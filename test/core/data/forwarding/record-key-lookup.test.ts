@@ -1,6 +1,7 @@
 // Tests a leader's response to another broker's lookup of record idempotency keys.
 
 import { expect, test } from 'bun:test'
+import { limits } from '../../../../src/core/foundation/base/index.ts'
 import { RemoteKeyHandler } from '../../../../src/core/data/produce/remote-key-handler.ts'
 import { RemotePartitionRig } from './remote-partition-rig.ts'
 
@@ -22,3 +23,17 @@ test.each([
     expect(sent).toMatchObject([{ kind }])
   },
 )
+
+test('a leader answers simultaneous lookups whose keys exceed the header of one message', () => {
+  const rig = new RemotePartitionRig()
+  rig.create('t', 1)
+  const keyHashes = Array.from({ length: limits.IDEMPOTENCY_LOOKUP_KEYS_MAX }, (_, i) => String(i).padStart(32, '0'))
+  const targets = keyHashes.map(() => null)
+  const lookup = { topicId: rig.topic('t').id, keyHashes, targets, partitionCount: 1, activeCount: 1 }
+  const requests = Array.from({ length: 30 }, () =>
+    rig.peers.request(rig.leaderId!, 1_000, (id) => ({ kind: 'ask-record-keys', id, ...lookup })),
+  )
+  const responses = rig.run(Promise.all(requests))
+  expect(rig.wire.refused).toEqual([])
+  expect(responses).not.toContain(null)
+})
