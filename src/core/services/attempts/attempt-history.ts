@@ -2,6 +2,7 @@
 // deliveries. The history has its own internal topic, so it adds nothing to the logs that settlements wait for and that
 // a queue's failover replays. Any broker can record and read entries. Below feature level 7, the history is empty.
 
+import { schema } from '../../foundation/base/index.ts'
 import { ATTEMPTS_TOPIC, hasFeature } from '../../cluster/metadata/index.ts'
 import {
   Coordinator,
@@ -144,6 +145,8 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
     const { routes, timers } = this.#options
     const streams = kinds.map((kind) => streamName(kind, owner))
     const entries: AttemptEntry[] = []
+    // No such partition can exist, and a remote coordinator would refuse the command.
+    if ((query.partition ?? 0) > schema.PARTITION_NUMBER_MAX) return { entries, next: null }
     await timers.within(FLUSH_WAIT_MS, this.#buffer.flush(streams))
     if (routes.image.topicNamed(ATTEMPTS_TOPIC) === null) return { entries, next: null }
     for (let { before } = query, chars = 0; ;) {
