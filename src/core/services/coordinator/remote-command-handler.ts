@@ -9,8 +9,9 @@ import type {
 import type { PeerCommandRegistry } from './peer-command-registry.ts'
 import type { CoordinatorRefusal } from '../../data/contracts/index.ts'
 
-/** Maximum length of the `why` text in a reply. */
-const REASON_CHARS_MAX = 1_000
+/** The fields of an error reply that can quote a client's input or an exception. The receiver limits their length. */
+const TEXT_FIELDS = ['why', 'detail', 'member'] as const
+const TEXT_CHARS_MAX = 1_000
 
 export interface RemoteCommandHandlerContext {
   readonly peers: PeerDataTransport
@@ -45,8 +46,12 @@ export class RemoteCommandHandler {
       .then((reply) => peers.send(from, { kind: 'reply', id, reply }), onFailure)
   }
 
-  async #replyTo(run: () => Promise<CoordinatorCommandReply>): Promise<CoordinatorCommandReply & { why?: string }> {
-    const reply: CoordinatorCommandReply & { why?: string } = await run()
-    return reply.why === undefined ? reply : { ...reply, why: reply.why.slice(0, REASON_CHARS_MAX) }
+  async #replyTo(run: () => Promise<CoordinatorCommandReply>): Promise<CoordinatorCommandReply> {
+    let reply: CoordinatorCommandReply & Partial<Record<(typeof TEXT_FIELDS)[number], unknown>> = await run()
+    for (const field of TEXT_FIELDS) {
+      const text = reply[field]
+      if (typeof text === 'string') reply = { ...reply, [field]: text.slice(0, TEXT_CHARS_MAX) }
+    }
+    return reply
   }
 }
