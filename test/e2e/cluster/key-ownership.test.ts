@@ -80,6 +80,18 @@ test("an API key cannot use or fence another key's producer id, transaction or r
     }
     const queue = '/v1/topics/held/queues/held'
     await ann.ask(1, 'PUT', queue, {})
+    const membership = { topics: ['held'], sessionMs: 300_000 }
+    await pollUntilTrue(
+      Date.now() + WAIT_TIMEOUT_MS,
+      async () => (await ann.ask(1, 'PUT', '/v1/groups/held/members/ann', membership)).status < 300,
+    )
+    const offsets = { group: 'held', member: 'ann', offsets: [{ topic: 'held', partition: 0, nextOffset: 0 }] }
+    const asAnn = { records: [{ topic: 'held', value: 0 }], offsets }
+    for (const at of IDS)
+      await pollUntilTrue(
+        Date.now() + WAIT_TIMEOUT_MS,
+        async () => (await ben.ask(at, 'POST', '/v1/records', asAnn)).status === 403,
+      )
     const tryAll = async (ids: readonly number[]): Promise<void> => {
       const begun = await ann.ask(ids[0], 'POST', '/v1/transactions', { name: 'desk' })
       const transaction = String(begun.json['transaction'])

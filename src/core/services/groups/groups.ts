@@ -506,7 +506,11 @@ export class GroupService implements CoordinatorServiceLifecycle {
 
   /** Handles a command from another broker. */
   async handlePeerCommand(command: GroupPeerCommand): Promise<GroupPeerReplies[GroupPeerCommand['kind']]> {
-    if (command.kind === 'hold') return this.commitPendingOffsetsLocally(command)
+    if (command.kind === 'hold') {
+      const reply = await this.commitPendingOffsetsLocally(command)
+      const isUnsupported = reply.kind === 'foreign-member' && !hasFeature(this.#routes.image, 'foreignMemberReply')
+      return isUnsupported ? { ...reply, kind: 'unknown-member' } : reply
+    }
     if (command.kind === 'settle') return this.settleLocally(command)
     const read = await this.#readOffsetsLocally(command)
     return read.kind !== 'stored-offsets' || fitsInReply(read) ? read : { kind: 'not-coordinator', leader: null }
