@@ -108,7 +108,9 @@ function parsePosition(part: string, topicId: TopicId | null): CursorEntry | nul
   if (found === null) return null
   const [partition, offset, read, epoch] = found.slice(1).map((text) => (text === undefined ? null : Number(text)))
   if (!Number.isSafeInteger(offset) || partition! >= limits.LIFETIME_PARTITIONS_MAX || read! > offset!) return null
-  return { topicId, partition: partition!, offset: offset!, epoch, ...(read !== null && { read }) }
+  // Other brokers accept only safe integers.
+  const safeEpoch = epoch === null ? null : Math.min(epoch, Number.MAX_SAFE_INTEGER)
+  return { topicId, partition: partition!, offset: offset!, epoch: safeEpoch, ...(read !== null && { read }) }
 }
 
 function invalidCursorProblem(parameter: string, what: string): Problem {

@@ -41,10 +41,11 @@ export function parseTransactionId(text: string, holder: ResourceOwner): ParsedT
     const subject = proofSubject(`${coordinator}-${producerId}-${producerEpoch}-${token}`)
     if (!holder.verifyProof(subject, proof)) return notOwnerProblem(holder, 'transaction')
   }
+  // Other brokers accept only safe integers. No transaction has the largest one.
   return {
     coordinator: Number(coordinator),
-    producerId: Number(producerId),
-    producerEpoch: Number(producerEpoch),
+    producerId: Math.min(Number(producerId), Number.MAX_SAFE_INTEGER),
+    producerEpoch: Math.min(Number(producerEpoch), Number.MAX_SAFE_INTEGER),
     token,
   }
 }

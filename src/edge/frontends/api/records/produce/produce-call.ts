@@ -296,7 +296,8 @@ function parseExpectedOffset(ifMatch: string | undefined, partition: number | nu
       'If-Match requires a single partition. Produce to /v1/topics/{topic}/partitions/{partition}/records.',
     )
   const match = /^"(0|[1-9][0-9]{0,15})"$/.exec(ifMatch)
-  if (match !== null) return Number(match[1])
+  // Other brokers accept only safe integers. No log reaches the largest one.
+  if (match !== null) return Math.min(Number(match[1]), Number.MAX_SAFE_INTEGER)
   return new Problem('malformed', 'If-Match must be the expected next offset in quotes, such as "42"')
 }
 
