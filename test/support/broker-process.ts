@@ -67,6 +67,7 @@ export class BrokerProcess {
   readonly #proxy: DelayingProxy | null
   readonly #saveOutput: (text: string) => void
   #output = ''
+  #peerRefusal: string | undefined
   #port = 0
   #portKnown: () => void = () => {}
 
@@ -146,6 +147,11 @@ export class BrokerProcess {
   /** The most recent output on stdout and stderr. */
   get output(): string {
     return this.#output
+  }
+
+  /** The first `peer-message-refused` log line, even if `output` no longer has it. */
+  get peerRefusal(): string | undefined {
+    return this.#peerRefusal
   }
 
   get exited(): Promise<number> {
@@ -265,7 +271,10 @@ export class BrokerProcess {
       if (this.#outputFile !== null) appendFileSync(this.#outputFile, chunk)
       const text = decoder.decode(chunk, { stream: true })
       this.#saveOutput(text)
-      this.#output = (this.#output + text).slice(-CAPTURED_OUTPUT_CHARS_MAX)
+      const output = this.#output + text
+      if (output.includes('"peer-message-refused"'))
+        this.#peerRefusal ??= /^.*"peer-message-refused".*$/m.exec(output)![0]
+      this.#output = output.slice(-CAPTURED_OUTPUT_CHARS_MAX)
       if (this.#port === 0) this.#findPort()
     }
   }

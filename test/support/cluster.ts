@@ -209,7 +209,7 @@ export class ClusterProcesses {
     for (const host of this.#hosts.values()) host.end()
     this.#remove()
     // A refused message closes the link, and fails every request that is in flight on it.
-    const refusal = this.#started.flatMap(({ output }) => /^.*"peer-message-refused".*$/m.exec(output) ?? []).at(0)
+    const refusal = this.#started.flatMap(({ peerRefusal }) => peerRefusal ?? []).at(0)
     if (refusal !== undefined) throw new Error(`one broker has refused a message of another: ${refusal}`)
   }
 }
