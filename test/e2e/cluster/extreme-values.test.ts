@@ -228,3 +228,18 @@ test('the bounds include the longest timeout of an atomic produce request', () =
   const { bounds } = BOUNDED_OPERATIONS.find(({ id }) => id === 'produceTopics')!
   expect(bounds).toContainEqual({ field: 'query.timeout', value: `${limits.TRANSACTION_MS_MAX}ms`, isMaximum: true })
 })
+
+test('queues look up delayed jobs whose tags exceed the header of a peer message', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const broker = cluster.broker(1)
+    await broker.setUp('PUT', '/v1/topics/t', { partitions: 1 })
+    // JSON needs six bytes for a control character.
+    const tags = Array.from({ length: limits.BATCH_TAGS_MAX }, (_, i) => String(i).padEnd(limits.TAG_BYTES_MAX, '\x01'))
+    const job = { value: 1, tags, delayMs: 3_600_000, headers: { 'job-id': 'x' } }
+    for (let i = 0; i < 10; i++) await broker.produce('t', [job, job, job])
+    // Only the queues whose coordinator is not that of the delayed jobs ask another broker.
+    for (const queue of 'abcdef') {
+      await broker.setUp('PUT', `/v1/topics/t/queues/${queue}`, {})
+      expect(await statusOf(`${broker.url}/v1/topics/t/queues/${queue}/job?id=x`, {})).toBe(200)
+    }
+  }))

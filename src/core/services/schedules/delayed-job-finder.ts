@@ -42,6 +42,8 @@ const PAGE_POSITIONS = 4_096
 const POSITION_MASK = PAGE_POSITIONS - 1
 const ENTRIES_PER_STEP = 100_000
 const JOBS_PER_REPLY = 50
+/** A reply also ends at this much JSON of tags, so that it fits in the header of a peer message. */
+const TAG_CHARS_PER_REPLY = 128 * 1024
 /** A search waits this long for the index, which continues to grow afterwards. */
 const INDEX_WAIT_MS = 1_000
 
@@ -76,6 +78,7 @@ export class DelayedJobFinder {
       if ((await this.#context.timers.within(INDEX_WAIT_MS, this.#indexing)) !== true) return null
     }
     const jobs: DelayedJob[] = []
+    let tagChars = 0
     for await (const place of this.#candidates(hashJobId(query.id), query.before)) {
       const [value] = await this.#stored.read([place])
       if (value === null) return null
@@ -85,6 +88,8 @@ export class DelayedJobFinder {
       if (query.tags.length > 0 && !tags.some((tag) => query.tags.includes(tag))) continue
       const isCancelled = this.machine.cancellations.get(place)?.queues.includes(query.queue) === true
       if (jobs.push({ place, scheduledAt, deliverAt, tags, isCancelled }) === JOBS_PER_REPLY) break
+      tagChars += JSON.stringify(tags).length
+      if (tagChars >= TAG_CHARS_PER_REPLY) break
     }
     return jobs
   }
