@@ -29,6 +29,8 @@ function start(): ServedCluster {
   return cluster
 }
 
+const leaderOf = ({ sim }: ServedCluster): number => sim.image!.topicNamed('kv')!.partitions[0].leader!
+
 test.each(NODE_IDS)('key requests wait for a loading leader while broker %d drains', (nodeId) => {
   const cluster = start()
   const { sim } = cluster
@@ -48,7 +50,7 @@ test.each(NODE_IDS)('key requests wait for a loading leader while broker %d drai
 test.each(['has exited', 'is stopping too'])('a wait for a key does not prolong a drain if its leader %s', (state) => {
   const cluster = start()
   const { sim } = cluster
-  const leader = sim.image!.topicNamed('kv')!.partitions[0].leader!
+  const leader = leaderOf(cluster)
   const [via, third] = NODE_IDS.filter((nodeId) => nodeId !== leader)
   const front = cluster.frontOf(via)
   sim.brokerOf(third)!.end(null)
@@ -61,6 +63,26 @@ test.each(['has exited', 'is stopping too'])('a wait for a key does not prolong 
   sim.pass(200)
   expect(front.requestsInFlight).toBe(0)
   expect(sim.finish(waiting).status).toBe(503)
+})
+
+test.each([
+  ['watching its key', 404],
+  ['about to retry', 503],
+])('a wait that is %s does not prolong the drain of the last broker', (_, status) => {
+  const cluster = start()
+  const { sim } = cluster
+  const leader = leaderOf(cluster)
+  const front = cluster.frontOf(leader)
+  using run = spyOn(KeyLeader.prototype, 'run')
+  if (status === 503) run.mockReturnValue({ kind: 'loading' })
+  const waiting = front.fetch('topics/kv/keys/absent?wait=60s', {})
+  sim.pass(500)
+  for (const broker of sim.brokers) if (broker.nodeId !== leader) broker.end(null)
+  run.mockRestore()
+  front.broker.beginDrain()
+  sim.pass(200)
+  expect(front.requestsInFlight).toBe(0)
+  expect(sim.finish(waiting).status).toBe(status)
 })
 
 test('a wait for a loading leader gets a retryable error when the drain ends', () => {

@@ -242,7 +242,8 @@ export class KeyService {
       }
       let result: KeyOperationResult | ProduceRefusal | null = null
       if (isLocal) {
-        result = await this.leader.run(request, key, batch, cancellation, true)
+        // A stopping leader takes no new long poll, which could outlast its drain if the other brokers have left.
+        result = await this.leader.run(request, key, batch, cancellation, wait === null)
       } else if (isReachable) {
         result = await forwardKeyRequest(context, location.nodeId, request, [key, batch], cancellation)
         if (result === null && isKeyWrite(first)) return { kind: 'leader-lost', topic: name, partition }
