@@ -279,6 +279,11 @@ export class MetadataService {
     return this.#journal.transferLeadership()
   }
 
+  /** See `RaftStateLog.resign`. */
+  resign<Result>(stepDown: () => Result): Promise<Result> {
+    return this.#journal.resign(stepDown)
+  }
+
   /** See `LeaderHandover.isUnderWay`. */
   get isHandingOver(): boolean {
     return this.#handover.isUnderWay

@@ -66,7 +66,11 @@ export class VoterManager {
     })
     const replica = kind === 'add-voter' ? replicaOf(image, nodeId) : this.#voterOf(nodeId)
     if (replica === null) return refused(kind === 'add-voter' ? 'unknown-broker' : 'not-a-voter')
-    const changed = quorum.changeMembership({ kind: kind === 'add-voter' ? 'add' : 'remove', replica })
+    const change = { kind: kind === 'add-voter' ? 'add' : 'remove', replica } as const
+    const removesSelf = change.kind === 'remove' && replica === quorum.raft?.id
+    const changed = removesSelf
+      ? await this.#metadata.resign(() => quorum.changeMembership(change))
+      : quorum.changeMembership(change)
     switch (changed.kind) {
       case 'proposed': {
         onProposed()

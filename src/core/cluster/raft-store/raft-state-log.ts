@@ -34,6 +34,9 @@ const TICK_MS = 50
 const READ_BYTES = 1 << 20
 /** Maximum time that a shutdown waits for another voter to take over. */
 const LEADER_TRANSFER_TIMEOUT_MS = 1_000
+/** How long a leader waits for its last commits before it resigns. */
+const LAST_COMMITS_TIMEOUT_MS = 1_000
+const LAST_COMMITS_CHECK_INTERVAL_MS = 5
 
 export interface RaftStateLogOptions {
   readonly folder: string
@@ -71,6 +74,8 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
   onLeader: ((leader: ReplicaId) => void) | null = null
   /** Resolves a pending `transferLeadership` when this leadership ends. */
   #onLeadershipEnd: (() => void) | null = null
+  /** The number of `resign` calls that are waiting for commits. */
+  #pendingResignations = 0
 
   private constructor(setup: RaftStateLogOptions, store: DiskRaftStore, rollback: DiskRollbackEvidenceStore) {
     const { replica, context, random, peers, halt, options = defaultRaftOptions } = setup
@@ -166,6 +171,7 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
   append(records: readonly StoredRecord[]): StateLogAppendResult | StateLogRefusal {
     const raft = this.driver.raft
     if (!this.#isLeading || raft === null) return { kind: this.isDiskFull ? 'disk-full' : 'not-leading' }
+    if (this.#pendingResignations > 0 || !raft.voters.includes(raft.id)) return { kind: 'not-leading' }
     const { clock } = this.#context
     const nowMs = Math.max(clock.now(), this.#store.appendedAtMax, this.#appendedAtMax)
     const index = raft.lastIndex + 1
@@ -223,12 +229,26 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
   }
 
   /**
+   * Calls `stepDown` once the appended records are committed, or after a timeout, and refuses appends until then. A
+   * replica that has stepped down cannot report the outcome of its appends.
+   */
+  async resign<Result>(stepDown: () => Result): Promise<Result> {
+    const { clock } = this.#context
+    const deadlineMs = clock.monotonic() + LAST_COMMITS_TIMEOUT_MS
+    this.#pendingResignations++
+    while (this.committedEnd < this.endOffset && clock.monotonic() < deadlineMs)
+      await new Promise<void>((resolve) => clock.wakeAt(clock.monotonic() + LAST_COMMITS_CHECK_INTERVAL_MS, resolve))
+    this.#pendingResignations--
+    return stepDown()
+  }
+
+  /**
    * Transfers leadership to another voter before a shutdown. Resolves when this replica has stepped down, or after a
    * timeout.
    */
   async transferLeadership(): Promise<void> {
     const { clock } = this.#context
-    if (!this.#isLeading || !this.driver.transferLeadership()) return
+    if (!this.#isLeading || !(await this.resign(() => this.driver.transferLeadership()))) return
     await new Promise<void>((resolve) => {
       const cancel = clock.wakeAt(clock.monotonic() + LEADER_TRANSFER_TIMEOUT_MS, resolve)
       this.#onLeadershipEnd = () => {
