@@ -191,8 +191,11 @@ export class SegmentWriter {
     this.#onRoll(this.written.end)
   }
 
+  /** Also seals a segment whose age is unreadable, because nothing repairs a first batch that has been deleted. */
   sealAged(now: number, config: LogConfig): void {
-    if (this.#active !== null && this.#isAged(this.#active, now, config)) this.seal()
+    const segment = this.#active
+    if (segment === null || segment.bytes === 0 || config.segmentMs < 0) return
+    if (Number.isNaN(this.#reader.firstAppendedAt(segment)) || this.#isAged(segment, now, config)) this.seal()
   }
 
   /** Adds all unsynced files and folders to `round`. */
