@@ -100,3 +100,37 @@ test('a wait for a loading leader gets a retryable error when the drain ends', (
   expect(front.requestsInFlight).toBe(0)
   expect(sim.finish(sim.finish(waiting).json())).toMatchObject({ code: 'shutting-down', retryable: true })
 })
+
+const ENDINGS = {
+  'times out': () => {},
+  'sees a deletion': (cluster: ServedCluster) => void cluster.call('DELETE', 'topics/kv/keys/k'),
+  'loses its leader': (cluster: ServedCluster) => cluster.frontOf(leaderOf(cluster)).broker.beginDrain(),
+}
+
+for (const via of NODE_IDS)
+  test.each([
+    ['absent', 'times out', 404, null],
+    ['k', 'times out', 304, null],
+    ['large', 'times out', 304, null],
+    ['k', 'sees a deletion', 404, null],
+    ['absent', 'loses its leader', 404, '1'],
+    ['k', 'loses its leader', 304, '1'],
+    ['large', 'loses its leader', 304, '1'],
+  ])(`a wait for "%s" on broker ${via} that %s gets %d with Retry-After %p`, (key, ending, status, retryAfter) => {
+    const cluster = start()
+    const { sim } = cluster
+    sim.finish(
+      cluster.call(
+        'PUT',
+        'topics/kv/keys/large',
+        Array.from({ length: 50_000 }, () => cluster.random.int(0, 1e9)),
+      ),
+    )
+    const [front, path] = [cluster.frontOf(via), `topics/kv/keys/${key}`]
+    const etag = sim.finish(front.fetch(path, {})).headers.get('etag')
+    const waiting = front.fetch(`${path}?wait=2s`, { headers: etag === null ? {} : { 'if-none-match': etag } })
+    sim.pass(500)
+    ENDINGS[ending](cluster)
+    const response = sim.finish(waiting)
+    expect([response.status, response.headers.get('retry-after')]).toEqual([status, retryAfter])
+  })

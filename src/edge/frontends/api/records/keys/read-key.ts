@@ -6,7 +6,7 @@ import type {
   ProduceRefusal,
   UnreservedKeyResult,
 } from '../../../../../core/data/contracts/index.ts'
-import { Cancellation, isConditionMet } from '../../../../../core/services/keys/index.ts'
+import { Cancellation, isAwaited, isConditionMet } from '../../../../../core/services/keys/index.ts'
 import { baseOffsetOf } from '../../../../../core/storage/record/index.ts'
 import { COMMON_RESPONSE_HEADERS, Problem, refusalToProblem } from '../../../../wire/index.ts'
 import {
@@ -23,6 +23,10 @@ import { parseKeyRequest } from './key-call.ts'
 import { KEY_READ_QUERY } from './key-parameters.ts'
 
 const PARAMETERS = Object.keys(KEY_READ_QUERY)
+/** A wait may end this much too early, because the leader measures it with another clock. */
+const WAIT_TOLERANCE_MS = 100
+/** Distinguishes a wait that a stopping leader has ended from one that has timed out. */
+const INTERRUPTED_WAIT_HEADERS = { 'retry-after': '1' }
 
 export async function readRecordKey(
   path: DataPathDeps,
@@ -35,11 +39,12 @@ export async function readRecordKey(
   if (ms instanceof Problem) return problemResponse(ms)
   const { topic } = address
   let waitMs = ms
+  const waitEndMs = ms === 0 ? null : path.broker.monotonicMs() + ms - WAIT_TOLERANCE_MS
   return path.reads.respond(
     call,
     topic,
     (share) => {
-      const reading = readKeyValue(path, call, topic, parsed, waitMs, share)
+      const reading = readKeyValue(path, call, topic, parsed, waitMs, waitEndMs, share)
       // A repeated read holds memory, so it must not wait for another change.
       waitMs = 0
       return reading
@@ -54,6 +59,7 @@ async function readKeyValue(
   topic: string,
   { key, condition }: Exclude<ReturnType<typeof parseKeyRequest>, Problem>,
   ms: number,
+  waitEndMs: number | null,
   share: ResponseMemoryReservation,
 ): Promise<Response | number> {
   const { ifMatch, ifNoneMatch } = condition
@@ -62,8 +68,8 @@ async function readKeyValue(
     : longPoll(path, call, topic, key, { ms, ifNoneMatch }))
   if (result instanceof Problem) return problemResponse(result)
   if (result.kind === 'unreserved') return result.bytes
-  if (result.kind === 'absent')
-    return problemResponse(new Problem('key-not-found', `The key has no value in topic "${topic}"`, { topic }))
+  const isEarly = waitEndMs !== null && path.broker.monotonicMs() < waitEndMs
+  if (result.kind === 'absent') return problemResponse(keyNotFound(topic, isEarly && !isAwaited(condition, null)))
   if (result.kind !== 'found') return problemResponse(refusalToProblem(result))
   const { batch, etag, partition } = result
   if (!isConditionMet({ ifMatch, ifNoneMatch: null }, etag))
@@ -71,9 +77,19 @@ async function readKeyValue(
   const offset = baseOffsetOf(batch, 0)
   const headers = { etag: `"${etag}"`, 'naru-partition': String(partition), 'naru-offset': String(offset) }
   if (!isConditionMet(condition, etag))
-    return new Response(null, { status: 304, headers: { ...headers, ...COMMON_RESPONSE_HEADERS } })
+    return new Response(null, {
+      status: 304,
+      headers: { ...headers, ...(isEarly && INTERRUPTED_WAIT_HEADERS), ...COMMON_RESPONSE_HEADERS },
+    })
   const response = await findValueResponse(batch, offset, path.broker.codec, share, headers)
   return response ?? problemResponse(refusalToProblem({ kind: 'loading' }))
+}
+
+function keyNotFound(topic: string, isInterrupted: boolean): Problem {
+  const detail = `The key has no value in topic "${topic}"`
+  if (!isInterrupted) return new Problem('key-not-found', detail, { topic })
+  const advice = 'The wait ended early, because a broker is stopping. Repeat the request.'
+  return new Problem('key-not-found', `${detail}. ${advice}`, { topic }, 'none', INTERRUPTED_WAIT_HEADERS)
 }
 
 /** Waits for a change. Stops early if the client disconnects or loses its read permission. */
