@@ -6,6 +6,7 @@
 //    Step 1 counts towards that time, because operators derive their supervisor's kill timeout from it.
 // 4. Their last settlements reach the coordinators.
 // 5. The broker leaves the in-sync sets, and syncs and closes its files.
+// 6. The requests that were still waiting get their errors, and the remaining connections close.
 
 import type { Broker } from '../../core/broker/index.ts'
 import { hasFeature } from '../../core/cluster/metadata/index.ts'

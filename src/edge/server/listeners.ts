@@ -32,6 +32,8 @@ export interface ListenerDeps {
  */
 const REPLACED_LISTENER_GRACE_MS = 5_000
 const DRAIN_POLL_INTERVAL_MS = 5
+/** How long the requests that outlast a drain have to send their errors once the broker has closed. */
+const LAST_RESPONSES_MS = 500
 
 export class PortListeners {
   readonly #deps: ListenerDeps
@@ -84,10 +86,9 @@ export class PortListeners {
     // Keep the peer connections open until all in-flight requests have completed, because those requests may still need
     // them.
     const deadlineMs = performance.now() + drainMs
-    while (all.some(({ pendingRequests }) => pendingRequests > 0) && performance.now() < deadlineMs) {
-      await Bun.sleep(DRAIN_POLL_INTERVAL_MS)
-    }
+    await awaitResponses(all, deadlineMs)
     await afterDrain()
+    await awaitResponses(all, performance.now() + LAST_RESPONSES_MS)
     const leftMs = Math.max(0, deadlineMs - performance.now())
     const forceCloseTimer = setTimeout(() => all.forEach((one) => void one.stop(true)), leftMs)
     await stopped
@@ -107,6 +108,11 @@ export class PortListeners {
     })
     return server
   }
+}
+
+async function awaitResponses(listeners: readonly Bun.Server<unknown>[], deadlineMs: number): Promise<void> {
+  while (listeners.some(({ pendingRequests }) => pendingRequests > 0) && performance.now() < deadlineMs)
+    await Bun.sleep(DRAIN_POLL_INTERVAL_MS)
 }
 
 /** Adds `Connection: close` to the response, so that the client reconnects to the new listener. */

@@ -1,0 +1,44 @@
+// Every waiting request gets a response from a stopping broker, also if its wait is longer than the drain.
+
+import { expect, test } from 'bun:test'
+import { pollUntilTrue } from '../../support/broker-process.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
+
+const TOPICS = ['a', 'b', 'c']
+
+/** The topics have different leaders, so each wait is served both locally and by another broker. */
+const WAITS = TOPICS.flatMap((topic) => [
+  ['GET', `topics/${topic}-keys/keys/absent`],
+  ['GET', `topics/${topic}/records`],
+  ['POST', `topics/${topic}/queues/q/receive`],
+])
+
+async function outcomeOf(request: Promise<Response>): Promise<string> {
+  const response = await request
+  const { code } = await response.json()
+  return response.ok ? 'empty' : `${code}, retry after ${response.headers.get('retry-after')}`
+}
+
+test.each(['0', '1000'])('no wait loses its connection with --drain-ms %s', async (drainMs) => {
+  const run = async (cluster: FailoverCluster): Promise<void> => {
+    const broker = cluster.broker(3)
+    for (const topic of TOPICS) {
+      await broker.setUp('PUT', `/v1/topics/${topic}-keys`, { partitions: 1, config: { keyIndex: 'on' } })
+      await broker.setUp('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+      await broker.setUp('PUT', `/v1/topics/${topic}/queues/q`)
+    }
+    const outcomes = WAITS.map(async ([method, path]) => {
+      const request = fetch(`${cluster.urlOf(3)}/v1/${path}?wait=60s`, { method, keepalive: false })
+      return `${path}: ${await outcomeOf(request).catch(String)}`
+    })
+    await pollUntilTrue(Date.now() + 15_000, async () => {
+      const metrics = await (await fetch(`${cluster.urlOf(3)}/metrics`)).text()
+      return Number(/^naru_http_in_flight\S* (\d+)$/m.exec(metrics)![1]) >= WAITS.length
+    })
+    await cluster.stop(3)
+    // A drain can be too short for a coordinator to confirm that it has leased nothing.
+    const isResponse = /: (empty|(shutting-down|key-not-found), retry after 1)$|receive: outcome-unknown/
+    expect((await Promise.all(outcomes)).filter((outcome) => !isResponse.test(outcome))).toEqual([])
+  }
+  await FailoverCluster.run(3, run, ['--drain-ms', drainMs])
+})
