@@ -32,3 +32,42 @@ for (const isRestarted of [false, true])
     }
     expect(stuck).toEqual([])
   })
+
+/** Returns a restarted log with one segment: a deleted batch, and two more that are 0.8 seconds apart. */
+function restartWith(config: object, corruptOffsets: readonly number[]): LogRig {
+  const rig = LogRig.fresh({ ...TEST_LOG_CONFIG, ...config })
+  const positions = [0, 0, 800].map((pauseMs) => {
+    const position = rig.log.bytes
+    rig.clock.pass(pauseMs)
+    rig.append('value')
+    rig.settle()
+    return position
+  })
+  rig.clock.run(rig.log.trim(1))
+  const { path } = rig.log.segments.list[0]
+  rig.clock.run(rig.log.close())
+  const restarted = rig.next().open()
+  for (const offset of corruptOffsets) restarted.disk.flip(path, positions[offset], 3)
+  return restarted
+}
+
+test.each([
+  [0, [], 3],
+  [60_000, [], 0],
+  [60_000, [0], 3],
+  [-1, [0], 0],
+])('with segmentMs %d and corruption at %j, the closed segments end at %d', (segmentMs, corruptOffsets, end) => {
+  const { clock, log } = restartWith({ segmentMs }, corruptOffsets)
+  clock.run(log.maintain(Infinity, { isCleanedSparsely: true }))
+  expect(log.swappableEnd).toBe(end)
+})
+
+test.each([[[0]], [[1]], [[2]], [[0, 1]], [[0, 2]], [[0, 1, 2]]])(
+  'corruption at %j does not make the newest record expire with the older ones',
+  (corruptOffsets) => {
+    const { clock, log } = restartWith({ retentionMs: 1_000 }, corruptOffsets)
+    clock.pass(500)
+    clock.run(log.maintain())
+    expect(log.startOffset).toBe(1)
+  },
+)
