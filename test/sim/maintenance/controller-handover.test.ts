@@ -8,11 +8,15 @@ const RESIGNATIONS = {
   'stops voting': (cluster: ServedCluster, nodeId: number) => cluster.call('DELETE', `cluster/voters/${nodeId}`),
 }
 
-/** The sync times of the controller and of the other brokers. */
-const DISKS = [
-  [5, 5],
-  [80, 1],
-  [1, 40],
+/**
+ * The sync times of the controller and of the other brokers, and the interval between changes. In the last row, some
+ * change is always being committed, for longer than the controller waits.
+ */
+const LOADS = [
+  [5, 5, 3],
+  [80, 1, 3],
+  [1, 40, 3],
+  [80, 40, 15],
 ]
 
 function start() {
@@ -26,11 +30,13 @@ function start() {
 }
 
 for (const [name, resign] of Object.entries(RESIGNATIONS))
-  test.each(DISKS)(`no change fails while the controller ${name} (syncs of %d and %d ms)`, (ownMs, otherMs) => {
+  test.each(LOADS)(`no change fails while the controller ${name} (syncs of %d and %d ms)`, (ownMs, otherMs, gapMs) => {
     const { cluster, sim, controller, change } = start()
     const { metadata } = controller.life!.parts!
     for (const broker of sim.brokers) broker.extraSyncMs = broker === controller ? ownMs : otherMs
-    const changes = Promise.allSettled(Array.from({ length: 100 }, (_, n) => sim.sleep(3 * n).then(() => change(n))))
+    const changes = Promise.allSettled(
+      Array.from({ length: 100 }, (_, n) => sim.sleep(gapMs * n).then(() => change(n))),
+    )
     sim.pass(50)
     const resigned = resign(cluster, controller.nodeId)
     sim.until('the controller has resigned', 700, () => !metadata.isController)
@@ -50,4 +56,19 @@ test.each([
   void cluster.frontOf(controller.nodeId).broker.transferLeaderships()
   sim.pass(withinMs)
   expect(metadata.isController).toBe(false)
+})
+
+test('a controller takes changes again if it could not resign', () => {
+  const { sim, controller, change } = start()
+  const { metadata } = controller.life!.parts!
+  expect(sim.finish(metadata.resign(() => 'refused'))).toBe('refused')
+  sim.finish(change(7))
+  expect(metadata.isController).toBe(true)
+  expect(metadata.image.topicNamed('t')!.config.retentionMs).toBe(60_007)
+})
+
+test('a stop continues only once the controller has stepped down', () => {
+  const { sim, controller } = start()
+  const { metadata } = controller.life!.parts!
+  expect(sim.finish(metadata.transferLeadership().then(() => metadata.isController))).toBe(false)
 })
