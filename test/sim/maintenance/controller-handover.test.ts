@@ -8,15 +8,11 @@ const RESIGNATIONS = {
   'stops voting': (cluster: ServedCluster, nodeId: number) => cluster.call('DELETE', `cluster/voters/${nodeId}`),
 }
 
-/**
- * The sync times of the controller and of the other brokers, and the interval between changes. In the last row, some
- * change is always being committed, for longer than the controller waits.
- */
-const LOADS = [
-  [5, 5, 3],
-  [80, 1, 3],
-  [1, 40, 3],
-  [80, 40, 15],
+/** The sync times of the controller and of the other brokers. */
+const DISKS = [
+  [5, 5],
+  [80, 1],
+  [1, 40],
 ]
 
 function start() {
@@ -30,13 +26,11 @@ function start() {
 }
 
 for (const [name, resign] of Object.entries(RESIGNATIONS))
-  test.each(LOADS)(`no change fails while the controller ${name} (syncs of %d and %d ms)`, (ownMs, otherMs, gapMs) => {
+  test.each(DISKS)(`no change fails while the controller ${name} (syncs of %d and %d ms)`, (ownMs, otherMs) => {
     const { cluster, sim, controller, change } = start()
     const { metadata } = controller.life!.parts!
     for (const broker of sim.brokers) broker.extraSyncMs = broker === controller ? ownMs : otherMs
-    const changes = Promise.allSettled(
-      Array.from({ length: 100 }, (_, n) => sim.sleep(gapMs * n).then(() => change(n))),
-    )
+    const changes = Promise.allSettled(Array.from({ length: 100 }, (_, n) => sim.sleep(3 * n).then(() => change(n))))
     sim.pass(50)
     const resigned = resign(cluster, controller.nodeId)
     sim.until('the controller has resigned', 700, () => !metadata.isController)
@@ -56,6 +50,21 @@ test.each([
   void cluster.frontOf(controller.nodeId).broker.transferLeaderships()
   sim.pass(withinMs)
   expect(metadata.isController).toBe(false)
+})
+
+test('a controller appends nothing while it waits for its last commits', () => {
+  const { cluster, sim, controller } = start()
+  const { metadata } = controller.life!.parts!
+  const raft = metadata.quorum.raft!
+  for (const broker of sim.brokers) broker.extraSyncMs = 200
+  const accepted = cluster.call('PUT', 'topics/accepted', { partitions: 1 })
+  sim.until('the change is appended', 1_000, () => raft.lastIndex >= metadata.quorum.committedEnd)
+  const { lastIndex } = raft
+  const resigned = metadata.resign(() => raft.lastIndex)
+  const late = metadata.decide({ kind: 'delete-topic', name: 't' })
+  expect(sim.finish(resigned)).toBe(lastIndex)
+  expect(sim.finish(late)).toEqual({ kind: 'refused', why: 'not-controller' })
+  sim.finish(accepted)
 })
 
 test('a controller takes changes again if it could not resign', () => {
