@@ -101,6 +101,16 @@ test('a wait for a loading leader gets a retryable error when the drain ends', (
   expect(sim.finish(sim.finish(waiting).json())).toMatchObject({ code: 'shutting-down', retryable: true })
 })
 
+test('after its drain, a leader reads keys only for the jobs that are finishing', () => {
+  const cluster = start()
+  const { broker } = cluster.frontOf(leaderOf(cluster))
+  broker.beginDrain()
+  broker.stopTakingWork()
+  const request = { topic: 'kv', key: Buffer.from('k') }
+  expect(cluster.sim.finish(broker.keys.read(request)).kind).toBe('closing')
+  expect(cluster.sim.finish(broker.keys.read({ ...request, isServedWhileClosing: true })).kind).toBe('found')
+})
+
 const ENDINGS = {
   'times out': () => {},
   'sees a deletion': (cluster: ServedCluster) => void cluster.call('DELETE', 'topics/kv/keys/k'),
