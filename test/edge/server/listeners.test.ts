@@ -1,10 +1,10 @@
 // A stop delivers every response that is ready in time, on any listener of the port, and always ends.
 
-import { describe, expect, test } from 'bun:test'
+import { describe, expect, spyOn, test } from 'bun:test'
 import { PortListeners } from '../../../src/edge/server/listeners.ts'
 
-/** Longer than any test may take, so that a stop that waits for the whole drain fails. */
-const LONG_DRAIN_MS = 3_600_000
+/** Longer than any test may take, so that a stop that waits this long fails. */
+const HOUR_MS = 3_600_000
 
 async function startRequest(isRenewed: boolean) {
   const [arrival, response] = [Promise.withResolvers<void>(), Promise.withResolvers<Response>()]
@@ -32,7 +32,7 @@ describe.each(['newest', 'replaced'])('a request to the %s listener', (age) => {
   test('finishes before the broker closes', async () => {
     const { listeners, outcome, respond } = await startRequest(isRenewed)
     setTimeout(() => respond('result'), 20)
-    await listeners.stop(LONG_DRAIN_MS, async () => respond('error'))
+    await listeners.stop(HOUR_MS, async () => respond('error'))
     expect(await outcome).toBe('result')
   })
 
@@ -42,7 +42,9 @@ describe.each(['newest', 'replaced'])('a request to the %s listener', (age) => {
     expect(await outcome).toBe('error')
   })
 
-  test('loses its connection if it never ends', async () => {
+  test('loses its connection if it never ends, however long the broker has run', async () => {
+    const now = performance.now.bind(performance)
+    using _ = spyOn(performance, 'now').mockImplementation(() => now() + HOUR_MS)
     const { listeners, outcome } = await startRequest(isRenewed)
     await listeners.stop(0, async () => {})
     expect(await outcome).toBe('closed')
