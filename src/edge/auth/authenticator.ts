@@ -17,7 +17,7 @@ import {
   TOKEN_PRINCIPAL_PREFIX,
 } from '../../core/cluster/metadata/index.ts'
 import type { Clock } from '../../core/foundation/ports/index.ts'
-import { Problem } from '../wire/index.ts'
+import { Problem, refusalToProblem } from '../wire/index.ts'
 import { AuthenticatedCaller, type CallerPermissions, credentialProblem } from './caller.ts'
 import type { ForwardingSigner, SignedRequestTarget } from './forwarding-signer.ts'
 import { isSameHash, type ParsedApiKey, parseApiKey } from './key-text.ts'
@@ -40,6 +40,7 @@ export interface AuthenticatorDeps {
     /** Resolves when this broker has applied all metadata changes acknowledged before the call. */
     catchUp(): Promise<unknown>
   }
+  readonly status: { readonly phase: 'starting' | 'ready' | 'closing' }
   nowMs(): number
 }
 
@@ -370,7 +371,7 @@ export class RequestAuthenticator {
     if (permissions.expiresAt !== null)
       wakeAfter(permissions.expiresAt - this.#source.nowMs(), () => this.#notify(watcher))
     // The expiry time is unknown until the broker has its lease again, and may have passed by then.
-    else if (permissions === OUT_OF_CONTACT)
+    else if (permissions === OUT_OF_CONTACT || permissions === SHUTTING_DOWN)
       wakeAfter(LEASE_CHECK_INTERVAL_MS, () =>
         watcher.caller.permissions.ended?.status === 401 ? this.#notify(watcher) : this.#resetTimer(watcher),
       )
@@ -471,7 +472,8 @@ export class RequestAuthenticator {
       // access is open and the cluster has no keys, no client could have enabled authentication in the meantime.
       const isOpen = permissions.isFree && access.keys.size === 0 && this.#adminKey === null
       const isUpToDate = isOpen || principal === ADMIN_PRINCIPAL || source.member.hasLease
-      return isUpToDate || (NARU_INJECT_BUGS && isBugInjected('allow-without-lease')) ? permissions : OUT_OF_CONTACT
+      if (isUpToDate || (NARU_INJECT_BUGS && isBugInjected('allow-without-lease'))) return permissions
+      return source.status.phase === 'closing' ? SHUTTING_DOWN : OUT_OF_CONTACT
     }
     const secrets = (): readonly string[] => {
       const { access, featureLevel } = source.image
@@ -535,6 +537,9 @@ const OUT_OF_CONTACT: CallerPermissions = {
       'broker.',
   ),
 }
+
+/** A stopping broker gives up its lease. With `no-leader`, its last requests would wait for a move that it cannot see. */
+const SHUTTING_DOWN: CallerPermissions = { ...OUT_OF_CONTACT, ended: refusalToProblem({ kind: 'closing' }) }
 
 function invalidPermissions(code: 'token-invalid' | 'token-expired', detail: string): CallerPermissions {
   return { grants: [], isFree: false, expiresAt: null, ended: credentialProblem(code, detail), allowed: new WeakSet() }

@@ -1,8 +1,15 @@
 // Every waiting request gets a response from a stopping broker, also if its wait is longer than the drain.
 
-import { expect, test } from 'bun:test'
-import { pollUntilTrue } from '../../support/broker-process.ts'
+import { afterAll, expect, test } from 'bun:test'
+import { randomFillSync } from 'node:crypto'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
+import { createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
+
+const scratch = createScratchFolder('outlasting-waits')
+afterAll(scratch.remove)
 
 const TOPICS = ['a', 'b', 'c']
 
@@ -19,7 +26,16 @@ async function outcomeOf(request: Promise<Response>): Promise<string> {
   return response.ok ? 'empty' : `${code}, retry after ${response.headers.get('retry-after')}`
 }
 
-test.each(['0', '1000'])('no wait loses its connection with --drain-ms %s', async (drainMs) => {
+// With an admin key, the permissions of all other callers end when the broker leaves the cluster.
+test.each([
+  ['0', 'no'],
+  ['1000', 'no'],
+  ['0', 'an'],
+  ['1000', 'an'],
+])('no wait loses its connection with --drain-ms %s and %s admin key', async (drainMs, adminKey) => {
+  const keyFile = join(scratch.folder, 'admin.key')
+  writeFileSync(keyFile, generateApiKey(randomFillSync), { mode: 0o600 })
+  const access = adminKey === 'no' ? [] : ['--access', 'open', '--admin-key-file', keyFile]
   const run = async (cluster: FailoverCluster): Promise<void> => {
     const broker = cluster.broker(3)
     for (const topic of TOPICS) {
@@ -40,5 +56,5 @@ test.each(['0', '1000'])('no wait loses its connection with --drain-ms %s', asyn
     const isResponse = /: (empty|(shutting-down|key-not-found), retry after 1)$|receive: outcome-unknown/
     expect((await Promise.all(outcomes)).filter((outcome) => !isResponse.test(outcome))).toEqual([])
   }
-  await FailoverCluster.run(3, run, ['--drain-ms', drainMs])
+  await FailoverCluster.run(3, run, ['--drain-ms', drainMs, ...access])
 })

@@ -448,13 +448,17 @@ test('a ticket of an old secret ends with that secret, also while a request wait
   expect(ended).toEqual(Array(2).fill([1_000, '']))
 })
 
-test('a waiting request learns of lost contact, and of an expiry that happened meanwhile', () => {
+test.each([
+  ['ready', 'no-leader'],
+  ['closing', 'shutting-down'],
+])('a request on a %s broker learns of lost contact as %s, and of an expiry meanwhile', (phase, code) => {
   const rig = new AccessRig()
+  rig.status.phase = phase
   const caller = rig.caller(rig.putKey({ expiresAt: 2_500 }))
   const codes: unknown[] = []
   rig.gate.watch(caller, () => codes.push(caller.permissions.ended?.code))
   for (rig.member.hasLease of [true, false, false, true]) rig.clock.pass(1_000)
-  expect(codes).toEqual(['no-leader', 'token-expired'])
+  expect(codes).toEqual([code, 'token-expired'])
 })
 
 test('a replaced admin key ends at once, with its tickets', () => {
