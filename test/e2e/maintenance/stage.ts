@@ -15,6 +15,16 @@ const ERROR_PAUSE_MS = 100
 /** Includes the broker that replaces another. */
 const BROKER_IDS = [1, 2, 3, 4]
 
+/** The manual's configuration for a cluster, without TLS. Its servers are `broker-1`, `broker-2` and so on. */
+export function haproxyConfig(port: number, brokerPorts: readonly number[]): string {
+  const frontend = readDocExample('haproxy')
+    .replace(/:443 ssl .*/, `127.0.0.1:${port}`)
+    .split(/^backend/m)[0]
+  const backend = readDocExample('haproxy-cluster').replaceAll(/ ssl .*|^ {2}server .*\n/gm, '')
+  const servers = brokerPorts.map((brokerPort, index) => `  server broker-${index + 1} 127.0.0.1:${brokerPort}\n`)
+  return frontend + backend + servers.join('')
+}
+
 /** What one application has been sent and has received. */
 export class Tally {
   readonly sent = new Set<number>()
@@ -80,16 +90,11 @@ export class Stage extends AsyncDisposableStack {
     await this.#startBroker(1)
     await Promise.all([2, 3].map((id) => this.#startBroker(id)))
     await cluster.settled(3)
-    const servers = BROKER_IDS.map((id) => {
-      const port = conditions === undefined ? this.#ports.get(id) : cluster.host(id).proxy!.port
-      return `  server broker-${id} 127.0.0.1:${port}\n`
-    })
+    const ports = BROKER_IDS.map((id) =>
+      conditions === undefined ? this.#ports.get(id)! : cluster.host(id).proxy!.port,
+    )
     const port = findFreePort()
-    const frontend = readDocExample('haproxy')
-      .replace(/:443 ssl .*/, `127.0.0.1:${port}`)
-      .split(/^backend/m)[0]
-    const backend = readDocExample('haproxy-cluster').replaceAll(/ ssl .*|^ {2}server .*\n/gm, '')
-    writeFileSync(join(this.folder, 'haproxy.cfg'), frontend + backend + servers.join(''))
+    writeFileSync(join(this.folder, 'haproxy.cfg'), haproxyConfig(port, ports))
     const proxy = this.spawn(['haproxy', '-db', '-f', join(this.folder, 'haproxy.cfg')], null)
     this.url = `http://127.0.0.1:${port}`
     // HAProxy assumes that the fourth broker is up until it has checked.
