@@ -538,7 +538,7 @@ const OUT_OF_CONTACT: CallerPermissions = {
   ),
 }
 
-/** A stopping broker gives up its lease. With `no-leader`, its last requests would wait for a move that it cannot see. */
+/** A stopping broker gives up its lease on purpose, so its last requests must not report a lost contact. */
 const SHUTTING_DOWN: CallerPermissions = { ...OUT_OF_CONTACT, ended: refusalToProblem({ kind: 'closing' }) }
 
 function invalidPermissions(code: 'token-invalid' | 'token-expired', detail: string): CallerPermissions {

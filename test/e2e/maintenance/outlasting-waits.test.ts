@@ -54,7 +54,10 @@ test.each([
     await cluster.stop(3)
     // A drain can be too short for a coordinator to confirm that it has leased nothing.
     const isResponse = /: (empty|(shutting-down|key-not-found), retry after 1)$|receive: outcome-unknown/
-    expect((await Promise.all(outcomes)).filter((outcome) => !isResponse.test(outcome))).toEqual([])
+    // Without a drain, the broker can close before it has repeated a request that a move has interrupted.
+    const isMoved = (outcome: string): boolean =>
+      drainMs === '0' && /: (not-coordinator|not-leader|loading), retry after 1$/.test(outcome)
+    expect((await Promise.all(outcomes)).filter((one) => !isResponse.test(one) && !isMoved(one))).toEqual([])
   }
   await FailoverCluster.run(3, run, ['--drain-ms', drainMs, ...access])
 })

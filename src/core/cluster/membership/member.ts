@@ -202,9 +202,14 @@ export class ClusterMember {
 
   /**
    * Call it after a leader or coordinator has refused a request without effect. If a planned move explains that, resolves
-   * to true when the request should be repeated. After a failure, the client gets the error instead.
+   * to true when the request should be repeated. After a failure, or once this broker has closed, the client gets the
+   * error instead.
    */
   async awaitLeaderMove(): Promise<boolean> {
+    return (await this.#deps.timers.unlessClosed(this.#awaitLeaderMove())) ?? false
+  }
+
+  async #awaitLeaderMove(): Promise<boolean> {
     const { timers } = this.#deps
     // The old leader can learn of the move before this broker does.
     if (!this.hasLeaderJustMoved) await timers.within(MOVE_CHECK_TIMEOUT_MS, this.catchUp())
