@@ -357,6 +357,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     clock,
     drainMs: config.drainMs,
     hasProxies: proxies !== null,
+    hasKafkaClients: () => kafka?.hasConnections === true,
     drainClients,
   })
   monitor.end()

@@ -1,9 +1,10 @@
 // The order of a graceful shutdown. Each step has its own bound, so that none can use up the time of another.
 //
 // 1. Readiness fails. Behind trusted proxies, the broker keeps serving until their health checks have noticed.
-// 2. The broker hands over the controller role and its leaderships, even with a `drainMs` of 0.
+// 2. The broker hands over the controller role and its leaderships, even with a `drainMs` of 0. If it has Kafka
+//    clients, it then keeps serving while they connect to the new leaders.
 // 3. It takes no new work. Requests, the jobs of WebSocket workers and pushes then have `drainMs` to finish, together.
-//    Step 1 counts towards that time, because operators derive their supervisor's kill timeout from it.
+//    Both notices count towards that time, because operators derive their supervisor's kill timeout from it.
 // 4. Their last settlements reach the coordinators.
 // 5. The broker leaves the in-sync sets, and syncs and closes its files.
 // 6. The requests that were still waiting get their errors, and the remaining connections close.
@@ -16,8 +17,14 @@ import type { CoordinatorRouter } from '../operations/index.ts'
 
 /** HAProxy needs three failed checks, which the manual sets one second apart. */
 const PROXY_NOTICE_MS = 4_000
-/** The rest of a short `drainMs` is left for the requests that have arrived during that notice. */
+/**
+ * librdkafka counts a restarted broker as down until it opens a connection. If it loses its last one before it reaches
+ * a new leader, it bootstraps again, which can deadlock: https://github.com/confluentinc/librdkafka/issues/5476
+ */
+const KAFKA_NOTICE_MS = 1_000
+/** The rest of a short `drainMs` is left for the requests that have arrived during a notice. */
 const PROXY_NOTICE_SHARE_MAX = 0.8
+const KAFKA_NOTICE_SHARE_MAX = 0.5
 /** How long the handover waits for pushes if the feature level does not let their results follow their queue. */
 const LEGACY_PUSH_WAIT_MS = 2_000
 const SETTLEMENT_WAIT_MS = 2_000
@@ -29,20 +36,26 @@ export interface ShutdownParts {
   readonly clock: Clock
   readonly drainMs: number
   readonly hasProxies: boolean
+  readonly hasKafkaClients: () => boolean
   /** Ends the requests and connections of clients, waits for at most `drainMs`, and then calls `close`. */
   readonly drainClients: (drainMs: number, close: () => Promise<void>) => Promise<void>
 }
 
 export async function shutDown(parts: ShutdownParts): Promise<void> {
-  const { broker, clock, hasProxies, drainClients } = parts
+  const { broker, clock, hasProxies, hasKafkaClients, drainClients } = parts
   const { push } = broker.queues
+  let { drainMs } = parts
+  const keepServing = async (wantedMs: number, shareMax: number): Promise<void> => {
+    const noticeMs = Math.min(wantedMs, Math.floor(drainMs * shareMax))
+    drainMs -= noticeMs
+    if (noticeMs > 0) await sleep(clock, noticeMs)
+  }
   broker.failReadiness()
-  const noticeMs = hasProxies ? Math.min(PROXY_NOTICE_MS, Math.floor(parts.drainMs * PROXY_NOTICE_SHARE_MAX)) : 0
-  const drainMs = parts.drainMs - noticeMs
-  if (noticeMs > 0) await sleep(clock, noticeMs)
+  if (hasProxies) await keepServing(PROXY_NOTICE_MS, PROXY_NOTICE_SHARE_MAX)
   if (!broker.isStandalone && !hasFeature(broker.image, 'handover'))
     await push.drain(Math.min(drainMs, LEGACY_PUSH_WAIT_MS))
   await broker.transferLeaderships()
+  if (!broker.isStandalone && hasKafkaClients()) await keepServing(KAFKA_NOTICE_MS, KAFKA_NOTICE_SHARE_MAX)
   broker.beginDrain()
   const pushed = push.drain(drainMs)
   await drainClients(drainMs, async () => {

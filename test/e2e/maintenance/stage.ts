@@ -117,6 +117,14 @@ export class Stage extends AsyncDisposableStack {
     await waitUntil(async () => (await fetch(`${url}/readyz?inSync=true`)).ok)
   }
 
+  /** Restarts the other brokers while broker 3 leads everything, so that clients have no reason to reconnect to them. */
+  async restartDrainedPeers(): Promise<void> {
+    for (const id of [1, 2]) await this.#operate(3, 'drain', `${id}`)
+    await this.whenAllProgress()
+    for (const id of [1, 2]) await this.restart(id)
+    for (const id of [1, 2]) await this.#operate(3, 'drain', `${id}`, '--undo')
+  }
+
   /** Follows the manual to add broker 4 and retire broker 3. */
   async replaceBroker(): Promise<void> {
     await this.#startBroker(4)

@@ -5,6 +5,7 @@ import { SimClock } from '../../sim/clock.ts'
 const DEFAULTS = {
   drainMs: 10_000,
   hasProxies: false,
+  hasKafkaClients: () => false,
   isStandalone: false,
   featureLevel: 12,
   pushMs: 0,
@@ -14,7 +15,7 @@ const DEFAULTS = {
 
 /** Returns each step of a shutdown with its time. */
 function listSteps(changes: Partial<typeof DEFAULTS> = {}): string[] {
-  const { drainMs, hasProxies, isStandalone, featureLevel, pushMs, callMs, settlementMs } = { ...DEFAULTS, ...changes }
+  const { isStandalone, featureLevel, pushMs, callMs, settlementMs, ...settings } = { ...DEFAULTS, ...changes }
   const clock = new SimClock()
   const steps: string[] = []
   const step = (name: string) => async () => void steps.push(`${name} ${Math.round(clock.monotonic())}`)
@@ -35,7 +36,7 @@ function listSteps(changes: Partial<typeof DEFAULTS> = {}): string[] {
     close: step('close'),
   }
   const drainClients = (_: number, close: () => Promise<void>) => step('clients')().then(close)
-  clock.run(shutDown({ broker, router: idleAfter(callMs), clock, drainMs, hasProxies, drainClients } as never))
+  clock.run(shutDown({ broker, router: idleAfter(callMs), clock, drainClients, ...settings } as never))
   return steps
 }
 
@@ -59,4 +60,20 @@ test.each([
 ])('in a shutdown, %s', (_, changes, handoverMs, closeMs) => {
   const together = ['handover', 'drain', 'clients'].map((name) => `${name} ${handoverMs}`)
   expect(listSteps(changes)).toEqual(['unready 0', ...together, `close ${closeMs}`])
+})
+
+test.each([
+  ['get a second to reach the new leaders', {}, 0, 1_000, 1_000],
+  ['do not extend the drain time', { hasProxies: true, pushMs: 60_000 }, 4_000, 5_000, 10_000],
+  ['get half of what is left of a short drain time', { hasProxies: true, drainMs: 1_000 }, 800, 900, 900],
+  ['do not delay a broker without a drain time', { drainMs: 0 }, 0, 0, 0],
+  ['do not delay a standalone broker', { isStandalone: true }, 0, 0, 0],
+])('in a shutdown, Kafka clients %s', (_, changes, handoverMs, drainAtMs, closeMs) => {
+  expect(listSteps({ ...changes, hasKafkaClients: () => true })).toEqual([
+    'unready 0',
+    `handover ${handoverMs}`,
+    `drain ${drainAtMs}`,
+    `clients ${drainAtMs}`,
+    `close ${closeMs}`,
+  ])
 })

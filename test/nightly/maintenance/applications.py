@@ -9,6 +9,7 @@ import time
 from itertools import count
 
 from confluent_kafka import Consumer as KafkaConsumer
+from confluent_kafka import KafkaError
 from confluent_kafka import Producer as KafkaProducer
 from naru_client import Consumer, Producer, Worker
 
@@ -59,7 +60,12 @@ def group():
 
 
 def kafka(protocol):
-    settings = {"bootstrap.servers": kafka_brokers, "log_level": 0}
+    def on_error(error):
+        # The client then bootstraps again, which can deadlock. Losing a single connection is expected.
+        if error.code() == KafkaError._ALL_BROKERS_DOWN:
+            report(problem=str(error))
+
+    settings = {"bootstrap.servers": kafka_brokers, "log_level": 0, "error_cb": on_error}
     producer = KafkaProducer({**settings, "enable.idempotence": True})
     consumer = KafkaConsumer(
         {**settings, "group.id": name, "group.protocol": protocol, "auto.offset.reset": "earliest"}

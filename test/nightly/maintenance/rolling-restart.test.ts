@@ -60,6 +60,23 @@ for (const [name, conditions] of Object.entries({ local: undefined, cloud: PROFI
     900_000,
   )
 
+testRequiring('haproxy')(
+  'librdkafka reaches a new leader before it loses its last connection (local)',
+  async () => {
+    await using stage = new Stage()
+    await stage.startCluster()
+    const copies = Object.entries(KAFKA_APPLICATIONS).flatMap(([name, start]) =>
+      Array.from({ length: 6 }, (_, n) => [`${name}-${n}`, start]),
+    )
+    await startApplications(stage, Object.fromEntries(copies))
+    await stage.restartDrainedPeers()
+    await stage.restart(3)
+    await stage.whenAllProgress()
+    expect(await stage.finish()).toEqual([])
+  },
+  300_000,
+)
+
 test('the restart of a standalone broker spends no attempt and repeats nothing in Python (local)', async () => {
   await using stage = new Stage()
   stage.slowJobMs = SLOW_JOB_MS

@@ -29,7 +29,8 @@ const PAUSE_MS_MAX = 1_500
 
 const PLANNED_EVENTS = {
   async restart(cluster: ServedCluster, nodeId: number): Promise<void> {
-    await cluster.stop(nodeId)
+    // A broker with Kafka clients serves for a while after its handover.
+    await cluster.stop(nodeId, undefined, false, () => nodeId === 2)
     await cluster.sim.sleep(cluster.random.exponential(500))
     await cluster.start(nodeId)
   },

@@ -96,7 +96,7 @@ export class ServedCluster {
   }
 
   /** Stops a broker as SIGTERM does. */
-  async stop(nodeId: number, drainMs = DRAIN_MS, hasProxies = false): Promise<void> {
+  async stop(nodeId: number, drainMs = DRAIN_MS, hasProxies = false, hasKafkaClients = () => false): Promise<void> {
     const { sim } = this
     const front = this.frontOf(nodeId)
     const simBroker = sim.brokerOf(nodeId)!
@@ -113,7 +113,8 @@ export class ServedCluster {
       simBroker.life!.isClosing = true
       await close()
     }
-    await shutDown({ broker, router: subscriptions.coordinators.router, clock, drainMs, hasProxies, drainClients })
+    const { router } = subscriptions.coordinators
+    await shutDown({ broker, router, clock, drainMs, hasProxies, hasKafkaClients, drainClients })
     if (front.requestsInFlight > 0)
       sim.fail(`broker ${nodeId} exited with ${front.requestsInFlight} requests in flight`)
     this.#fronts.delete(nodeId)

@@ -28,6 +28,10 @@ export class KafkaListener {
     this.#options = options
   }
 
+  get hasConnections(): boolean {
+    return this.#server?.hasConnections === true
+  }
+
   /** Throws if the port cannot be bound. */
   bind(field: AddressField, port: number): void {
     if (this.ports.values().some((other) => other === port)) throw new Error('the two Kafka ports must differ')

@@ -57,6 +57,10 @@ export class KafkaServer {
     this.#checkDeadlines()
   }
 
+  get hasConnections(): boolean {
+    return this.#connections.size > 0
+  }
+
   /** Returns null if the connection is refused. The caller then closes its socket. */
   accept(transport: Transport, addresses: ConnectionAddresses): KafkaConnection | null {
     const why = this.#whyRefused(addresses)
