@@ -19,7 +19,7 @@ import type { CoordinatorRouter } from '../operations/index.ts'
 const PROXY_NOTICE_MS = 4_000
 /**
  * librdkafka counts a restarted broker as down until it opens a connection. If it loses its last one before it reaches
- * a new leader, it bootstraps again, which can deadlock: https://github.com/confluentinc/librdkafka/issues/5476
+ * a new leader, it reports that all brokers are down.
  */
 const KAFKA_NOTICE_MS = 1_000
 /** The rest of a short `drainMs` is left for the requests that have arrived during a notice. */

@@ -56,6 +56,11 @@ export class InProcessListener {
     return client
   }
 
+  /** Closes the connections as a stopping broker does. */
+  stop(drainMs: number): Promise<void> {
+    return this.#server.drain(drainMs)
+  }
+
   /** Retries the writes that their clients did not accept. */
   drain(): void {
     for (const flush of this.#blocked.splice(0)) flush()

@@ -10,7 +10,7 @@ import { withLimits } from '../../../sim/small-limits.ts'
 import { encodeBatch } from '../../../support/kafka/batches.ts'
 import { NO_QUOTAS } from '../../../support/kafka/in-process.ts'
 import { encodeRequest, fetchRequest, produceRequest } from '../../../support/kafka/wire-client.ts'
-import { errorOf, KafkaRig } from './kafka-rig.ts'
+import { errorOf, KafkaRig, override } from './kafka-rig.ts'
 
 let rig: KafkaRig
 beforeEach(() => void (rig = new KafkaRig().start().create('t')))
@@ -115,4 +115,22 @@ test('stalled large requests leave memory for other writers, and have the full t
 test('beyond loopback, the port is not opened without TLS or --kafka-plaintext', () => {
   const config = { host: '0.0.0.0', kafkaPort: 0, kafkaPlaintext: false } as Config
   expect(openKafkaPort(config, null)).rejects.toThrow('--kafka-plaintext')
+})
+
+test.each([
+  ['a second after it has named the leaders', 'Metadata', false, 10_000, 700],
+  ['at the end of a shorter drain', 'Metadata', false, 200, 200],
+  ['at once if it has named no leader', 'ListGroups', false, 10_000, 0],
+  ['at once if there is no other broker', 'Metadata', true, 10_000, 0],
+] as const)('a stopping broker closes a connection %s', (_, api, isStandalone, drainMs, openMs) => {
+  const { client, clock } = rig
+  rig.send(api, {})
+  rig.pass(300)
+  using _cluster = override(rig.broker, { isStandalone })
+  const startMs = clock.monotonic()
+  const stopped = rig.listener.stop(drainMs)
+  const late = client.send('Metadata', {}).catch(() => 'no response')
+  rig.run(stopped)
+  expect(clock.monotonic() - startMs).toBeCloseTo(openMs, -2)
+  expect([client.isClosed, rig.run(late)]).toEqual([true, 'no response'])
 })

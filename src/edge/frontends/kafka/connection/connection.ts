@@ -24,6 +24,11 @@ const SIZE_BYTES = 4
 const API_KEY_BYTES = 2
 const TLS_HANDSHAKE_PREFIX = 0x1603
 const QUOTA_RECHECK_MS = 1_000
+/**
+ * The time that a client gets to connect to the leaders of a Metadata response. librdkafka can deadlock if it loses its
+ * last connection meanwhile: https://github.com/confluentinc/librdkafka/issues/5476
+ */
+const LEADER_CONNECT_MS = 1_000
 
 export interface ConnectionContext extends HandlerContext, SaslDeps {
   readonly quotas: QuotaRegistry
@@ -57,6 +62,9 @@ export class KafkaConnection {
   #onProgress: (() => void) | null = null
   /** Once true, no further request starts. */
   #isEnding = false
+  /** If true, the connection stays open for `LEADER_CONNECT_MS` after its latest Metadata response. */
+  #lingers = false
+  #metadataSentAtMs = -Infinity
   /** The quota in which this connection counts as a long-lived request. */
   #countedIn: PrincipalQuota | null = null
   readonly #openedAtMs: number
@@ -107,6 +115,12 @@ export class KafkaConnection {
   end(): void {
     this.#isEnding = true
     this.#progress()
+  }
+
+  /** Like `end`, but a client that has just learned of other leaders can reach them first. */
+  drain(): void {
+    this.#lingers = !this.#context.broker.isStandalone
+    this.end()
   }
 
   /** Closes the connection at once. */
@@ -289,6 +303,7 @@ export class KafkaConnection {
       countResponse(context.recorder, header.api, response ?? call.unsent, context.clock.monotonic() - startedMs)
     }
     if (this.#isAuthenticated) context.handshaking.delete(this)
+    if (header.api === 'Metadata') this.#metadataSentAtMs = context.clock.monotonic()
     if (response === null) return []
     const quota = this.#session.caller.allowance
     const throttled = quota && { ...response, throttleTimeMs: throttleMsOf(quota, APIS[header.api].key) }
@@ -326,6 +341,9 @@ export class KafkaConnection {
     this.#onProgress?.()
     this.#onProgress = null
     if (!this.#isEnding || this.#inFlight > 0 || this.channel.hasOutput || this.channel.hasEnded) return
+    const { clock } = this.#context
+    const closeAtMs = this.#metadataSentAtMs + LEADER_CONNECT_MS
+    if (this.#lingers && clock.monotonic() < closeAtMs) return void clock.wakeAt(closeAtMs, () => this.#progress())
     this.onClosed()
     this.#transport.end()
   }

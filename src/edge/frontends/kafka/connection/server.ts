@@ -89,7 +89,7 @@ export class KafkaServer {
     const { clock } = this.#deps
     this.#cancelCheck?.()
     this.#cancelCheck = null
-    for (const connection of this.#connections.keys()) connection.end()
+    for (const connection of this.#connections.keys()) connection.drain()
     const timeout = Promise.withResolvers<void>()
     const cancel = clock.wakeAt(clock.monotonic() + drainMs, timeout.resolve)
     await Promise.race([Promise.all(this.#connections.values()), timeout.promise])
