@@ -223,7 +223,7 @@ class WebSocketSession {
         }
         return this.end(this.#failureOf(message.id, message.problem))
       case 'drain':
-        return this.end(new Error('the broker is shutting down'))
+        return this.#channel.drain(() => this.end(new Error('the broker is shutting down')))
       case 'ok':
         return this.#channel.onAcknowledged(message.id)
       case 'pong':

@@ -10,6 +10,8 @@ export class WebSocketMemberChannel implements MemberChannel {
   /** The operations that await an acknowledgement, by id. At most one of each kind is in flight. */
   readonly #pending = new Map<string, { resolve: () => void; reject: (error: Error) => void }>()
   #endError: Error | null = null
+  /** Set once the broker is stopping. */
+  #onDrained: (() => void) | null = null
 
   constructor(sub: string, send: (message: object) => void) {
     this.#sub = sub
@@ -36,6 +38,13 @@ export class WebSocketMemberChannel implements MemberChannel {
   onAcknowledged(id: string): void {
     this.#pending.get(id)?.resolve()
     this.#pending.delete(id)
+    if (id === 'commit') this.#onDrained?.()
+  }
+
+  /** Calls `onDrained` when no commit is in flight. Such a commit could undo a later one that takes another connection. */
+  drain(onDrained: () => void): void {
+    this.#onDrained = onDrained
+    if (!this.#pending.has('commit')) onDrained()
   }
 
   /** Called when the socket is closed. */
