@@ -13,6 +13,7 @@ const DEFAULTS = {
   first: () => local('not-leader'),
   later: () => new Response(),
   hasMoved: true,
+  firstMs: 0,
   phase: 'ready',
   operation: 'produce',
   headers: {},
@@ -29,13 +30,14 @@ async function listRetries(changes: Partial<typeof DEFAULTS>): Promise<string[]>
     ...DEFAULTS,
     ...changes,
   }
-  let nowMs = 50_000
+  const startedMs = 50_000
+  let nowMs = startedMs + (changes.firstMs ?? DEFAULTS.firstMs)
   const awaitLeaderMove = async () => (nowMs += 1_000) > 0 && hasMoved
   const broker = { monotonicMs: () => nowMs, member: { awaitLeaderMove }, status: { phase } }
   const call = { request: { bodyUsed, signal: { aborted } }, headers, queryText, permit: { denial } }
   const queries: string[] = []
   const retrier = new MoveRetrier(broker as never, { hasKept: () => isKept } as never)
-  await retrier.retry({ operation: { id: operation } } as never, call as never, nowMs, first(), async (again) => {
+  await retrier.retry({ operation: { id: operation } } as never, call as never, startedMs, first(), async (again) => {
     if (queries.push(again.queryText) > 100) throw new Error('the retries do not end')
     return later()
   })
@@ -54,6 +56,8 @@ test.each(['not-leader', 'not-coordinator', 'no-leader', 'loading'])(
 test.each(
   Object.entries({
     'the other broker is stopping': { first: () => remote('shutting-down') },
+    'it has waited long on a running broker': { firstMs: 5_000 },
+    'it has waited long for records on a stopping broker': { firstMs: 5_000, phase: 'closing', operation: 'receive' },
     'its body is unread': { bodyUsed: false, isKept: false },
   }),
 )('repeats a request if %s', async (_, changes) => {
@@ -72,6 +76,7 @@ test.each(
     'it has stored batches': { operation: 'produceBatches' },
     'its body was compressed': { headers: { 'content-encoding': 'gzip' } },
     'its body was streamed': { isKept: false },
+    'it is a write that has waited long on a stopping broker': { firstMs: 5_000, phase: 'closing' },
     'the client has left': { aborted: true },
     'its permission has ended': { denial: {} },
   }),

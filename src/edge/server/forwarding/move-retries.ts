@@ -34,6 +34,10 @@ export class MoveRetrier {
     attempt: (call: HttpRequestContext) => Promise<Response>,
   ): Promise<Response> {
     const broker = this.#broker
+    // A write waits for a leader by itself. A second long wait could outlast the drain, and end without a response.
+    const hasWaited =
+      route.operation?.id.startsWith('produce') === true && broker.monotonicMs() >= startedMs + RETRY_TIMEOUT_MS
+    if (hasWaited && broker.status.phase === 'closing') return response
     // A long poll can meet several moves.
     const deadlineMs = Math.max(broker.monotonicMs(), startedMs + (waitMsOf(call) ?? 0)) + RETRY_TIMEOUT_MS
     while (broker.monotonicMs() < deadlineMs && this.#mayRepeat(route, call)) {
