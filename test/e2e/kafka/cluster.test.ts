@@ -169,3 +169,13 @@ test('a cancelled move removes the replica that has caught up, once the previous
   await cluster.startBroker(3)
   await waitUntil(async () => (await partition()).replicas.join() === '2,3')
 })
+
+test('a stopping broker gives a connected client a second to find the new leaders', async () => {
+  using connected = WireClient.connect(kafkaPortOf(cluster.broker(3)))
+  await connected.send('ApiVersions', {}, 0)
+  const startMs = performance.now()
+  const stopped = cluster.stop(3)
+  await waitUntil(() => connected.isClosed)
+  expect(performance.now() - startMs).toBeGreaterThanOrEqual(1_000)
+  await stopped
+})

@@ -77,6 +77,7 @@ test.each(
     'its body was compressed': { headers: { 'content-encoding': 'gzip' } },
     'its body was streamed': { isKept: false },
     'it is a write that has waited long on a stopping broker': { firstMs: 5_000, phase: 'closing' },
+    'it is such a write to one partition': { firstMs: 5_000, phase: 'closing', operation: 'produceToPartition' },
     'the client has left': { aborted: true },
     'its permission has ended': { denial: {} },
   }),
