@@ -5,7 +5,7 @@ import { Consumer } from '../../src/client/index.ts'
 import { BrokerProcess, createScratchFolder, waitUntil } from '../support/broker-process.ts'
 
 /** How long the relay delays a commit after `drain`, unless a later commit overtakes it sooner. */
-const DELAY_MS = 1_000
+const DELAY_MS = 500
 
 /** Relays to a broker, but holds back the first commit on a WebSocket, as a slow broker would. */
 function startRelay(brokerUrl: string, stack: AsyncDisposableStack) {

@@ -1,7 +1,11 @@
 // Sends a group member's messages over a WebSocket, and matches the broker's acknowledgements to them.
 
+import { limits } from '../../core/foundation/base/index.ts'
 import type { MemberChannel } from '../consumer/group-member.ts'
 import type { PendingCommit } from '../consumer/membership.ts'
+
+/** Less than the shortest session, within which the member must reconnect. */
+const DRAIN_WAIT_MS = limits.GROUP_SESSION_MS_MIN / 2
 
 export class WebSocketMemberChannel implements MemberChannel {
   readonly commitDelayMs = 0
@@ -12,6 +16,7 @@ export class WebSocketMemberChannel implements MemberChannel {
   #endError: Error | null = null
   /** Set once the broker is stopping. */
   #onDrained: (() => void) | null = null
+  #drainTimer: ReturnType<typeof setTimeout> | undefined
 
   constructor(sub: string, send: (message: object) => void) {
     this.#sub = sub
@@ -41,15 +46,20 @@ export class WebSocketMemberChannel implements MemberChannel {
     if (id === 'commit') this.#onDrained?.()
   }
 
-  /** Calls `onDrained` when no commit is in flight. Such a commit could undo a later one that takes another connection. */
+  /**
+   * Calls `onDrained` when no commit is in flight, or after `DRAIN_WAIT_MS`. Such a commit could undo a later one that
+   * takes another connection. The callback must end the channel.
+   */
   drain(onDrained: () => void): void {
     this.#onDrained = onDrained
-    if (!this.#pending.has('commit')) onDrained()
+    if (this.#pending.has('commit')) this.#drainTimer = setTimeout(onDrained, DRAIN_WAIT_MS)
+    else onDrained()
   }
 
   /** Called when the socket is closed. */
   end(error: Error): void {
     this.#endError = error
+    clearTimeout(this.#drainTimer)
     for (const { reject } of this.#pending.values()) reject(error)
     this.#pending.clear()
   }
