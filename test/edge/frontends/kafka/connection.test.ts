@@ -134,3 +134,23 @@ test.each([
   expect(clock.monotonic() - startMs).toBeCloseTo(openMs, -2)
   expect([client.isClosed, rig.run(late)]).toEqual([true, 'no response'])
 })
+
+test.each([
+  ['one after another', 100, false],
+  ['together', 0, false],
+  ['before the records arrive', 0, true],
+])('stalled consumers that fetch %s leave memory for another', (_, intervalMs, isEarly) => {
+  const batch = encodeBatch(['x'.repeat(1_000_000)])
+  const write = () => {
+    for (let i = 0; i < 16; i++) rig.run(rig.client.produce('t', batch))
+  }
+  if (!isEarly) write()
+  for (let i = 0; i < 16; i++) {
+    const request = { ...fetchRequest('t', 0, { maxWaitMs: 500 }), minBytes: 16_000_000 }
+    rig.listener.connect(() => false).write(encodeRequest('Fetch', request, { version: 12 }))
+    if (intervalMs > 0) rig.pass(intervalMs)
+  }
+  if (isEarly) write()
+  rig.pass(1_000)
+  expect(rig.run(rig.client.fetch('t', 15)).records!.length).toBeGreaterThan(1_000_000)
+})

@@ -16,8 +16,6 @@ import {
 } from './partition-fetch.ts'
 
 export const READ_UNCOMMITTED = 0
-/** A response takes at most this share of the free memory, so that a few slow consumers do not stop their topic. */
-const FREE_MEMORY_SHARE = 1 / 8
 /** How long a fetch waits for memory. It then has an empty response, and the consumer fetches again. */
 const MEMORY_WAIT_MS = 5_000
 /** How often a fetch that waits for more records checks whether others need its memory. */
@@ -27,11 +25,9 @@ export async function fetchListed(request: KafkaRequest<'Fetch'>, call: Call): P
   const memory = call.session.responseMemory
   memory.release()
   const quotaBytes = call.caller.allowance?.rates.fetchBytesPerS || Infinity
-  const { pool } = memory
-  const shareBytes = Math.max(pool.allowanceBytes, Math.min(memory.roomBytes, pool.limitBytes) * FREE_MEMORY_SHARE)
   const size = {
     bytes: 0,
-    bytesMax: Math.min(request.maxBytes, limits.FETCH_BYTES_MAX, Math.floor(shareBytes), quotaBytes),
+    bytesMax: Math.min(request.maxBytes, limits.FETCH_BYTES_MAX, quotaBytes),
     memory,
     lackingBytes: 0,
   }

@@ -50,6 +50,11 @@ const READ_BYTES_MIN = 32 * 1024
 /** How long a fetch searches for the end of a gap. */
 const SEARCH_MS_MAX = 5_000
 const ZSTD_FETCH_VERSION_MIN = 10
+/**
+ * A response grows to at most this share of the memory that is free at that moment, so that a few slow consumers do not
+ * stop their topic.
+ */
+const FREE_MEMORY_SHARE = 1 / 8
 
 export type RequestedPartition = KafkaRequest<'Fetch'>['topics'][number]['partitions'][number]
 export type FetchedPartition = NonNullable<
@@ -193,7 +198,12 @@ export class PartitionFetch {
 
   get #bytesLeft(): number {
     const { bytes, bytesMax } = this.#response
-    return Math.min(this.#requested.partitionMaxBytes - this.#bytes, Math.min(bytesMax, this.#memory.roomBytes) - bytes)
+    const { pool, roomBytes } = this.#memory
+    const shareBytes = Math.max(
+      pool.allowanceBytes,
+      Math.floor(Math.min(roomBytes, pool.limitBytes) * FREE_MEMORY_SHARE),
+    )
+    return Math.min(this.#requested.partitionMaxBytes - this.#bytes, Math.min(bytesMax, shareBytes) - bytes)
   }
 
   /** Reserves `bytes` in addition to the response so far. */
