@@ -29,8 +29,11 @@ async function describePartition(cluster: ClusterProcesses, id = cluster.up[0]):
   return (await cluster.broker(id).call<{ partitions: PartitionView[] }>('GET', '/v1/topics/t')).partitions[0]
 }
 
-function waitForIsr(cluster: ClusterProcesses, size: number): Promise<void> {
-  return pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await describePartition(cluster)).isr.length === size)
+/** Asks every broker, because the leader can learn of a change later than another one. */
+async function waitForIsr(cluster: ClusterProcesses, size: number): Promise<void> {
+  const deadlineMs = Date.now() + WAIT_TIMEOUT_MS
+  for (const id of cluster.up)
+    await pollUntilTrue(deadlineMs, async () => (await describePartition(cluster, id)).isr.length === size)
 }
 
 async function createTopic(cluster: ClusterProcesses, config: object = {}): Promise<void> {
