@@ -213,8 +213,8 @@ export function renderKafkaPage(): string {
       'new leader at that moment. A [stopping broker](../operations/running.md) therefore keeps a connection open ' +
       'for a second after it has named the leaders. That does not help if connecting takes longer, if `--drain-ms` ' +
       'is short, or in a crash. To rule out this cause, set `metadata.recovery.strategy=none` in the consumer. A ' +
-      'paused, backlogged or idle client can report that all brokers are down during a rolling restart, and then reconnects by ' +
-      'itself.',
+      'paused, backlogged or idle client can report that all brokers are down during a rolling restart, and then ' +
+      'reconnects by itself.',
     'Set `metadata.recovery.strategy=none` in a transactional producer of librdkafka 2.16, which can otherwise' +
       ' hang after all brokers were down. ' +
       'Also give its `send_offsets_to_transaction` a timeout, and create a new producer if it expires. The call ' +
