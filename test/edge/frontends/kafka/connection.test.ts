@@ -154,3 +154,9 @@ test.each([
   rig.pass(1_000)
   expect(rig.run(rig.client.fetch('t', 15)).records!.length).toBeGreaterThan(1_000_000)
 })
+
+test.each(['maxBytes', 'partitionMaxBytes'])('with free memory, a response grows to its %s and no further', (limit) => {
+  for (let i = 0; i < 40; i++) rig.run(rig.client.produce('t', encodeBatch(['x'.repeat(100_000)])))
+  const { records } = rig.run(rig.client.fetch('t', 0, { [limit]: 2_000_000 }))
+  expect(records!.length).toBeWithin(1_800_000, 2_000_000)
+})
