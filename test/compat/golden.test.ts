@@ -32,6 +32,7 @@ import {
   expectLevel10WorkContinues,
 } from './golden/level-10-contents.ts'
 import { expectLevel11Contents, expectDelayedRecordWithId } from './golden/level-11-contents.ts'
+import { expectSendIdRecognized } from './golden/level-12-contents.ts'
 import { repetitions } from '../support/repetitions.ts'
 
 const HOUR_MS = 3_600_000
@@ -96,12 +97,13 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
       if (isRecent) await expectCancelledDelayedJob(brokers.at(-1)!)
       await expectLevel10WorkContinues(brokers.at(-1)!)
       if (size === 'one' && end === 'stopped' && !isRestored)
-        await expectBackupHistory(brokers[0], join(folder, 'backup'))
+        await expectBackupHistory(brokers[0], join(folder, 'backup'), release.featureLevel)
     }
     if (release.featureLevel >= 11) {
       await Promise.all(brokers.map(expectLevel11Contents))
       if (isRecent) await expectDelayedRecordWithId(brokers.at(-1)!)
     }
+    if (release.featureLevel >= 12 && isRecent) await expectSendIdRecognized(brokers.at(-1)!)
   } finally {
     await Promise.all(brokers.map((broker) => broker.kill()))
     remove()

@@ -11,6 +11,7 @@ import { writeLevel8Contents } from './level-8-contents.ts'
 import { type Level9Manifest, writeLevel9Contents } from './level-9-contents.ts'
 import { writeLevel10Contents } from './level-10-contents.ts'
 import { writeLevel11Contents } from './level-11-contents.ts'
+import { type Level12Manifest, writeLevel12Contents } from './level-12-contents.ts'
 import { expectEventually, readValues, type Records, WITHIN_MS } from './reading.ts'
 
 /** Values that the broker chose while the contents were written. */
@@ -20,6 +21,7 @@ export interface Manifest {
   /** Absent if the release does not support feature level 6. */
   level6?: Level6Manifest | undefined
   level9?: Level9Manifest | undefined
+  level12?: Level12Manifest | undefined
 }
 
 const ARCHIVED_RECORDS = 500
@@ -73,6 +75,7 @@ export async function writeContents(brokers: BrokerProcess[], featureLevel: numb
   const level9 = featureLevel >= 9 ? await writeLevel9Contents(brokers) : undefined
   if (featureLevel >= 10) await writeLevel10Contents(brokers)
   if (featureLevel >= 11) await writeLevel11Contents(broker)
+  const level12 = featureLevel >= 12 ? await writeLevel12Contents(broker) : undefined
 
   const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/orders/records?limit=1')
   for (const end of ['commit', 'abort', 'open']) {
@@ -90,14 +93,17 @@ export async function writeContents(brokers: BrokerProcess[], featureLevel: numb
   await produce('ledger', ['behind the open transaction'])
   await broker.call('POST', `${queue}/receive?limit=1&lease=10s`)
   await produce('delayed', ['overdue'], '?delay=10s')
-  return { key: key.key, revokedKey: revoked.key, level6, level9 }
+  return { key: key.key, revokedKey: revoked.key, level6, level9, level12 }
 }
 
 /**
  * Checks the stored contents through `broker`. The check is read-only, so it can be repeated for each broker of a
  * cluster.
  */
-export async function expectContents(broker: BrokerProcess, { key, revokedKey, level6 }: Manifest): Promise<void> {
+export async function expectContents(
+  broker: BrokerProcess,
+  { key, revokedKey, level6, level12 }: Manifest,
+): Promise<void> {
   const get = (path: string) => () => broker.call('GET', path)
   await expectEventually(() => readValues(broker, 'orders'), ['a', 'b', 'c'])
   await expectEventually(() => readRecordNumbers(broker, 'history'), [...Array(ARCHIVED_RECORDS).keys()])
@@ -139,7 +145,7 @@ export async function expectContents(broker: BrokerProcess, { key, revokedKey, l
       const { keys } = await broker.call<{ keys: { name: string }[] }>('GET', '/v1/keys')
       return keys.toSorted((a, b) => a.name.localeCompare(b.name))
     },
-    level6 === undefined ? [reader] : [reader, { name: 'writer' }],
+    [reader, level6 && { name: 'writer' }, level12 && { name: level12.keyName }].filter(Boolean),
   )
   if (level6 !== undefined) await expectLevel6Contents(broker, level6)
 }

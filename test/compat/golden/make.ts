@@ -36,7 +36,8 @@ for (const [size, end] of SHAPES) {
       return voters.length === brokers.length
     })
     const hasBackup = release.featureLevel >= 6 && size === 'one' && end === 'stopped'
-    if (hasBackup && release.featureLevel >= 10) await writeBackupHistory(brokers[0], join(folder, 'backup'))
+    if (hasBackup && release.featureLevel >= 10)
+      await writeBackupHistory(brokers[0], join(folder, 'backup'), release.featureLevel)
     await Bun.write(join(folder, 'manifest.json'), JSON.stringify(await writeContents(brokers, release.featureLevel)))
     if (hasBackup) await $`${binary} backup create ${join(folder, 'backup')} --server ${brokers[0].url}`.quiet()
     await Promise.all(brokers.map((broker) => (end === 'stopped' ? broker.stop() : broker.kill())))

@@ -203,6 +203,8 @@ function* produceCases(): Iterable<Case> {
       keys.map((key) => ({ value: key, idempotencyKey: key })),
     )
   yield { name: 'records with idempotency keys', steps: [keyed('a', 'b'), keyed('b', 'c', 'c'), keyed('')] }
+  const identified = json('POST', `${RECORDS}?sendId=${'0'.repeat(32)}`, [{ value: 1 }, { value: 2 }])
+  yield { name: 'records with a send id', steps: [identified, identified] }
   for (const field of RECORD_FIELDS) {
     const steps = FIELD_VALUES.map((value) => json('POST', RECORDS, { value: 1, [field]: value }))
     for (const step of steps) yield { name: `record ${step.body as string}`, steps: [step] }
