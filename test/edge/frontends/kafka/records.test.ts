@@ -1,6 +1,6 @@
 // Tests the cases in which Kafka's records, batches and producers do not map directly to Naru's.
 
-import { beforeEach, expect, test } from 'bun:test'
+import { beforeEach, expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../../src/core/foundation/base/index.ts'
 import { fc } from '../../../fast-check.ts'
 import { BASE_TIMESTAMP, encodeBatch } from '../../../support/kafka/batches.ts'
@@ -110,6 +110,40 @@ test('a producer continues in a recreated topic once it retries its oldest batch
   rig.create('t')
   expect([2, 1, 2, 2].map(write)).toEqual(Array(4).fill('NOT_ENOUGH_REPLICAS'))
   expect([1, 2, 1, 4, 4].map(write)).toEqual([0, 1, 0, ...Array<string>(2).fill('OUT_OF_ORDER_SEQUENCE_NUMBER')])
+})
+
+/** Writes a batch of one record, which the leader refuses as a new leader does that is not ready yet. */
+function writeRefused(producerId: number, sequence: number) {
+  const refusal = spyOn(rig.broker, 'produceBatches').mockResolvedValue({ kind: 'not-leader', topic: 't', leader: null })
+  const result = rig.write('t', [String(sequence)], { producerId, sequence })
+  refusal.mockRestore()
+  return result
+}
+
+// After a sequence error, librdkafka renumbers its unacknowledged batches, including those that are already stored.
+test.each([0, 1, 2, 3])('no choice of refused retries causes a sequence error if %d responses were lost', (lost) => {
+  const pipelined = [1, 2, 3, 4, 5]
+  for (let refused = 0; refused < 2 ** pipelined.length; refused++) {
+    const producerId = rig.newProducerId()
+    const write = (sequence: number) => rig.write('t', [String(sequence)], { producerId, sequence })
+    const base = Number(write(0))
+    pipelined.slice(0, lost).forEach(write)
+    const results = pipelined.map((one, i) => (refused & (1 << i) ? writeRefused(producerId, one) : write(one)))
+    expect(results).not.toContain('OUT_OF_ORDER_SEQUENCE_NUMBER')
+    expect(pipelined.map(write)).toEqual(pipelined.map((sequence) => base + sequence))
+  }
+})
+
+test('a gap ends in a sequence error if its batch is the oldest, or if the refused batch is never retried', () => {
+  const producerId = rig.newProducerId()
+  const write = (sequence: number) => rig.write('t', ['x'], { producerId, sequence })
+  write(0)
+  writeRefused(producerId, 2)
+  expect([2, 3].map(write)).toEqual(Array(2).fill('OUT_OF_ORDER_SEQUENCE_NUMBER'))
+  writeRefused(producerId, 1)
+  expect(write(2)).toBe('NOT_ENOUGH_REPLICAS')
+  rig.pass(120_000)
+  expect(write(2)).toBe('OUT_OF_ORDER_SEQUENCE_NUMBER')
 })
 
 test('the id of an HTTP producer is rejected', () => {
