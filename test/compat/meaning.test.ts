@@ -57,8 +57,8 @@ testRequiring('git history')(
 
 test('every correction has an entry in the upgrade notes of the next version', async () => {
   const page = await Bun.file(join(import.meta.dir, '../../docs/operations/upgrading.md')).text()
-  const unreleased = page.slice(0, page.indexOf(`## Upgrading to version ${LATEST.version}`))
-  expect(CORRECTIONS.filter(({ note }) => !unreleased.includes(`\n| ${note}`))).toEqual([])
+  expect(page).not.toContain(`## Upgrading to version ${LATEST.version}`)
+  expect(CORRECTIONS.filter(({ note }) => !page.includes(`\n| ${note}`))).toEqual([])
 })
 
 test.each<[string, boolean, number, object, string]>([
