@@ -62,8 +62,8 @@ export function addGroupCommand(program: Command): void {
   sub('reset <group>', 'reset the committed offsets of a group that has no members')
     .requiredOption(
       '--to <position>',
-      'position to reset to: earliest, latest, -N (the last N records), @time (such as @-24h for 24 hours ' +
-        'ago), or an offset (requires --partition)',
+      'position to reset to: earliest, latest, -N (the last N records of each partition), ' +
+        '@time (such as @-24h for 24 hours ago), or an offset (requires --partition)',
     )
     .option('--topic <topic>', 'reset only this topic (default: every topic that the group has consumed)')
     .option(

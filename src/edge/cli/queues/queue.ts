@@ -71,7 +71,8 @@ export function addQueueCommand(program: Command): void {
   )
     .option(
       '--from <position>',
-      'where a new queue starts: earliest, latest, -N (the last N records) or @time (@-1h is an hour ago)',
+      'where a new queue starts: earliest, latest, -N (the last N records of each partition) ' +
+        'or @time (@-1h is an hour ago)',
     )
     .option('--paused', 'create the queue paused; has no effect on an existing queue')
   addSettingOptions(createCommand, QUEUE_SETTINGS)
@@ -181,7 +182,8 @@ export function addQueueCommand(program: Command): void {
   sub('redrive <topic> <queue>', 'return dead-lettered records to the queue and reset their attempt counts')
     .option(
       '--from <position>',
-      'requeue only dead records at or after this position: -N (the last N records) or @time (@-1h is an hour ago)',
+      'requeue only dead records at or after this position: -N (the last N records of each partition) ' +
+        'or @time (@-1h is an hour ago)',
     )
     .option('--until <position>', 'requeue only records appended before this position, such as @-1h (an hour ago)')
     .option(

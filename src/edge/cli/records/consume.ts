@@ -44,7 +44,7 @@ export function addConsumeCommand(program: Command): void {
     .option(
       '--from <position>',
       'where to start reading: earliest, latest, state (the newest record of each key), ' +
-        'an offset (requires --partition), -N (the last N records), ' +
+        'an offset (requires --partition), -N (the last N records of each partition), ' +
         'last:N (the last N records that match --record-key or --tags) ' +
         'or @time (such as @-24h for 24 hours ago). With --group, this option applies only to partitions without a ' +
         'committed offset, and must be earliest, latest or none (fail if no offset is committed)',
