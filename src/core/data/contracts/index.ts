@@ -26,6 +26,7 @@ export type {
   PartitionReadResult,
   PartitionAppendResult,
   PartitionReader,
+  ReadSupply,
 } from './partition-access.ts'
 export {
   type FetchRefusal,

@@ -93,6 +93,11 @@ export class LeaderLocator {
     return hasFeature(image, 'handover') && isBrokerHealthy(image, nodeId)
   }
 
+  /** Whether every leader accepts a fetch without credit. */
+  get acceptsZeroCredit(): boolean {
+    return hasFeature(this.#image(), 'withheldCredit')
+  }
+
   /** Whether every leader can resume a paused fetch. */
   get resumesFetches(): boolean {
     return hasFeature(this.#image(), 'pausedFetches')

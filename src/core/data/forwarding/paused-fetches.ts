@@ -27,9 +27,9 @@ export interface FetchStream {
   readonly seekGeneration: number
   readonly startOffset: number
   readonly windowBytes: number
-  readonly readBytes: number
-  /** The credit that is due to the leader. It is granted only if another request follows. */
-  readonly grantBytes: number
+  readBytes: number
+  /** The credit that is due to the leader. It is granted only if another request follows, and there is room. */
+  grantBytes: number
   readonly buffer: RemoteFetchBuffer
   streamOffset: number
 }

@@ -100,7 +100,8 @@ test.each([
   for (let offset = 0; offset < 500; offset += 10) rig.page(offset, 1, { expectedRecords: 1 })
   expect(rig.held.slice(0, 2)).toEqual([count, count])
   // An active fetch takes precedence.
-  rig.open(0)
+  rig.open(0).ready()
+  rig.pass(100)
   if (memoryBytes < Infinity) expect(rig.held[0]).toBe(1)
 })
 
