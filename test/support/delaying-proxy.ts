@@ -8,6 +8,8 @@ const WINDOW_BYTES = 4 * 1024 * 1024
 export class DelayingProxy {
   /** The port to which new connections are forwarded. While it is 0, they are closed. */
   target = 0
+  /** Called with the bytes that pass in either direction. */
+  onData: ((chunk: Buffer) => void) | null = null
   readonly port: number
   readonly #server: Server
   readonly #open = new Set<Socket>()
@@ -46,6 +48,7 @@ export class DelayingProxy {
     }
     this.#open.add(from)
     from.on('data', (chunk: Buffer) => {
+      this.onData?.(chunk)
       transitBytes += chunk.length
       if (transitBytes >= WINDOW_BYTES) from.pause()
       later(() =>

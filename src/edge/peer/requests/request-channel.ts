@@ -16,6 +16,7 @@ import {
 
 const SEND_RETRY_INTERVAL_MS = 5
 const DRAIN_POLL_INTERVAL_MS = 5
+const SERVER_MESSAGE_KINDS = new Set<ForwardingHeader['kind']>(['took', 'answer', 'piece', 'broke', 'idle'])
 
 export class ForwardedRequestChannel implements PeerListener, ForwardingMessageSender {
   readonly #transport: PeerTransport
@@ -65,9 +66,7 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
 
   onMessage(from: Peer, message: Uint8Array): void {
     const { head, bytes } = decodeForwardingMessage(message)
-    const isFromServer =
-      head.kind === 'took' || head.kind === 'answer' || head.kind === 'piece' || head.kind === 'broke'
-    if (isFromServer) this.#client.onMessage(from, head, bytes)
+    if (SERVER_MESSAGE_KINDS.has(head.kind)) this.#client.onMessage(from, head, bytes)
     else this.#server.onMessage(from, head, bytes)
   }
 
@@ -76,9 +75,12 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
     this.#server.onDown(nodeId)
   }
 
+  trySend(to: number, head: ForwardingHeader, bytes: Uint8Array): boolean {
+    return this.#transport.send(to, 'bulk', 'request', [encodeForwardingHeader(head), bytes])
+  }
+
   async send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void> {
-    const parts = [encodeForwardingHeader(head), bytes]
-    while (!this.#transport.send(to, 'bulk', 'request', parts)) {
+    while (!this.trySend(to, head, bytes)) {
       if (!this.isUp(to)) throw new Error(`the connection to node ${to} was lost`)
       await Bun.sleep(SEND_RETRY_INTERVAL_MS)
     }

@@ -18,11 +18,22 @@ class PeerUnreachableError extends Error {
 
 const EMPTY_BODY = new Uint8Array(0)
 
-export type PeerRequestInit = RequestInit & { readonly endWait?: AbortSignal | undefined }
+/** The memory for the next chunk of a response. */
+interface ResponseWindow {
+  /** Reserves the memory and returns its size, if there is any. */
+  open(): number | undefined
+  release(): void
+}
+
+export type PeerRequestInit = RequestInit & {
+  readonly endWait?: AbortSignal | undefined
+  readonly responseWindow?: ResponseWindow | undefined
+}
 
 interface PendingRequest {
   readonly to: number
   readonly pieces: IncomingBodyChunks
+  readonly responseWindow: ResponseWindow | undefined
   onResponse(head: ForwardingHeaderOfKind<'answer'>, bytes: Uint8Array): void
   fail(error: Error): void
   /** Called when the remote broker is ready for the next chunk of the request body. */
@@ -41,7 +52,7 @@ export class ForwardedRequestClient {
   fetch(
     to: number,
     target: string,
-    { method = 'GET', headers, body, signal, endWait }: PeerRequestInit,
+    { method = 'GET', headers, body, signal, endWait, responseWindow }: PeerRequestInit,
   ): Promise<Response> {
     if (!this.#channel.isUp(to)) return Promise.reject(new PeerUnreachableError(`there is no connection to node ${to}`))
     const sentHeaders = new Headers(headers)
@@ -53,12 +64,13 @@ export class ForwardedRequestClient {
     const id = this.#pending.allocateId()
     return new Promise<Response>((resolve, reject) => {
       const pieces = new IncomingBodyChunks(
-        () => this.#channel.sendHeader(to, { kind: 'next', id }),
+        () => this.#channel.sendHeader(to, { kind: 'next', id, windowBytes: responseWindow?.open() }),
         () => this.#cancel(id),
       )
       this.#pending.add(id, {
         to,
         pieces,
+        responseWindow,
         onResponse: ({ status, headers: given, more }, bytes) => {
           pieces.put(bytes, more)
           const isEmpty = !more && bytes.length === 0
@@ -72,7 +84,8 @@ export class ForwardedRequestClient {
       })
       signal?.addEventListener('abort', () => this.#cancel(id))
       endWait?.addEventListener('abort', () => this.#channel.sendHeader(to, { kind: 'end-wait', id }))
-      const requestHeader = { kind: 'ask', id, method: method as ForwardedMethod, target } as const
+      const windowBytes = responseWindow?.open()
+      const requestHeader = { kind: 'ask', id, method: method as ForwardedMethod, target, windowBytes } as const
       const given = [...sentHeaders] as [string, string][]
       this.#send(to, { ...requestHeader, headers: given, more: false }, (body ?? null) as ForwardedBody | null).catch(
         (error: Error) => this.#cancel(id, error),
@@ -92,6 +105,8 @@ export class ForwardedRequestClient {
       case 'piece':
         pending.pieces.put(bytes, head.more)
         return head.more ? undefined : this.#finish(head.id, null)
+      case 'idle':
+        return pending.responseWindow?.release()
       case 'broke':
         return this.#finish(head.id, new Error('the remote broker aborted the response'))
       default:

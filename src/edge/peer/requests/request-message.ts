@@ -8,6 +8,12 @@ export const FORWARDED_HEADERS_MAX = 256
 
 const Id = z.int().min(0)
 const Headers = z.array(z.tuple([z.string(), z.string()])).max(FORWARDED_HEADERS_MAX)
+/** The size of the next response chunk for which the forwarding broker has memory. Requires feature level 13. */
+const WindowBytes = z
+  .int()
+  .min(1)
+  .max(4 << 20)
+  .optional()
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
 
 /**
@@ -24,13 +30,14 @@ const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
     target: z.string().regex(/^\/[!-~]*$/),
     headers: Headers,
     more: z.boolean(),
+    windowBytes: WindowBytes,
   }),
   z.strictObject({ kind: z.literal('body'), id: Id, more: z.boolean() }),
-  z.strictObject({ kind: z.literal('next'), id: Id }),
+  z.strictObject({ kind: z.literal('next'), id: Id, windowBytes: WindowBytes }),
   z.strictObject({ kind: z.literal('gone'), id: Id }),
   z.strictObject({ kind: z.literal('end-wait'), id: Id }),
   // Sent by the serving broker: `took` requests the next request chunk, `answer` starts the response, `piece` carries a
-  // response chunk, and `broke` aborts the response.
+  // response chunk, and `broke` aborts the response. `idle` returns a window for which no chunk is ready.
   z.strictObject({ kind: z.literal('took'), id: Id }),
   z.strictObject({
     kind: z.literal('answer'),
@@ -41,6 +48,7 @@ const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
   }),
   z.strictObject({ kind: z.literal('piece'), id: Id, more: z.boolean() }),
   z.strictObject({ kind: z.literal('broke'), id: Id }),
+  z.strictObject({ kind: z.literal('idle'), id: Id }),
 ])
 
 export type ForwardingHeader = z.output<typeof ForwardingHeaderSchema>
@@ -50,6 +58,8 @@ export type ForwardedMethod = (typeof METHODS)[number]
 /** The part of the peer link that request forwarding needs. */
 export interface ForwardingMessageSender {
   isUp(nodeId: number): boolean
+  /** Sends a message now. Returns false if the channel's buffer is full or the link is lost. */
+  trySend(to: number, head: ForwardingHeader, bytes: Uint8Array): boolean
   /** Sends a message. If the channel's buffer is full, waits for space first. Rejects if the link is lost. */
   send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void>
   /** Sends a header without a body and ignores failures. */

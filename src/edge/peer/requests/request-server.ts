@@ -9,6 +9,8 @@ import type { ForwardingHeader, ForwardingHeaderOfKind, ForwardingMessageSender 
 const UNREAD_TIMEOUT_MS = 120_000
 /** A shutdown does not wait for a response whose next chunk has not been requested for this long. */
 const STALLED_AFTER_MS = 1_000
+/** A window is returned if no chunk is ready within this time, so that a waiting long poll holds no memory. */
+const WINDOW_HOLD_MS = 250
 const EMPTY_BODY = new Uint8Array(0)
 
 /** Handles a forwarded request. If `isOverLimit` is true, too many are in flight and it must reject this one. */
@@ -23,6 +25,8 @@ interface InFlightRequest {
   readonly abort: AbortController
   /** The time since which the response has waited for its reader, or infinity if it is not waiting. */
   unreadSinceMs: number
+  /** The size up to which the next chunk may join pieces of the response, and the timer that returns that window. */
+  window: { readonly bytes: number; readonly timer: Timer } | null
   /** Called when the forwarding broker requests the next chunk of the response. */
   next(): void
 }
@@ -55,8 +59,12 @@ export class ForwardedRequestServer {
         return void this.#handleRequest(nodeId, key, head, bytes)
       case 'body':
         return this.#inFlight.get(key)?.pieces.put(bytes, head.more)
-      case 'next':
-        return this.#inFlight.get(key)?.next()
+      case 'next': {
+        const inFlight = this.#inFlight.get(key)
+        if (inFlight === undefined) return
+        this.#holdWindow(inFlight, head)
+        return inFlight.next()
+      }
       case 'end-wait':
         return this.#inFlight.get(key)?.endWait.abort()
       case 'gone':
@@ -90,9 +98,11 @@ export class ForwardedRequestServer {
       endWait: new AbortController(),
       abort: new AbortController(),
       unreadSinceMs: Infinity,
+      window: null,
       next: () => {},
     }
     this.#inFlight.set(key, inFlight)
+    this.#holdWindow(inFlight, requestHeader)
     const body = more ? pieces.readable : first.length === 0 ? null : (first as Uint8Array<ArrayBuffer>)
     const { signal } = inFlight.endWait
     try {
@@ -110,6 +120,7 @@ export class ForwardedRequestServer {
       this.#abortRequest(key)
       this.#channel.sendHeader(from, { kind: 'broke', id })
     } finally {
+      takeWindow(inFlight)
       this.#inFlight.delete(key)
     }
   }
@@ -133,28 +144,43 @@ export class ForwardedRequestServer {
       read.catch(() => {})
       return read
     }
-    // Most responses have a single chunk and fit in one message. The headers of a stream do not wait for its data.
-    const nextTick = new Promise<undefined>((resolve) => setImmediate(() => resolve(undefined)))
     let following = readAhead()
-    let piece = await Promise.race([following, nextTick])
-    if (piece !== undefined) following = readAhead()
-    const isComplete = (await Promise.race([following, nextTick])) === null
-    const responseHeader = {
-      kind: 'answer',
-      id,
-      status,
-      headers: [...headers] as [string, string][],
-      more: !isComplete,
-    } as const
-    await this.#channel.send(to, responseHeader, piece ?? EMPTY_BODY)
-    for (let more = responseHeader.more; more && !signal.aborted;) {
+    /** Joins the pieces that are ready in this tick, as far as they fit in the window. */
+    const takeChunk = async (): Promise<{ bytes: Uint8Array; more: boolean }> => {
+      const nextTick = new Promise<undefined>((resolve) => setImmediate(() => resolve(undefined)))
+      const pieces: Uint8Array[] = []
+      for (let roomBytes = takeWindow(inFlight); ; following = readAhead()) {
+        const piece = await Promise.race([following, nextTick])
+        if (!piece || (pieces.length > 0 && piece.length > roomBytes))
+          return { bytes: pieces.length === 1 ? pieces[0] : Buffer.concat(pieces), more: piece !== null }
+        pieces.push(piece)
+        roomBytes -= piece.length
+      }
+    }
+    // Most responses have a single chunk and fit in one message. The headers of a stream do not wait for its data.
+    const head = { kind: 'answer', id, status, headers: [...headers] as [string, string][] } as const
+    /** Resolves to whether more chunks follow. The chunk is not retained during the wait for its reader. */
+    const sendChunk = async (header: typeof head | { kind: 'piece'; id: number }): Promise<boolean> => {
+      const { bytes, more } = await takeChunk()
+      await this.#channel.send(to, { ...header, more }, bytes)
+      return more
+    }
+    for (let more = await sendChunk(head); more && !signal.aborted;) {
       await waitForReader(inFlight)
       if (signal.aborted) return
-      piece = await following
-      more = piece !== null
-      if (more) following = readAhead()
-      await this.#channel.send(to, { kind: 'piece', id, more }, piece ?? EMPTY_BODY)
+      await following
+      more = await sendChunk({ kind: 'piece', id })
     }
+  }
+
+  #holdWindow(inFlight: InFlightRequest, { id, windowBytes }: ForwardingHeaderOfKind<'ask' | 'next'>): void {
+    if (windowBytes === undefined) return
+    const timer = setTimeout(() => {
+      // A delayed message could arrive after the next chunk, and release the memory that holds that chunk.
+      if (this.#channel.trySend(inFlight.from, { kind: 'idle', id }, EMPTY_BODY)) inFlight.window = null
+      else timer.refresh()
+    }, WINDOW_HOLD_MS).unref()
+    inFlight.window = { bytes: windowBytes, timer }
   }
 
   #abortRequest(key: string): void {
@@ -164,6 +190,14 @@ export class ForwardedRequestServer {
     inFlight?.endWait.abort()
     inFlight?.pieces.fail(new Error('the forwarding broker disconnected'))
   }
+}
+
+/** Uses up the request's window, and returns its size. */
+function takeWindow(inFlight: InFlightRequest): number {
+  const { window } = inFlight
+  inFlight.window = null
+  clearTimeout(window?.timer)
+  return window?.bytes ?? 0
 }
 
 /** Resolves when the next chunk is requested or the request is aborted. Rejects after `UNREAD_TIMEOUT_MS`. */

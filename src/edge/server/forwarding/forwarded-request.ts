@@ -6,6 +6,7 @@
 // unknown.
 
 import { assert } from '../../../core/foundation/base/index.ts'
+import { type ClusterImage, hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { RequestAuthenticator } from '../../auth/index.ts'
 import { parseDurationMs, Problem } from '../../wire/index.ts'
 import {
@@ -23,11 +24,12 @@ import {
 } from '../../http/index.ts'
 import { type BodyMemoryBudget, Deadline, type DeadlineList } from '../../operations/index.ts'
 import { ResponseRelay } from './relay.ts'
+import { ResponseWindow, type ResponseWindows } from './response-window.ts'
 
 /** Sends a request to another broker. If `endWait` aborts, a long poll responds at once. */
 export type PeerRequestSender = (
   url: URL,
-  init: RequestInit & { endWait?: AbortSignal | undefined },
+  init: RequestInit & { endWait?: AbortSignal | undefined; responseWindow?: ResponseWindow | undefined },
 ) => Promise<Response>
 
 export interface ForwardedRequestDeps {
@@ -35,6 +37,7 @@ export interface ForwardedRequestDeps {
   readonly bodyMemory: BodyMemoryBudget
   readonly deadlines: DeadlineList
   readonly gate: RequestAuthenticator
+  readonly windows: ResponseWindows
   /** Absent on a standalone broker, which forwards nothing. */
   readonly sendPeerRequest: PeerRequestSender | undefined
 }
@@ -100,6 +103,8 @@ export class ForwardedRequest extends Deadline {
   readonly #abort = new AbortController()
   /** Set for a long poll, if the other broker can be asked to end it. */
   readonly #endWait: AbortController | undefined
+  readonly #topicOrGroup: string
+  readonly #window: ResponseWindow | undefined
   readonly #isLongPoll: boolean
   readonly #isWrite: boolean
   #relay: ResponseRelay | null = null
@@ -118,7 +123,7 @@ export class ForwardedRequest extends Deadline {
     call: HttpRequestContext,
     address: string,
     isStillLeader: () => boolean,
-    canEndWait: boolean,
+    image: ClusterImage,
   ) {
     super(Number.POSITIVE_INFINITY)
     this.#isStillLeader = isStillLeader
@@ -126,15 +131,16 @@ export class ForwardedRequest extends Deadline {
     this.#call = call
     this.#address = address
     this.#isLongPoll = QueryParams.valueIn(call.queryText, 'wait') !== null
-    this.#endWait = this.#isLongPoll && canEndWait ? new AbortController() : undefined
+    this.#endWait = this.#isLongPoll && hasFeature(image, 'handover') ? new AbortController() : undefined
+    this.#topicOrGroup = call.path.split('/')[3]
+    if (hasFeature(image, 'responseWindows')) this.#window = new ResponseWindow(context.windows, this.#topicOrGroup)
     this.#isWrite = call.request.method !== 'GET' && call.request.method !== 'HEAD'
   }
 
   /** Forwards the request. `onEnd` is called once, after the response has been sent completely or has failed. */
   async run(onEnd: () => void): Promise<Response> {
     const { request, headers, permit } = this.#call
-    const [, , , topicOrGroup] = this.#call.path.split('/')
-    const share = this.#context.bodyMemory.reserve(topicOrGroup)
+    const share = this.#context.bodyMemory.reserve(this.#topicOrGroup)
     const release = this.#isLongPoll ? permit.hold(() => this.#onDenied(permit.denial), { isCounted: false }) : null
     let hasResponse = false
     try {
@@ -245,7 +251,7 @@ export class ForwardedRequest extends Deadline {
     const { sendPeerRequest } = this.#context
     assert(sendPeerRequest !== undefined, 'a broker that forwards requests has peer links')
     const init = { method: request.method, headers, body, signal: this.#abort.signal } as RequestInit
-    return sendPeerRequest(url, { ...init, endWait: this.#endWait?.signal })
+    return sendPeerRequest(url, { ...init, endWait: this.#endWait?.signal, responseWindow: this.#window })
   }
 
   #relayResponse(response: Response, onEnd: () => void): Response {
@@ -254,7 +260,7 @@ export class ForwardedRequest extends Deadline {
     headers.set('naru-leader', this.#address)
     this.#disarm()
     if (response.body === null) return new Response(null, { status: response.status, headers })
-    this.#relay = new ResponseRelay(response.body, headers.get('content-type') ?? '', {
+    this.#relay = new ResponseRelay(response.body, headers.get('content-type') ?? '', this.#window, {
       onWait: () => this.#arm(STREAM_IDLE_TIMEOUT_MS),
       onChunk: () => this.#disarm(),
       onEnd: () => {
@@ -279,6 +285,7 @@ export class ForwardedRequest extends Deadline {
 
   #end(onEnd: () => void): void {
     this.#disarm()
+    this.#window?.release()
     restoreIdleTimeout(this.#call)
     onEnd()
   }

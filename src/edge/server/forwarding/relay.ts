@@ -2,6 +2,8 @@
 // a streamed response after a complete line or event. An event stream client also receives a `drain` event, so that it
 // reconnects to another broker.
 
+import type { ResponseWindow } from './response-window.ts'
+
 export interface ResponseRelayListener {
   /** Called when the relay starts waiting for the next chunk. */
   onWait(): void
@@ -11,6 +13,8 @@ export interface ResponseRelayListener {
   onEnd(): void
 }
 
+/** Bun copies whatever it takes from a stream and cannot send, so the rest of a chunk stays in its window. */
+const PIECE_BYTES = 64 * 1024
 const LINE_FEED = 0x0a
 const encoder = new TextEncoder()
 
@@ -18,6 +22,9 @@ export class ResponseRelay {
   readonly readable: ReadableStream<Uint8Array>
   readonly #reader: { read(): Promise<{ done: boolean; value?: Uint8Array | undefined }> }
   readonly #listener: ResponseRelayListener
+  readonly #window: ResponseWindow | undefined
+  /** The part of the latest chunk that the connection has not taken. */
+  #rest: Uint8Array | null = null
   /**
    * Number of consecutive line feeds that mark a boundary in the body: 1 for lines and 2 for events. It is 0 for any
    * other kind of body, which is always relayed completely.
@@ -29,7 +36,13 @@ export class ResponseRelay {
   #drainMs = 0
   #hasEnded = false
 
-  constructor(body: ReadableStream<Uint8Array>, contentType: string, listener: ResponseRelayListener) {
+  constructor(
+    body: ReadableStream<Uint8Array>,
+    contentType: string,
+    window: ResponseWindow | undefined,
+    listener: ResponseRelayListener,
+  ) {
+    this.#window = window
     this.#reader = body.getReader()
     this.#listener = listener
     this.#terminatorLineFeeds = contentType === 'text/event-stream' ? 2 : contentType === 'application/x-ndjson' ? 1 : 0
@@ -55,18 +68,27 @@ export class ResponseRelay {
   }
 
   async #pull(): Promise<void> {
+    if (this.#rest !== null) return this.#sendPiece(this.#rest)
     this.#listener.onWait()
     try {
       const { done, value } = await this.#reader.read()
       if (this.#hasEnded) return
       this.#listener.onChunk()
       if (done || value === undefined) return this.#close()
-      this.#controller.enqueue(value)
-      this.#countTrailingLineFeeds(value)
-      this.#endIfAtBoundary()
+      this.#window?.fill(value.length, () => this.fail(new Error('the client is reading too slowly')))
+      this.#sendPiece(value)
     } catch (error) {
       this.fail(error instanceof Error ? error : new Error(String(error)))
     }
+  }
+
+  #sendPiece(bytes: Uint8Array): void {
+    const piece = bytes.subarray(0, PIECE_BYTES)
+    this.#rest = piece.length < bytes.length ? bytes.subarray(PIECE_BYTES) : null
+    this.#window?.noteProgress(piece.length)
+    this.#controller.enqueue(piece)
+    this.#countTrailingLineFeeds(piece)
+    this.#endIfAtBoundary()
   }
 
   /** Updates the count of consecutive line feeds at the end of the relayed data. */
@@ -77,7 +99,8 @@ export class ResponseRelay {
   }
 
   #endIfAtBoundary(): void {
-    if (!this.#isStopping || this.#hasEnded || this.#trailingLineFeeds < this.#terminatorLineFeeds) return
+    if (!this.#isStopping || this.#hasEnded || this.#rest !== null) return
+    if (this.#trailingLineFeeds < this.#terminatorLineFeeds) return
     if (this.#terminatorLineFeeds === 2) {
       const data = JSON.stringify({ type: 'drain', afterMs: this.#drainMs })
       this.#controller.enqueue(encoder.encode(`event: drain\ndata: ${data}\n\n`))
@@ -93,6 +116,7 @@ export class ResponseRelay {
   #end(): void {
     if (this.#hasEnded) return
     this.#hasEnded = true
+    this.#rest = null
     this.#listener.onEnd()
   }
 }

@@ -244,7 +244,7 @@ export class RequestForwarder {
     const { member, image } = this.#broker
     // A leader that has just handed over still responds.
     const mayRespond = (): boolean => isStillLeader() || member.hasLeaderJustMoved
-    const forwarded = new ForwardedRequest(this.#context, call, address, mayRespond, hasFeature(image, 'handover'))
+    const forwarded = new ForwardedRequest(this.#context, call, address, mayRespond, image)
     this.#inFlight.add(forwarded)
     return forwarded.run(() => this.#inFlight.delete(forwarded))
   }
