@@ -3,6 +3,7 @@
 
 import { type Client, createClient } from '../../openapi/client/client/index.ts'
 import type { Problem } from '../../openapi/client/index.ts'
+import { stringifyRequest } from '../core/foundation/base/index.ts'
 import { NaruError } from './naru-error.ts'
 import type { StopSignal } from './stop.ts'
 import { BrokerHangDetector } from './hang-detector.ts'
@@ -133,7 +134,7 @@ export class BrokerSelector {
   client(url = this.url): Client {
     let client = this.#clients.get(url)
     if (client === undefined) {
-      client = createClient({ baseUrl: url, fetch: sendRequest as typeof fetch })
+      client = createClient({ baseUrl: url, fetch: sendRequest as typeof fetch, bodySerializer: stringifyRequest })
       client.interceptors.request.use((request) => this.#addAuthorization(request))
       this.#clients.set(url, client)
     }

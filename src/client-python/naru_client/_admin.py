@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from ssl import SSLContext
 from typing import Any
 
-from ._arguments import api_path, check_integer, to_filter, to_list
+from ._arguments import api_path, check_finite, check_integer, to_filter, to_list
 from ._brokers import Brokers, BrokerUrls, KeySource, Request
 from ._errors import warn
 from ._records import ConsumedRecord, Sent, without_none
@@ -50,6 +50,7 @@ class _Admin:
         """
         if not path.startswith("/"):
             raise ValueError(f'path must start with "/", got {path!r}')
+        check_finite("body", body)
         method = method.upper()
         if isinstance(body, bytes):
             headers = {"content-type": "application/octet-stream", **(headers or {})}

@@ -1,5 +1,6 @@
 """Validates the arguments that several classes share."""
 
+import math
 from collections.abc import Sequence
 from urllib.parse import quote
 
@@ -28,3 +29,13 @@ def api_path(*segments: str) -> str:
         if not isinstance(segment, str) or segment in ("", ".", ".."):
             raise ValueError(f"{segment!r} is not a valid name")
     return "/v1/" + "/".join(quote(segment, safe="") for segment in segments)
+
+
+def check_finite(name: str, value: object) -> None:
+    """Names the field of a request that holds a number that JSON lacks."""
+    if isinstance(value, dict):
+        for field, part in value.items():
+            check_finite(field, part)
+    elif isinstance(value, float) and not math.isfinite(value):
+        advice = "For no limit, set a topic setting to -1, and any other setting to None"
+        raise ValueError(f"{name} must be a finite number, got {value}. {advice}")

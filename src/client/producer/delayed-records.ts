@@ -2,6 +2,7 @@
 // retried until the outcome is known.
 
 import { cancelScheduled, produce, type ProduceBody } from '../../../openapi/client/index.ts'
+import { stringifyRequest } from '../../core/foundation/base/index.ts'
 import type { Send } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
@@ -52,7 +53,7 @@ export async function scheduleDelayedRecord(
 ): Promise<ScheduledRecord> {
   context.values.check(record)
   const { delayMs, deliverAt, debounce, delayMaxMs, scheduleId: id = generateRandomId() } = record
-  const time = JSON.stringify({ scheduleId: id, delayMs, deliverAt, debounce, delayMaxMs }).slice(0, -1)
+  const time = stringifyRequest({ scheduleId: id, delayMs, deliverAt, debounce, delayMaxMs }).slice(0, -1)
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)
   const names = [`${topic}/${id}`, ...(debounce === undefined ? [] : [`${topic}/~debounce-${debounce}`])]
   try {

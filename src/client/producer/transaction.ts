@@ -3,6 +3,7 @@
 // retried until its outcome is known and is applied only once.
 
 import { produce, produceTopics, type TopicsBody, type TransactionOffsets } from '../../../openapi/client/index.ts'
+import { stringifyRequest } from '../../core/foundation/base/index.ts'
 import type { RecordFieldSpans } from '../../core/storage/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
@@ -89,7 +90,7 @@ export class Transaction<T = unknown> {
   end(): Uint8Array | null {
     this.#hasEnded = true
     if (this.#records.length === 0 && this.#offsets === null) return null
-    const offsets = this.#offsets === null ? '' : `,"offsets":${JSON.stringify(this.#offsets)}`
+    const offsets = this.#offsets === null ? '' : `,"offsets":${stringifyRequest(this.#offsets)}`
     return encoder.encode(`{"records":[${this.#records.join(',')}]${offsets}}`)
   }
 
@@ -157,6 +158,6 @@ async function autoCreateTopic(topic: string, context: TransactionContext): Prom
 /** Serializes a record for the body of `POST /v1/records`. */
 function recordText(topic: string, record: ProducerRecord, spans: RecordFieldSpans): string {
   const { partition } = record
-  const to = partition === undefined ? '' : `,"partition":${JSON.stringify(partition)}`
+  const to = partition === undefined ? '' : `,"partition":${stringifyRequest(partition)}`
   return `{"topic":${JSON.stringify(topic)}${to}${formatRecordJsonFields(record, spans)}}`
 }

@@ -5,6 +5,7 @@
 // none is ready, each request goes to one that responds. A request without a response is never repeated, because it
 // may have been applied.
 
+import { stringifyRequest } from '../../core/foundation/base/index.ts'
 import { explainTlsError } from './certificate-error.ts'
 import { openKeyFile, type RenewableKey } from './key-file.ts'
 import { CommandError, EXIT_CODES, UsageError } from './output.ts'
@@ -137,7 +138,9 @@ export class ApiClient {
   ): Promise<Result> {
     const response = await this.send(path, {
       method,
-      ...(body === undefined ? null : { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
+      ...(body === undefined
+        ? null
+        : { body: stringifyRequest(body), headers: { 'content-type': 'application/json' } }),
     })
     const text = await response.text().catch(() => {
       throw new CommandError(`the response from ${this.base} was interrupted`, EXIT_CODES.tryAgain)

@@ -24,7 +24,7 @@ test.each([
   ['queues: [q]', 'topics/t/queues: must be a mapping'],
   ['queues: {a b: {}}', 'topics/t/queues/a b: a name must have'],
   ['queues: {q: {}, q: {}}', 'line 3, column 21: Map keys must be unique'],
-  ['config: {retentionMs: 7days}', 'topics/t/config/retentionMs: must be an integer (ms)'],
+  ['config: {retentionMs: 7days}', 'topics/t/config/retentionMs: must be an integer (ms), or -1 for no limit'],
   ['partitions:\u00a01\n    config: {}', 'line 3, column 16: replace this no-break space'],
   ['partitions: 1\n```', 'line 4, column 1: remove this Markdown code fence'],
   ['partitions: 010', 'plain decimal'],

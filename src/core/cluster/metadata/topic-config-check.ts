@@ -70,10 +70,10 @@ function validateSetting(key: TopicConfigKey, value: unknown): Omit<InvalidField
     const names = setting.choices.map((choice) => `"${choice}"`).join(', ')
     return { code: typeof value === 'string' ? 'bounds' : 'type', message: `must be one of ${names}` }
   }
-  if (!Number.isSafeInteger(value)) return { code: 'type', message: `must be an integer (${setting.unit})` }
+  const none = setting.orNone ? ', or -1 for no limit' : ''
+  if (!Number.isSafeInteger(value)) return { code: 'type', message: `must be an integer (${setting.unit})${none}` }
   const number = Number(value)
   if (setting.orNone && number === -1) return null
   if (number >= setting.min && number <= setting.max) return null
-  const none = setting.orNone ? ', or -1 for no limit' : ''
   return { code: 'bounds', message: `must be between ${setting.min} and ${setting.max} ${setting.unit}${none}` }
 }

@@ -82,3 +82,4 @@ export {
 export { GROWING_TIMEOUTS, GrowingTimeout, isTimerLate } from './growing-timeout.ts'
 export { isKafkaProducerId, isKafkaSessionId, KAFKA_SEQUENCES, lowestKafkaProducerIdAt } from './kafka-producer-ids.ts'
 export { isPartitioner, type Partitioner, PARTITIONERS } from './partitioners.ts'
+export { stringifyRequest } from './request-json.ts'

@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { isInternalName } from '../../../core/foundation/base/index.ts'
+import { isInternalName, stringifyRequest } from '../../../core/foundation/base/index.ts'
 import { checkTopicConfig } from '../../../core/cluster/metadata/index.ts'
 import { parsePushTarget } from '../../operations/index.ts'
 import { QueuePutRequestSchema, parseStartParameter, Problem, validateWithSchema } from '../../wire/index.ts'
@@ -124,7 +124,7 @@ function parseWebhook(settings: Settings, read: SecretReader): Settings | Proble
 }
 
 function parseSchedule(settings: Settings): Settings | Problem {
-  const parsed = parseCronBody(Buffer.from(JSON.stringify(settings)), bunCodec)
+  const parsed = parseCronBody(Buffer.from(stringifyRequest(settings)), bunCodec)
   if (parsed instanceof Problem) return parsed
   const error = cachingCronEvaluator.validate(parsed.rule.cron ?? '* * * * *', parsed.rule.timeZone)
   return error === null ? (parsed.readRecord({ add() {} }) ?? settings) : Problem.at(`/${error.of}`, error.message)

@@ -1,7 +1,7 @@
 // Rewrites a request that is about to be forwarded to a broker that may run an earlier version. Such a broker rejects
 // unknown fields, so the optional fields that it does not know are removed from the body.
 
-import { limits, schema } from '../../../core/foundation/base/index.ts'
+import { limits, schema, stringifyRequest } from '../../../core/foundation/base/index.ts'
 import { type HttpRequestContext, parseContentLength } from '../../http/index.ts'
 import { Problem, transcodeToUtf8ByBom } from '../../wire/index.ts'
 import type { ForwardedRequestDeps } from './forwarded-request.ts'
@@ -23,7 +23,7 @@ export async function sendWithoutFields(
     const hasField = schema.isObject(given) && fields.some((field) => field in given)
     const body = hasField
       ? Buffer.from(
-          JSON.stringify(Object.fromEntries(Object.entries(given).filter(([name]) => !fields.includes(name)))),
+          stringifyRequest(Object.fromEntries(Object.entries(given).filter(([name]) => !fields.includes(name)))),
         )
       : Buffer.from(content)
     const { 'content-encoding': _, 'transfer-encoding': __, ...kept } = call.headers

@@ -1,6 +1,7 @@
 // Builds the curl commands that are equivalent to the console's requests. All user input is quoted, so that a shell
 // never executes it.
 
+import { stringifyRequest } from '../../../../core/foundation/base/index.ts'
 import { isAuthenticationRequired } from './access.ts'
 import { toAbsoluteUrl } from './urls.ts'
 import { JSON_TYPE, type ApiRequestOptions } from './request.ts'
@@ -30,7 +31,7 @@ export function buildJsonCurlCommand(
   to: string,
   body: unknown,
 ): string {
-  return buildCurlCommand(to, { method, contentType: JSON_TYPE, body: JSON.stringify(body) })
+  return buildCurlCommand(to, { method, contentType: JSON_TYPE, body: stringifyRequest(body) })
 }
 
 /** Builds a curl command that streams NDJSON. `-N` makes curl print each line as it arrives. */

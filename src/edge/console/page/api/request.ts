@@ -2,6 +2,7 @@
 // reported in one banner at the top of the page until it responds again.
 
 import { signal } from '@preact/signals'
+import { stringifyRequest } from '../../../../core/foundation/base/index.ts'
 import { authorizationHeaders, apiKeyVersion, requireSignIn } from './key.ts'
 
 /** The fields of a problem document (RFC 9457) that the console uses. */
@@ -48,7 +49,10 @@ export function sendJson<Result>(
   to: string,
   body?: unknown,
 ): Promise<Result> {
-  return fetchJson(to, body === undefined ? { method } : { method, contentType: JSON_TYPE, body: JSON.stringify(body) })
+  return fetchJson(
+    to,
+    body === undefined ? { method } : { method, contentType: JSON_TYPE, body: stringifyRequest(body) },
+  )
 }
 
 /** Throws if the broker does not accept `key`. */
