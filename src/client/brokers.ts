@@ -3,11 +3,12 @@
 
 import { type Client, createClient } from '../../openapi/client/client/index.ts'
 import type { Problem } from '../../openapi/client/index.ts'
-import { stringifyRequest } from '../core/foundation/base/index.ts'
+import { InsecureRedirectError, stringifyRequest } from '../core/foundation/base/index.ts'
 import { NaruError } from './naru-error.ts'
 import type { StopSignal } from './stop.ts'
 import { BrokerHangDetector } from './hang-detector.ts'
-import { type Fetch, sendRequest, withRequestTimeout } from './request-timeout.ts'
+import { type Fetch, followRedirects, redirectModeOf, sendRequest } from './host-fetch.ts'
+import { withRequestTimeout } from './request-timeout.ts'
 import type { TicketCache } from './ticket-cache.ts'
 import type { ClientWarnings } from './warnings.ts'
 
@@ -134,8 +135,16 @@ export class BrokerSelector {
   client(url = this.url): Client {
     let client = this.#clients.get(url)
     if (client === undefined) {
-      client = createClient({ baseUrl: url, fetch: sendRequest as typeof fetch, bodySerializer: stringifyRequest })
+      client = createClient({
+        baseUrl: url,
+        fetch: sendRequest as typeof fetch,
+        bodySerializer: stringifyRequest,
+        redirect: redirectModeOf(url),
+      })
       client.interceptors.request.use((request) => this.#addAuthorization(request))
+      client.interceptors.response.use((response, request, { serializedBody, body, fetch }) =>
+        followRedirects(response, request, serializedBody ?? (body as RequestInit['body']), fetch),
+      )
       this.#clients.set(url, client)
     }
     return client
@@ -145,7 +154,9 @@ export class BrokerSelector {
   async fetchText(client: Client, path: string, init: RequestInit, send: Fetch = sendRequest): Promise<Result<string>> {
     let response: Response | undefined
     try {
-      response = await send(await this.#addAuthorization(new Request(`${client.getConfig().baseUrl}${path}`, init)))
+      const { baseUrl, redirect = 'follow' } = client.getConfig()
+      const request = await this.#addAuthorization(new Request(`${baseUrl}${path}`, { ...init, redirect }))
+      response = await followRedirects(await send(request), request, init.body, send)
       const text = await response.text()
       return response.ok ? { response, data: text } : { response, error: JSON.parse(text) }
     } catch (error) {
@@ -202,7 +213,7 @@ export class BrokerSelector {
       return { kind: 'failed', error: NaruError.of(error), retryAfterMs, leaderUrl }
     }
     const cause =
-      response?.ok === false
+      response?.ok === false && !(error instanceof InsecureRedirectError)
         ? new Error(`received status ${response.status} from a server that is not a Naru broker`)
         : error
     return { kind: 'failed', error: this.unreachableError(cause), retryAfterMs: 0, leaderUrl: null }
@@ -245,11 +256,12 @@ export class BrokerSelector {
 
   /**
    * Returns the hinted URL, or null if that broker failed recently. A client may be unable to reach a broker at its
-   * advertised URL.
+   * advertised URL. A client that was given an https URL uses no http URL that it was not also given.
    */
   usableLeaderUrl(named: string | null | undefined): string | null {
     // Older brokers send no leader hint.
     if (typeof named !== 'string') return null
+    if (!usesTls(named) && this.#urls.some(usesTls) && !this.#urls.includes(named)) return null
     const failedAtMs = this.#failedAtMs.get(named)
     return failedAtMs === undefined || Date.now() - failedAtMs > UNREACHABLE_COOLDOWN_MS ? named : null
   }
@@ -310,6 +322,10 @@ export function isProblem(value: unknown): value is Problem {
 /** Extracts the URL from the `leader: {nodeId, address}` field of a problem. Returns null if there is none. */
 function leaderHintUrl(leader: unknown): string | null {
   return typeof leader === 'object' && leader !== null && 'address' in leader ? httpUrl(leader.address) : null
+}
+
+function usesTls(url: string): boolean {
+  return url.startsWith('https:')
 }
 
 function httpUrl(value: unknown): string | null {

@@ -4,22 +4,10 @@
 import { limits } from '../core/foundation/base/index.ts'
 import type { StopSignal } from './stop.ts'
 import { BrokerHangDetector } from './hang-detector.ts'
+import { type Fetch, sendRequest } from './host-fetch.ts'
 
 /** A response of at most this size arrives in a moment, so its progress is not worth watching. */
 const UNWATCHED_BYTES_MAX = 64 * 1024
-
-export type Fetch = (request: Request) => Promise<Response>
-
-/**
- * Passes the `Request` to the global `fetch`, whose wrappers may accept nothing else. The exception is Next.js, which
- * repeats the response to a GET request during a render unless `fetch` gets a URL and a signal.
- */
-export function sendRequest(request: Request): Promise<Response> {
-  const { method, url, headers, signal } = request
-  // Next.js 14 marks only its function. Later versions also set a global, which a wrapper cannot hide.
-  const isNextJs = '__nextPatched' in fetch || Symbol.for('next-patch') in globalThis
-  return isNextJs && method === 'GET' ? fetch(url, { headers, signal }) : fetch(request)
-}
 
 /** The time that a default timeout adds for a request body, whose progress `fetch` does not report. */
 export function uploadTimeMs(bytes: number): number {

@@ -5,7 +5,7 @@
 // none is ready, each request goes to one that responds. A request without a response is never repeated, because it
 // may have been applied.
 
-import { stringifyRequest } from '../../core/foundation/base/index.ts'
+import { followSecureRedirects, InsecureRedirectError, stringifyRequest } from '../../core/foundation/base/index.ts'
 import { explainTlsError } from './certificate-error.ts'
 import { openKeyFile, type RenewableKey } from './key-file.ts'
 import { CommandError, EXIT_CODES, UsageError } from './output.ts'
@@ -182,7 +182,7 @@ export class ApiClient {
     const { base } = this
     const target = this.#chosen?.base ?? this.bases.join(' or ')
     try {
-      return await (this.#fetch ?? fetch)(
+      return await (this.#fetch ?? (usesTls(base) ? fetchOverTls : fetch))(
         base + path,
         this.#withAuthorization({ ...this.#protocol, ...init, signal: either }),
       )
@@ -195,6 +195,7 @@ export class ApiClient {
           EXIT_CODES.tryAgain,
         )
       }
+      if (error instanceof InsecureRedirectError) throw new CommandError(error.message)
       if (error instanceof Error && error.name === 'AbortError') throw error
       if (error instanceof Error && 'code' in error && error.code === 'HTTP2Unsupported') {
         throw new CommandError(`the server at ${base} does not support HTTP/2`)
@@ -213,6 +214,13 @@ export class ApiClient {
     headers.set('authorization', `Bearer ${this.keySource()}`)
     return { ...init, headers }
   }
+}
+
+async function fetchOverTls(url: string, init: RequestInit): Promise<Response> {
+  const send = (to: string, changes?: RequestInit): Promise<Response> =>
+    fetch(to, { ...init, ...changes, redirect: 'manual' })
+  const { method = 'GET', body = null } = init
+  return followSecureRedirects(await send(url), url, { method, headers: [...new Headers(init.headers)], body }, send)
 }
 
 function usesTls(base: string): boolean {

@@ -83,3 +83,4 @@ export { GROWING_TIMEOUTS, GrowingTimeout, isTimerLate } from './growing-timeout
 export { isKafkaProducerId, isKafkaSessionId, KAFKA_SEQUENCES, lowestKafkaProducerIdAt } from './kafka-producer-ids.ts'
 export { isPartitioner, type Partitioner, PARTITIONERS } from './partitioners.ts'
 export { stringifyRequest } from './request-json.ts'
+export { followSecureRedirects, InsecureRedirectError } from './secure-redirects.ts'
