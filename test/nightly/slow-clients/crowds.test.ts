@@ -1,5 +1,6 @@
 // Runs every row with crowds of slow and stalled clients on three brokers, and checks their resident memory. With
-// NARU_CROWDS=short, it runs only all rows at once. `./run` provides the small socket buffers that it needs.
+// NARU_CROWDS=short, it runs only all rows at once. With NARU_CROWDS=rotating, NARU_SEED selects one configuration for
+// the single rows. `./run` provides the small socket buffers that it needs.
 
 import { expect, test } from 'bun:test'
 import { type StageOptions, startStage } from '../../support/slow-clients/brokers.ts'
@@ -7,6 +8,7 @@ import type { CrowdReport, CrowdStage } from '../../support/slow-clients/crowd.t
 import { type Row, ROWS } from '../../support/slow-clients/rows.ts'
 
 const IS_SHORT = process.env['NARU_CROWDS'] === 'short'
+const ROTATION = process.env['NARU_CROWDS'] === 'rotating' ? Number(process.env['NARU_SEED']) : null
 const GIB = 2 ** 30
 const MBIT_BYTES = 125_000
 const LARGE = { brokers: 3, recordBytes: 10 << 20, recordCount: IS_SHORT ? 12 : 24 } as const
@@ -42,6 +44,8 @@ async function check(stage: CrowdStage, name: string, report: CrowdReport, peakM
   await stage.waitUntilReturned({ isLastRun: false })
 }
 
+const rotate = <T>(choices: T[], turn = 0): T[] =>
+  ROTATION === null ? choices : [choices[(ROTATION + turn) % choices.length]]
 const lasting = (ms: number) => (elapsedMs: number) => elapsedMs >= ms
 
 test.each([
@@ -60,18 +64,20 @@ test.each([
   }),
 )
 
-test.skipIf(IS_SHORT).each([
-  ['large', 100, GIB, LARGE],
-  ['large', 1_000, GIB, LARGE],
-  ['medium', 1_000, GIB, MEDIUM],
-  ['small', 1_000, GIB, SMALL],
-  ['large', 100, undefined, LARGE],
-  ['large', 1_000, undefined, LARGE],
-])('each row with %s records and %d clients stays within 1 GiB (limit: %p)', (name, clients, memoryBytes, shape) =>
+test.skipIf(IS_SHORT).each(
+  rotate<[string, number, number | undefined, StageOptions]>([
+    ['large', 100, GIB, LARGE],
+    ['large', 1_000, GIB, LARGE],
+    ['medium', 1_000, GIB, MEDIUM],
+    ['small', 1_000, GIB, SMALL],
+    ['large', 100, undefined, LARGE],
+    ['large', 1_000, undefined, LARGE],
+  ]),
+)('each row with %s records and %d clients stays within 1 GiB (limit: %p)', (name, clients, memoryBytes, shape) =>
   onStage({ ...shape, memoryBytes }, async (stage, rows) => {
     const peakMibMax = 1_024 + (memoryBytes === undefined ? (clients - 100) * CONNECTION_MIB : 0)
-    for (const row of rows)
-      for (const bytesPerS of [0, MBIT_BYTES]) {
+    for (const [index, row] of rows.entries())
+      for (const bytesPerS of rotate([0, MBIT_BYTES], index + Math.floor((ROTATION ?? 0) / 1_000))) {
         const report = await stage.run([row], { clients, bytesPerS, isOver: lasting(5_000) })
         await check(stage, `${row.name}, ${name} records, ${bytesPerS} bytes/s`, report, peakMibMax)
       }

@@ -1,0 +1,142 @@
+// Runs the units that have not passed on the current inputs, and stores each result as soon as it is known.
+
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { MISSING_REQUIREMENT_PREFIX } from '../../../test/support/host.ts'
+import { InputSnapshot } from './inputs.ts'
+import type { GateUnit } from './units.ts'
+
+/** A unit times out after this multiple of its budget, which allows for a slow machine and for first installations. */
+const TIMEOUT_BUDGETS = 3
+
+type Verdict = 'passed' | 'failed' | 'skipped tests' | 'timed out'
+
+interface UnitHistory {
+  /** The latest result for each hash of the inputs. */
+  readonly results: Record<string, { verdict: Verdict; seed: number; seconds: number }>
+  /** The `NARU_SEED` of the latest run, unless it passed. The next run repeats it, so that luck cannot clear a failure. */
+  readonly retrySeed: number | null
+  /** Every simulation seed that has failed. */
+  readonly failedSeeds: readonly number[]
+}
+
+export interface GateOptions {
+  readonly root: string
+  /** The folder of the results and logs. */
+  readonly folder: string
+  readonly commonInputs: readonly string[]
+  /** The versions of the programs that build and run the tests. */
+  readonly toolchain: string
+  readonly seed: number
+  readonly environment: Readonly<Record<string, string | undefined>>
+  /** Kills the running units, which then have no result. */
+  readonly signal: AbortSignal
+  readonly print: (line: string) => void
+}
+
+/** One run of the gate, on the inputs as they are when it is created. */
+export class Gate {
+  readonly #options: GateOptions
+  readonly #snapshot: InputSnapshot
+
+  constructor(options: GateOptions) {
+    this.#options = options
+    this.#snapshot = new InputSnapshot(options.root)
+    mkdirSync(options.folder, { recursive: true })
+  }
+
+  verdictOf(unit: GateUnit, snapshot = this.#snapshot): Verdict | 'not run' {
+    return this.#read(unit).results[this.#hash(unit, snapshot)]?.verdict ?? 'not run'
+  }
+
+  /** Returns the units that have still not passed on the files as they are at the end. */
+  async run(units: readonly GateUnit[]): Promise<GateUnit[]> {
+    const pending = units.filter((unit) => this.verdictOf(unit) !== 'passed')
+    const retried = pending.filter((unit) => this.#read(unit).retrySeed !== null)
+    for (const round of [retried, pending.filter((unit) => !retried.includes(unit))]) {
+      await Promise.all([this.#runLane(round, 'brokers'), this.#runLane(round, 'simulations')])
+      await this.#runLane(round, 'alone')
+    }
+    const final = new InputSnapshot(this.#options.root)
+    return units.filter((unit) => this.verdictOf(unit, final) !== 'passed')
+  }
+
+  async #runLane(units: readonly GateUnit[], lane: GateUnit['lane']): Promise<void> {
+    for (const unit of units) if (unit.lane === lane && this.#isValid(unit)) await this.#runUnit(unit)
+  }
+
+  /** Whether a result of the unit would count. */
+  #isValid(unit: GateUnit): boolean {
+    const { root, signal, print } = this.#options
+    if (signal.aborted) return false
+    if (this.#hash(unit, new InputSnapshot(root)) === this.#hash(unit, this.#snapshot)) return true
+    print(`== ${unit.name} is void, because its inputs changed during this run`)
+    return false
+  }
+
+  async #runUnit(unit: GateUnit): Promise<void> {
+    const { folder, print } = this.#options
+    const { results, retrySeed, failedSeeds } = this.#read(unit)
+    const seed = retrySeed ?? this.#options.seed
+    const log = join(folder, `${unit.name}.log`)
+    print(`== ${unit.name} (NARU_SEED=${seed})`)
+    const startedMs = performance.now()
+    let verdict = await this.#execute(unit, log, { NARU_SEED: String(seed), NARU_FAILED_SEEDS: failedSeeds.join(' ') })
+    const seconds = Math.round((performance.now() - startedMs) / 1000)
+    if (!this.#isValid(unit)) return
+    const output = readFileSync(log, 'utf8')
+    if (verdict === 'passed' && (output.includes(MISSING_REQUIREMENT_PREFIX) || /^ *0 pass$/m.test(output)))
+      verdict = 'skipped tests'
+    const newSeeds = Array.from(output.matchAll(/^seed (\d+): /gm), ([, digits]) => Number(digits))
+    this.#write(unit, {
+      results: { ...results, [this.#hash(unit, this.#snapshot)]: { verdict, seed, seconds } },
+      retrySeed: verdict === 'passed' ? null : seed,
+      failedSeeds: [...new Set([...failedSeeds, ...newSeeds])],
+    })
+    print(
+      `== ${unit.name} ${verdict} in ${seconds} s (budget: ${unit.budgetMinutes} min)${verdict === 'passed' ? '' : `: see ${log}`}`,
+    )
+  }
+
+  /** Runs the command in a process group of its own, which ends with it. */
+  async #execute(unit: GateUnit, log: string, variables: Record<string, string>): Promise<Verdict> {
+    const { root, environment, signal } = this.#options
+    // A simulation has a virtual clock, so it can yield the processor to real brokers.
+    const priority = unit.lane === 'simulations' ? ['nice', '-n', '5'] : []
+    const output = openSync(log, 'w')
+    const timeout = AbortSignal.timeout(Math.ceil(unit.budgetMinutes * TIMEOUT_BUDGETS * 60_000))
+    const child = Bun.spawn([...priority, 'bash', '-euo', 'pipefail', '-c', unit.command], {
+      cwd: root,
+      env: { ...environment, ...variables },
+      stdio: ['ignore', output, output],
+      detached: true,
+      signal: AbortSignal.any([signal, timeout]),
+      killSignal: 'SIGKILL',
+    })
+    const code = await child.exited
+    closeSync(output)
+    try {
+      process.kill(-child.pid, 'SIGKILL')
+    } catch {
+      // The unit has left no process behind.
+    }
+    return code === 0 ? 'passed' : timeout.aborted ? 'timed out' : 'failed'
+  }
+
+  #hash({ inputs, command }: GateUnit, snapshot: InputSnapshot): string {
+    return snapshot.hash([...this.#options.commonInputs, ...inputs], [command, this.#options.toolchain])
+  }
+
+  #read({ name }: GateUnit): UnitHistory {
+    const path = join(this.#options.folder, `${name}.json`)
+    return existsSync(path)
+      ? (JSON.parse(readFileSync(path, 'utf8')) as UnitHistory)
+      : { results: {}, retrySeed: null, failedSeeds: [] }
+  }
+
+  #write({ name }: GateUnit, history: UnitHistory): void {
+    const path = join(this.#options.folder, `${name}.json`)
+    writeFileSync(`${path}.partial`, JSON.stringify(history, null, 2))
+    renameSync(`${path}.partial`, path)
+  }
+}
