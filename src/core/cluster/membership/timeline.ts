@@ -67,6 +67,7 @@ export class ClusterTimeline {
       events.info('broker-fenced', { nodeId, why: hasRestarted ? 'it restarted' : FENCE_DESCRIPTIONS[fenceReason] })
     if (!isFenced && (hasRestarted || was.isFenced))
       events.info('broker-unfenced', { nodeId, why: 'it sends heartbeats and has the current metadata' })
+    if (now.isStopping && !was?.isStopping) events.info('broker-stopping', { nodeId })
     if (condition?.cause !== undefined && !isImpaired(was))
       events.warn('broker-impaired', { nodeId, cause: condition.cause, why: IMPAIRMENT_DESCRIPTIONS[condition.cause] })
     if (was?.condition?.cause !== undefined && !isImpaired(now)) {
@@ -80,6 +81,7 @@ export class ClusterTimeline {
       const broker = image.broker(nodeId)
       if (broker?.isFenced !== false) return `broker ${nodeId} is fenced`
       if (isImpaired(broker)) return `broker ${nodeId} is impaired`
+      if (broker.isStopping) return `broker ${nodeId} is stopping`
       if (broker.drains !== undefined) return `broker ${nodeId} is draining`
       return now.replicas.includes(nodeId) ? otherwise : 'the partitions were reassigned'
     }

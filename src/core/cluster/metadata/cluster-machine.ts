@@ -16,7 +16,13 @@ import {
   type TimerChange,
 } from '../../foundation/machine/index.ts'
 import { decideAccessCommand } from './access.ts'
-import { decideFenceBroker, decideHeartbeat, decideRegisterBroker, brokerSessionTimer } from './brokers/brokers.ts'
+import {
+  decideFenceBroker,
+  decideHeartbeat,
+  decideMarkStopping,
+  decideRegisterBroker,
+  brokerSessionTimer,
+} from './brokers/brokers.ts'
 import {
   decideDrainBroker,
   decideDrainStep,
@@ -173,6 +179,8 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
         return decideHeartbeat(image, command)
       case 'fence-broker':
         return decideFenceBroker(image, command, this.#options.nodeId, this.#options.msSincePause?.())
+      case 'mark-stopping':
+        return decideMarkStopping(image, command)
       case 'end-quiet-period':
         return decideEndQuietPeriod(image, command)
       case 'rebuild-step':
@@ -331,10 +339,13 @@ export class ClusterMachine implements StateMachine<ClusterCommand, ClusterRecor
       case 'broker-session-set':
         return [brokerSessionTimer(state.setSessionTimeout(record.nodeId, record.sessionTimeoutMs), state.featureLevel)]
       case 'broker-kafka-set':
-        state.setKafkaAddress(record.nodeId, { kafkaAddress: record.kafkaAddress })
+        state.amendRegistration(record.nodeId, { kafkaAddress: record.kafkaAddress })
+        return NO_TIMERS
+      case 'broker-stopping':
+        state.amendRegistration(record.nodeId, { isStopping: true })
         return NO_TIMERS
       case 'broker-second-kafka-set':
-        state.setKafkaAddress(record.nodeId, { kafkaSecondAddress: record.kafkaSecondAddress })
+        state.amendRegistration(record.nodeId, { kafkaSecondAddress: record.kafkaSecondAddress })
         return NO_TIMERS
       case 'broker-condition-set':
         return quietPeriodTimers(state.setCondition(record))

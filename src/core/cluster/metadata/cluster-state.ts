@@ -26,7 +26,7 @@ import {
   removeFromIsr,
   transferLeadershipFrom,
   markReplicaLost,
-  avoidsLeading,
+  describeCandidates,
   transferLeadershipToFitter,
 } from './placement/in-sync.ts'
 import { hasFeature } from './features.ts'
@@ -243,10 +243,13 @@ export class ClusterState {
     return broker
   }
 
-  setKafkaAddress(nodeId: number, address: Pick<BrokerImage, 'kafkaAddress' | 'kafkaSecondAddress'>): void {
+  amendRegistration(
+    nodeId: number,
+    fields: Pick<BrokerImage, 'isStopping' | 'kafkaAddress' | 'kafkaSecondAddress'>,
+  ): void {
     const known = this.#brokers.get(nodeId)
     if (known === undefined) throw new InapplicableRecordError(`broker ${nodeId} does not exist`)
-    this.#putBroker({ ...known, ...address })
+    this.#putBroker({ ...known, ...fields })
   }
 
   setCondition({ nodeId, condition, epoch }: BrokerConditionRecord): BrokerImage {
@@ -382,12 +385,11 @@ export class ClusterState {
   }
 
   #changePartitionsAt(topic: TopicImage, positions: Iterable<number>, epoch: number, change: LeadershipChange): void {
-    const isLive = (nodeId: number): boolean => this.#brokers.get(nodeId)?.isFenced === false
-    const isDraining = (nodeId: number): boolean => avoidsLeading(this.#brokers.get(nodeId))
+    const candidates = describeCandidates((nodeId) => this.#brokers.get(nodeId))
     let writable: PartitionImage[] | null = null
     for (const at of positions) {
       const before = (writable ?? topic.partitions)[at]
-      const after = change(before, { epoch, minInSync: minInSyncReplicas(topic, before), isLive, isDraining })
+      const after = change(before, { epoch, minInSync: minInSyncReplicas(topic, before), ...candidates })
       if (after !== before) (writable ??= this.#writablePartitionsOf(topic))[at] = after
     }
   }

@@ -429,6 +429,8 @@ const CONTROLLER_COMMANDS = {
   'abandon-resize': { id: isTopicIdField, epoch: isCount },
   /** Sent by a controller timer when a broker's session expires, or with `hasExited` when its process is gone. */
   'fence-broker': { nodeId: isNodeId, brokerEpoch: isCount, hasExited: optional(isBoolean) },
+  /** Sent by the controller when the process with this registration has announced its stop. */
+  'mark-stopping': { nodeId: isNodeId, brokerEpoch: isCount },
   /** Sent by a controller timer when a broker has had no symptom or incident for long enough. */
   'end-quiet-period': { nodeId: isNodeId },
   /** Sent by a controller timer to rebuild the next replicas of a broker that stays down. */

@@ -37,6 +37,7 @@ const LEVEL_OF_KIND: Partial<Record<ClusterRecord['kind'], number>> = {
   'broker-session-set': FEATURE_LEVELS.brokerSessions,
   'broker-kafka-set': FEATURE_LEVELS.kafka,
   'broker-second-kafka-set': FEATURE_LEVELS.secondKafkaPort,
+  'broker-stopping': FEATURE_LEVELS.announcedStops,
   'topic-marks-set': FEATURE_LEVELS.settingMarks,
   'topic-kafka-set': FEATURE_LEVELS.kafkaTopics,
   'broker-condition-set': FEATURE_LEVELS.impairment,

@@ -117,6 +117,8 @@ export interface BrokerImage {
   readonly isFenced: boolean
   /** Why the broker is fenced. Absent while it starts, and below feature level 8. */
   readonly fenceReason?: FenceReason
+  /** Set from the announcement of this process's stop until the broker registers again. Requires feature level 13. */
+  readonly isStopping?: true
   /** Absent unless this process is impaired or has had recent incidents. */
   readonly condition?: BrokerCondition
   /** The session timeout of this registration. Absent if it is the default. */

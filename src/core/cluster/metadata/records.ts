@@ -182,6 +182,8 @@ const RECORD_SCHEMAS = {
   'broker-kafka-set': { nodeId: isPositiveInteger, kafkaAddress: isString },
   /** The same for its second Kafka port (level 10). */
   'broker-second-kafka-set': { nodeId: isPositiveInteger, kafkaSecondAddress: isString },
+  /** Marks a broker as stopping until it registers again (level 13). It moves no leadership. */
+  'broker-stopping': { nodeId: isPositiveInteger },
   /**
    * Sets the condition of a broker until it registers again (level 8). If the broker becomes impaired, its leaderships
    * move to fitter in-sync replicas, and it leaves every ISR that meets its minimum without it.

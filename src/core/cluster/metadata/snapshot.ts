@@ -28,6 +28,7 @@ export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRe
     kafkaSecondAddress,
     fenceReason,
     condition,
+    isStopping,
     ...broker
   } of image.brokers()) {
     yield { kind: 'broker-registered', ...broker, ...extra }
@@ -35,6 +36,7 @@ export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRe
     if (kafkaAddress !== undefined) yield { kind: 'broker-kafka-set', nodeId: broker.nodeId, kafkaAddress }
     if (kafkaSecondAddress !== undefined)
       yield { kind: 'broker-second-kafka-set', nodeId: broker.nodeId, kafkaSecondAddress }
+    if (isStopping) yield { kind: 'broker-stopping', nodeId: broker.nodeId }
     const change = { nodeId: broker.nodeId, epoch: image.nextEpoch - 1 }
     if (drains !== undefined) yield { kind: 'broker-draining', nodeId: broker.nodeId, drains, epoch: change.epoch }
     if (fenceReason !== undefined) yield { kind: 'broker-fenced', ...change, why: fenceReason }

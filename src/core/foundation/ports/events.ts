@@ -28,6 +28,7 @@ export const TIMELINE_EVENTS = {
   'controller-elected': info('A broker became the controller.', 'nodeId why'),
   'broker-fenced': info('A broker counts as down. It leads no partitions and is in no ISR.', 'nodeId why'),
   'broker-unfenced': info('A broker counts as live.', 'nodeId why'),
+  'broker-stopping': info('A broker has begun to stop, and gets no new leaderships or replicas.', 'nodeId'),
   'broker-impaired': warn(
     'A broker was relieved of its roles, because it would hold up the others.',
     'nodeId cause why',
@@ -56,6 +57,11 @@ export const LOG_EVENT_CATALOGUE = {
   'manifest-warning': warn('An entry in the file of `--apply` was applied with a warning.', 'why'),
   listening: info('The broker is accepting requests at `url`.', 'url port'),
   stopping: info('The broker received a shutdown signal and is transferring its partition leaderships.', 'signal'),
+  'stop-waiting': info(
+    'A stopping broker has waited for a second, and will wait for up to `leftMs` more.',
+    'waitsFor leftMs hint',
+  ),
+  'drain-ended': warn('A stopping broker has given up work that was still in flight.', 'unfinished why'),
   stopped: info('The broker flushed all data to disk and is exiting.'),
   halt: error(
     'The broker exited after a fatal error. If it had kept running, it might have acknowledged records without ' +

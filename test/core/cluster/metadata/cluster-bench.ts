@@ -138,7 +138,7 @@ function checkReplicaIndex(image: ClusterImage): void {
   }
   expect(all.every(({ replicas }) => replicas.every((id) => loads.has(id)))).toBe(true)
   if (!hasFeature(image, 'replication')) return
-  const election = { epoch: image.nextEpoch, minInSync: 1, isLive, isDraining: () => false }
+  const election = { epoch: image.nextEpoch, minInSync: 1, isLive, avoidsLeading: () => false, isStopping: () => false }
   expect(all.filter((partition) => electLeader(partition, election) !== partition)).toEqual([])
 }
 

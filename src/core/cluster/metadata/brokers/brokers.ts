@@ -120,6 +120,15 @@ export function decideHeartbeat(image: ClusterImage, command: ClusterCommandOf<'
   }
 }
 
+export function decideMarkStopping(
+  image: ClusterImage,
+  { nodeId, brokerEpoch }: ClusterCommandOf<'mark-stopping'>,
+): BrokerDecision {
+  const broker = image.broker(nodeId)
+  const isNew = hasFeature(image, 'announcedStops') && broker?.brokerEpoch === brokerEpoch && !broker.isStopping
+  return { records: isNew ? [{ kind: 'broker-stopping', nodeId }] : [], reply: { kind: 'done' } }
+}
+
 /** Returns a record for the session timeout that a heartbeat requests, unless the broker already has it. */
 function sessionTimeoutChange(
   image: ClusterImage,

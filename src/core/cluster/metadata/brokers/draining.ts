@@ -75,7 +75,7 @@ function transfersToElr(image: ClusterImage, nodeId: number): ClusterRecord[] {
     if (records.length === PARTITIONS_PER_STEP) break
     if (known.leader !== nodeId || known.isr.length > 1) continue
     const election = buildElectionContext(image, topic, known)
-    const next = known.elr.find((id) => election.isLive(id) && !election.isDraining(id))
+    const next = known.elr.find((id) => election.isLive(id) && !election.avoidsLeading(id))
     if (next !== undefined)
       records.push(replicasChangedRecord(topic.id, transferLeadershipToElr(known, next, election)))
   }
@@ -184,10 +184,10 @@ function canMoveReplica(known: PartitionImage, nodeId: number, candidates: Reado
   return !wanted.includes(nodeId) || candidates.values().some((id) => !wanted.includes(id))
 }
 
-/** The live brokers that accept new replicas, except this one. */
+/** The live brokers that accept new replicas and are not stopping, except this one. */
 function* candidateBrokers(image: ClusterImage, except: number): Iterable<BrokerImage> {
   for (const broker of image.liveBrokers()) {
-    if (broker.nodeId !== except && acceptsReplicas(broker)) yield broker
+    if (broker.nodeId !== except && acceptsReplicas(broker) && !broker.isStopping) yield broker
   }
 }
 

@@ -89,7 +89,9 @@ interface GrowthStep {
 }
 
 function planGrowth(image: ClusterImage): GrowthStep {
-  const candidates = nodeIdsOf([...image.liveBrokers()].filter(acceptsReplicas))
+  const candidates = nodeIdsOf(
+    [...image.liveBrokers()].filter((broker) => acceptsReplicas(broker) && !broker.isStopping),
+  )
   const requests = new Map<PartitionImage, PlacementRequest>()
   const topics: TopicImage[] = []
   let isComplete = true

@@ -8,7 +8,7 @@ import type { BrokerReply } from '../reply-schemas.ts'
 import type { ClusterCommand, ClusterCommandOf } from '../command-schemas.ts'
 import { type ClusterImage, findPartition, isReassigning, type PartitionImage } from '../image.ts'
 import type { ClusterRecord, ReplicasChangedRecord } from '../records.ts'
-import { avoidsLeading, withIsr, minInSyncReplicas, completeReassignment } from './in-sync.ts'
+import { describeCandidates, withIsr, minInSyncReplicas, completeReassignment } from './in-sync.ts'
 import { hasFeature } from '../features.ts'
 
 type AlterDecision = StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand>
@@ -32,13 +32,10 @@ export function decideAlterPartition(image: ClusterImage, command: ClusterComman
   const inOrder = partition.replicas.filter((replica) => isr.includes(replica))
   if (inOrder.join() === partition.isr.join()) return refused({ kind: 'partition-altered', partition })
   const epoch = image.nextEpoch
-  const isLive = (id: number): boolean => image.broker(id)?.isFenced === false
-  const isDraining = (id: number): boolean => avoidsLeading(image.broker(id))
   const altered = withIsr(partition, inOrder, { epoch, minInSync: minInSyncAfter(topic, partition, inOrder) })
   const next = completeReassignment(altered, {
     epoch,
-    isLive,
-    isDraining,
+    ...describeCandidates((id) => image.broker(id)),
     minInSync: minInSyncReplicas(topic, altered),
   })
   return {

@@ -23,13 +23,25 @@ export interface ElectionContext {
    */
   readonly minInSync: number
   readonly isLive: (nodeId: number) => boolean
-  /** See `avoidsLeading`. */
-  readonly isDraining: (nodeId: number) => boolean
+  readonly avoidsLeading: (nodeId: number) => boolean
+  /** A stopping broker is the last choice, because its partitions would soon need another election. */
+  readonly isStopping: (nodeId: number) => boolean
 }
 
-/** Whether the broker is draining or impaired, and is therefore elected only if no other broker can be. */
+/** Returns the part of an `ElectionContext` that depends only on the brokers. */
+export function describeCandidates(
+  brokerOf: (nodeId: number) => BrokerImage | null | undefined,
+): Omit<ElectionContext, 'epoch' | 'minInSync'> {
+  return {
+    isLive: (nodeId) => brokerOf(nodeId)?.isFenced === false,
+    avoidsLeading: (nodeId) => avoidsLeading(brokerOf(nodeId)),
+    isStopping: (nodeId) => brokerOf(nodeId)?.isStopping === true,
+  }
+}
+
+/** Whether the broker is drained, impaired or stopping, and is therefore elected only if no other broker can be. */
 export function avoidsLeading(broker: BrokerImage | null | undefined): boolean {
-  return broker?.drains !== undefined || isImpaired(broker)
+  return broker?.drains !== undefined || isImpaired(broker) || broker?.isStopping === true
 }
 
 /** Whether a broker is neither down nor impaired. */
@@ -127,8 +139,11 @@ export function electLeader(partition: PartitionImage, election: ElectionContext
   const { leader, replicas, isr, elr } = partition
   if (leader !== null && isr.includes(leader) && isLive(leader)) return partition
   const mayLead = replicas.filter((nodeId) => isr.includes(nodeId) && isLive(nodeId))
-  const fromIsr = mayLead.find((nodeId) => !election.isDraining(nodeId)) ?? mayLead[0]
-  const fromElr = isr.length > 0 ? undefined : replicas.find((nodeId) => elr.includes(nodeId) && isLive(nodeId))
+  const preferStaying = (ids: readonly number[]): number | undefined =>
+    ids.find((id) => !election.isStopping(id)) ?? ids[0]
+  const fromIsr = mayLead.find((nodeId) => !election.avoidsLeading(nodeId)) ?? preferStaying(mayLead)
+  const fromElr =
+    isr.length > 0 ? undefined : preferStaying(replicas.filter((nodeId) => elr.includes(nodeId) && isLive(nodeId)))
   const anybody = NARU_INJECT_BUGS && isBugInjected('elect-out-of-sync') ? replicas.find(isLive) : undefined
   const next = fromIsr ?? fromElr ?? anybody
   if (next === undefined) {
@@ -148,7 +163,7 @@ export function electLeader(partition: PartitionImage, election: ElectionContext
   }
 }
 
-/** Transfers leadership from the broker to another ISR member that is live and is not draining, if there is one. */
+/** Transfers leadership from the broker to another ISR member that is live and does not avoid leading, if there is one. */
 export function transferLeadershipFrom(
   partition: PartitionImage,
   nodeId: number,
@@ -156,7 +171,7 @@ export function transferLeadershipFrom(
 ): PartitionImage {
   const { leader, replicas, isr } = partition
   if (leader !== nodeId) return partition
-  const mayLead = (id: number): boolean => isr.includes(id) && election.isLive(id) && !election.isDraining(id)
+  const mayLead = (id: number): boolean => isr.includes(id) && election.isLive(id) && !election.avoidsLeading(id)
   const next = replicas.find((id) => id !== nodeId && mayLead(id))
   if (next === undefined) return partition
   return { ...partition, leader: next, leaderEpoch: election.epoch, partitionEpoch: election.epoch }

@@ -22,6 +22,7 @@ import { restorePreferredLeadersTimer } from './leader-restore.ts'
 import { withAcceptedLoss } from './data-loss.ts'
 import {
   avoidsLeading,
+  describeCandidates,
   withIsr,
   type ElectionContext,
   minInSyncReplicas,
@@ -66,6 +67,8 @@ export function decideReassign(
   if (unknown.length > 0) return refuseOperation('unknown-broker', { nodeIds: unknown })
   const fenced = target.filter((nodeId) => !known.replicas.includes(nodeId) && image.broker(nodeId)?.isFenced !== false)
   if (fenced.length > 0) return refuseOperation('fenced-broker', { nodeIds: fenced })
+  const stopping = target.filter((nodeId) => !known.replicas.includes(nodeId) && image.broker(nodeId)?.isStopping)
+  if (stopping.length > 0) return refuseOperation('stopping-broker', { nodeIds: stopping })
   // If the operator chose fewer replicas than the topic's replication factor, store that count in the partition.
   // Otherwise the controller would add replicas again when the next broker returns.
   const isFewer = known.replicasWanted !== undefined || target.length < topic.replicationFactor
@@ -118,6 +121,8 @@ export function decideMoveLeader(
   if (hasFeature(image, 'cutOffFailover') && known.elr.includes(nodeId) && election.isLive(nodeId))
     return partitionChangeDecision(topic, known, transferLeadershipToElr(known, nodeId, election))
   if (!known.isr.includes(nodeId)) return refuseOperation('not-in-sync', { nodeIds: [nodeId] })
+  if (known.leader !== nodeId && election.isStopping(nodeId))
+    return refuseOperation('stopping-broker', { nodeIds: [nodeId] })
   return partitionChangeDecision(topic, known, withNewLeader(image, known, nodeId))
 }
 
@@ -180,8 +185,8 @@ export function decideResignLeaderships(
     const election = buildElectionContext(image, topic, known)
     const next = transferLeadershipFrom(known, nodeId, election)
     // The failover after the stop would elect a drained broker too, but without a handover.
-    const isDraining = (id: number): boolean => !isBrokerHealthy(image, id)
-    return next === known ? transferLeadershipFrom(known, nodeId, { ...election, isDraining }) : next
+    const isUnfit = (id: number): boolean => !isBrokerHealthy(image, id) || election.isStopping(id)
+    return next === known ? transferLeadershipFrom(known, nodeId, { ...election, avoidsLeading: isUnfit }) : next
   })
   return { ...decision, timers: [{ timer: restorePreferredLeadersTimer(nodeId).timer, afterMs: null }] }
 }
@@ -249,8 +254,7 @@ export function buildElectionContext(
   return {
     epoch: image.nextEpoch,
     minInSync: minInSyncReplicas(topic, partition),
-    isLive: (nodeId) => image.broker(nodeId)?.isFenced === false,
-    isDraining: (nodeId) => avoidsLeading(image.broker(nodeId)),
+    ...describeCandidates((nodeId) => image.broker(nodeId)),
   }
 }
 

@@ -87,5 +87,5 @@ export function decideMoveReplicas(image: ClusterImage, command: ReplicaMovesCom
 }
 
 function candidatesOf(image: ClusterImage): Set<number> {
-  return nodeIdsOf([...image.liveBrokers()].filter(({ drains }) => drains === undefined))
+  return nodeIdsOf([...image.liveBrokers()].filter(({ drains, isStopping }) => drains === undefined && !isStopping))
 }
