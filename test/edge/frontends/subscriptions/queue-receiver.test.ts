@@ -141,7 +141,7 @@ function startOrderedJob(options: object = {}) {
 
 test('a stopping broker sends no more jobs, and sends drain once the running job is settled', () => {
   const { rig, socket, countJobs, receipts } = startOrderedJob()
-  rig.broker.stopTakingWork()
+  rig.broker.beginDrain()
   const drained = rig.subscriptions.drain(10_000)
   rig.pass(6_000)
   socket.ask({ op: 'extend', id: 'e', sub: 'r', receipts, leaseMs: 300_000 })
@@ -151,6 +151,18 @@ test('a stopping broker sends no more jobs, and sends drain once the running job
   rig.clock.run(drained)
   expect([socket.closed?.code, formatDeliveries(socket)]).toEqual([1012, 'a#1'])
   expect(countJobs()).toMatchObject({ leased: 0 })
+})
+
+test.each([
+  [true, 30_000, false],
+  [true, 8_000, true],
+  [false, 30_000, true],
+])('with keepLeases %p and a lease of %d ms, a drain waits for the job: %p', (keepLeases, leaseMs, isAwaited) => {
+  const { rig, socket, countJobs } = startOrderedJob({ keepLeases, leaseMs })
+  void rig.subscriptions.drain(10_000)
+  rig.pass(600)
+  expect(socket.closed === null).toBe(isAwaited)
+  expect(countJobs()).toMatchObject({ leased: 1 })
 })
 
 test('a stopping broker does not wait for a job whose lease has expired', () => {

@@ -272,11 +272,13 @@ export class SubscriptionSocket
   }
 
   get #hasUnfinishedWork(): boolean {
+    const leftMs = (this.#closesAtMs ?? Infinity) + this.#graceMs - this.#context.monotonicMs()
     return this.#subscriptions
       .values()
       .some(
         (one) =>
-          (one instanceof SocketQueueReceiver && one.hasJobs) || (one instanceof SocketGroupMember && one.isClaiming),
+          (one instanceof SocketQueueReceiver && one.hasJobs(leftMs)) ||
+          (one instanceof SocketGroupMember && one.isClaiming),
       )
   }
 
