@@ -564,8 +564,19 @@ export const SETTINGS = {
     ...numericSetting('ms', 0, 600 * SECOND_MS),
     default: 10 * SECOND_MS,
     about:
-      'How long in-flight requests, pushes and WebSocket jobs may continue after SIGTERM. Set it at least 15 seconds ' +
-      'below the kill timeout of your process supervisor.',
+      'How long in-flight requests, pushes and WebSocket jobs may continue after SIGTERM. The kill timeout of your ' +
+      'process supervisor must exceed this time plus --stop-notice-ms by at least 15 seconds.',
+  },
+  stopNoticeMs: {
+    schema: z.union([z.literal('auto'), boundedInteger(0, 600 * SECOND_MS)], {
+      error: 'expected auto or a number of milliseconds from 0 to 600000',
+    }),
+    argument: 'ms|auto',
+    default: 'auto',
+    about:
+      'How long the broker keeps serving after SIGTERM has made /readyz fail, so that load balancers can notice. This ' +
+      'time is added to --drain-ms. With auto, only a broker with --trusted-proxies gives notice, for four seconds of ' +
+      '--drain-ms.',
   },
   metricsTop: {
     ...numericSetting('number', 0, 1_000),

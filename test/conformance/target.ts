@@ -240,7 +240,7 @@ async function onPort(timeouts: BodyTimeouts): Promise<RunningTarget> {
     trackedNamesMax: 10,
   })
   const monitor = startMonitoring(broker, metrics, new EventLog(metrics, () => {}), config(scratch.folder))
-  server.open(broker, {
+  const app = server.open(broker, {
     gate,
     events,
     subscriptions,
@@ -259,7 +259,9 @@ async function onPort(timeouts: BodyTimeouts): Promise<RunningTarget> {
     async stop() {
       monitor.end()
       broker.stopTakingWork()
-      await server.stop(100, () => broker.close())
+      app.beginDrain(0)
+      await broker.close()
+      server.listeners.close()
       scratch.remove()
     },
   }

@@ -7,21 +7,31 @@ import type { ReplicaManager } from '../data/replicas/index.ts'
 
 /** The broker's lifecycle phase. All components share one instance. */
 export class BrokerLifecycle {
-  phase: 'starting' | 'ready' | 'closing' = 'starting'
-  /** True from the start of a shutdown, while the broker may still be serving. */
-  isStopping = false
-  /** True while a closing broker lets the requests of its clients finish. */
-  isDraining = false
+  /**
+   * The phases follow each other in this order:
+   *
+   * - `leaving`: readiness fails and leaderships move, but everything is served.
+   * - `draining`: clients' work in flight finishes. No read or long poll begins.
+   * - `closing`: nothing is served.
+   */
+  phase: 'starting' | 'ready' | 'leaving' | 'draining' | 'closing' = 'starting'
+
+  get takesNewWork(): boolean {
+    return this.phase === 'ready' || this.phase === 'leaving'
+  }
+
+  get hasBegunDrain(): boolean {
+    return this.phase === 'draining' || this.phase === 'closing'
+  }
 
   /** A write can reach the broker long after its request began, because the body must arrive first. */
   get acceptsWrites(): boolean {
-    return this.phase === 'ready' || this.isDraining
+    return this.takesNewWork || this.phase === 'draining'
   }
 }
 
 export interface BrokerStatus {
   phase: BrokerLifecycle['phase']
-  isStopping: boolean
   leaderEpoch: number
   topics: number
   readonly partitions: number
@@ -47,7 +57,6 @@ interface StatusSources {
 export function collectBrokerStatus({ lifecycle, metadata, replicas, waiting, space }: StatusSources): BrokerStatus {
   return {
     phase: lifecycle.phase,
-    isStopping: lifecycle.isStopping,
     leaderEpoch: metadata.leaderEpoch,
     topics: metadata.image.topicCount,
     // Computed lazily, because there can be very many partitions.

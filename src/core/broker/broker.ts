@@ -1,6 +1,6 @@
 // The broker's public interface for the edge layer and for tests: a facade over the components that start.ts creates.
 
-import { forEachTimeSliced, type TopicId } from '../foundation/base/index.ts'
+import { forEachTimeSliced, type TopicId, yieldToEventLoop } from '../foundation/base/index.ts'
 import { type ClusterImage, hasFeature, type TopicCommand, type TopicImage } from '../cluster/metadata/index.ts'
 import type { ClusterMember, MetadataReply, ProducerIdResult } from '../cluster/membership/index.ts'
 import type { PartitionStatus } from '../storage/partition/index.ts'
@@ -274,28 +274,41 @@ export class Broker {
     return this.#parts.timers.nowMs()
   }
 
-  /** Makes readiness checks fail, so that load balancers stop sending requests. Requests are still served. */
-  failReadiness(): void {
-    this.#parts.lifecycle.isStopping = true
+  /** Whether a shutdown has begun. The broker may still be serving. */
+  get isStopping(): boolean {
+    return this.#parts.lifecycle.phase === 'leaving' || this.hasBegunDrain
+  }
+
+  /** Whether a shutdown has ended the long polls, so that no request may begin to wait. */
+  get hasBegunDrain(): boolean {
+    return this.#parts.lifecycle.hasBegunDrain
+  }
+
+  /** Makes readiness checks fail, and tells the other brokers. Requests are still served. */
+  announceStop(): void {
+    this.#parts.lifecycle.phase = 'leaving'
+    void this.member.announceStop()
   }
 
   /** Transfers leadership to other brokers, if possible, before shutdown. Requests are still served meanwhile. */
   async transferLeaderships(): Promise<void> {
     await this.attempts.flush()
-    return this.member.resignLeaderships()
+    await this.member.resignLeaderships()
+    // A successor can announce its own stop while the writes are held for it.
+    if (this.member.stops.lacksSuccessors)
+      await this.inSlices(this.localPartitions(), ({ replica }) => replica?.resumeWrites())
   }
 
   /** Starts rejecting new requests and wakes all waiting requests. */
   stopTakingWork(): void {
     this.#parts.lifecycle.phase = 'closing'
-    this.#parts.lifecycle.isDraining = false
     this.waiting.close()
   }
 
   /** Like `stopTakingWork`, but writes are accepted until `close`. The caller must stop new requests from arriving. */
   beginDrain(): void {
-    this.stopTakingWork()
-    this.#parts.lifecycle.isDraining = true
+    this.#parts.lifecycle.phase = 'draining'
+    this.waiting.close()
   }
 
   /**
@@ -308,19 +321,27 @@ export class Broker {
     if (this.isOpeningTopics) await this.#parts.startup.close()
     this.#parts.scrubber?.close()
     this.repairs.close()
-    await this.attempts.flush()
+    if (!metadata.stops.lacksQuorum) await this.attempts.flush()
     await maintenance.close()
     await this.archives.closeStorage()
     await this.member.close()
     timers.close()
     await metadata.close()
-    await Promise.all(this.#parts.services.map((service) => service.close()))
+    await Promise.all([...this.#parts.services.map((service) => service.close()), this.#endHopelessCommits()])
     replication.close()
     const isComplete = !replicas.hasUnverified
     await replicas.close()
     await commits.idle()
     if (isComplete && hasFeature(metadata.image, 'recovery')) await starts?.recordCleanStop()
     await cleanStop?.end()
+  }
+
+  /** A closing coordinator appends its last records and waits for their commit, which needs the other brokers. */
+  async #endHopelessCommits(): Promise<void> {
+    const { clock, metadata, replicas } = this.#parts
+    if (!metadata.stops.lacksQuorum) return
+    await yieldToEventLoop(clock)
+    await replicas.setSuspended(true)
   }
 
   /** Submits a topic command. Resolves once the change is committed and has been applied to the local replicas. */

@@ -40,7 +40,7 @@ export interface AuthenticatorDeps {
     /** Resolves when this broker has applied all metadata changes acknowledged before the call. */
     catchUp(): Promise<unknown>
   }
-  readonly status: { readonly phase: 'starting' | 'ready' | 'closing' }
+  readonly hasBegunDrain: boolean
   nowMs(): number
 }
 
@@ -473,7 +473,7 @@ export class RequestAuthenticator {
       const isOpen = permissions.isFree && access.keys.size === 0 && this.#adminKey === null
       const isUpToDate = isOpen || principal === ADMIN_PRINCIPAL || source.member.hasLease
       if (isUpToDate || (NARU_INJECT_BUGS && isBugInjected('allow-without-lease'))) return permissions
-      return source.status.phase === 'closing' ? SHUTTING_DOWN : OUT_OF_CONTACT
+      return source.hasBegunDrain ? SHUTTING_DOWN : OUT_OF_CONTACT
     }
     const secrets = (): readonly string[] => {
       const { access, featureLevel } = source.image

@@ -272,7 +272,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     subscriptionConnections: { used: subscriptions.connectionCount, max: config.pushConnectionsMax },
   }))
   const spans = createSpanExporter(config, broker, events, metrics)
-  const { bodyMemory } = server.open(broker, {
+  const app = server.open(broker, {
     monitor,
     host,
     searches,
@@ -318,7 +318,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
         gate,
         audit,
         ...quotas,
-        bodyMemory,
+        bodyMemory: app.bodyMemory,
         hasRoom: () => connections.hasRoomForSubscriber,
         topicDefaults: parseTopicDefaults(config),
         fetchCompression: config.kafkaFetchCompression,
@@ -337,28 +337,22 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     void restrictPartitionFiles(systemClock)
     events.info('stopping', { signal: await signal })
   }
-  using _ = watchShutdown(files, config.drainMs, (stalledMs) =>
+  const noticeMs = config.stopNoticeMs === 'auto' ? 0 : config.stopNoticeMs
+  using _ = watchShutdown(files, noticeMs + config.drainMs, (stalledMs) =>
     halt('the disk hangs during shutdown', `no sync has completed for ${stalledMs} ms`),
   )
-  const drainClients = (drainMs: number, close: () => Promise<void>): Promise<void> => {
-    const deadlineMs = performance.now() + drainMs
-    connections.drain()
-    const disconnected = Promise.all([kafka?.stop(drainMs), subscriptions.drain(drainMs)])
-    return server.stop(drainMs, async () => {
-      await disconnected
-      await link?.requests.drain(deadlineMs)
-      await close()
-      link?.transport.close()
-    })
-  }
   await shutDown({
+    settings: config,
     broker,
     router: coordinators.router,
+    app,
+    listeners: server.listeners,
+    subscriptions,
+    kafka,
+    link,
+    connections,
     clock,
-    drainMs: config.drainMs,
-    hasProxies: proxies !== null,
-    hasKafkaClients: () => kafka?.hasConnections === true,
-    drainClients,
+    events,
   })
   monitor.end()
   await spans?.close()

@@ -31,9 +31,6 @@ export interface ListenerDeps {
  * after its response.
  */
 const REPLACED_LISTENER_GRACE_MS = 5_000
-const DRAIN_POLL_INTERVAL_MS = 5
-/** How long the requests that outlast a drain have to send their errors once the broker has closed. */
-const LAST_RESPONSES_MS = 500
 
 export class PortListeners {
   readonly #deps: ListenerDeps
@@ -74,25 +71,21 @@ export class PortListeners {
     timer.unref()
   }
 
-  /**
-   * Stops accepting connections, waits up to `drainMs` for in-flight requests and then calls `afterDrain`. Only then
-   * does it close connections that outlast `drainMs`, because those of other brokers are among them.
-   */
-  async stop(drainMs: number, afterDrain: () => Promise<void>): Promise<void> {
-    const all = [this.#newest, ...this.#draining]
+  /** The number of requests whose responses have not been sent completely. */
+  get pendingCount(): number {
+    return [...new Set(this.#draining).add(this.#newest)].reduce((sum, one) => sum + one.pendingRequests, 0)
+  }
+
+  /** Stops accepting connections. Resolves when the open ones have ended, including those of other brokers. */
+  async stop(): Promise<void> {
     // A client that kept its connection busy could otherwise prolong the drain.
     this.#draining.add(this.#newest)
-    const stopped = Promise.all(all.map((one) => one.stop(false)))
-    // Keep the peer connections open until all in-flight requests have completed, because those requests may still need
-    // them.
-    const deadlineMs = performance.now() + drainMs
-    await awaitResponses(all, deadlineMs)
-    await afterDrain()
-    await awaitResponses(all, performance.now() + LAST_RESPONSES_MS)
-    const leftMs = Math.max(0, deadlineMs - performance.now())
-    const forceCloseTimer = setTimeout(() => all.forEach((one) => void one.stop(true)), leftMs)
-    await stopped
-    clearTimeout(forceCloseTimer)
+    await Promise.all(Array.from(this.#draining, (one) => one.stop(false)))
+  }
+
+  /** Closes all connections. */
+  close(): void {
+    for (const one of [this.#newest, ...this.#draining]) void one.stop(true)
   }
 
   #open(port: number): Bun.Server<unknown> {
@@ -108,11 +101,6 @@ export class PortListeners {
     })
     return server
   }
-}
-
-async function awaitResponses(listeners: readonly Bun.Server<unknown>[], deadlineMs: number): Promise<void> {
-  while (listeners.some(({ pendingRequests }) => pendingRequests > 0) && performance.now() < deadlineMs)
-    await Bun.sleep(DRAIN_POLL_INTERVAL_MS)
 }
 
 /** Adds `Connection: close` to the response, so that the client reconnects to the new listener. */

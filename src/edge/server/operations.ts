@@ -89,9 +89,8 @@ async function getReadiness(
   { broker }: ControlPathDeps,
   { query }: ControlRequestContext<QueryValues<typeof READINESS_QUERY>>,
 ): Promise<Response> {
-  const { phase, isStopping } = broker.status
-  if (isStopping || phase === 'closing') return problemResponse(refusalToProblem({ kind: 'closing' }))
-  if (phase === 'starting')
+  if (broker.isStopping) return problemResponse(refusalToProblem({ kind: 'closing' }))
+  if (broker.status.phase === 'starting')
     return problemResponse(new Problem('shutting-down', 'The broker is starting and still recovering its logs'))
   if (broker.member.controller === null) return problemResponse(refusalToProblem({ kind: 'no-controller' }))
   if (broker.member.isWithdrawn) return problemResponse(hungDiskProblem())

@@ -57,16 +57,12 @@ export interface HttpServer {
   /** Serves new connections with the current certificate. Throws if a new listener cannot be opened. */
   renewTls(): void
   /** Starts routing client requests to `broker`. */
-  open(broker: Broker, deps: HttpServerDeps): Pick<HttpApplication, 'bodyMemory'>
+  open(broker: Broker, deps: HttpServerDeps): HttpApplication
   /** Handles a request that another broker forwarded, or rejects it if `isOverLimit` is true. */
   handleRequest(request: Request, isOverLimit: boolean): Response | Promise<Response>
   /** Responds to clients as a starting broker does, until the returned function is called. */
   holdClients(): () => void
-  /**
-   * Stops accepting connections, waits for in-flight requests and then calls `afterDrain`. Closes any remaining
-   * connections after `drainMs`.
-   */
-  stop(drainMs: number, afterDrain: () => Promise<void>): Promise<void>
+  readonly listeners: Pick<PortListeners, 'pendingCount' | 'stop' | 'close'>
 }
 
 const LINGER_MS = 200
@@ -199,10 +195,7 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
       areClientsHeld = true
       return () => void (areClientsHeld = false)
     },
-    stop(drainMs, afterDrain) {
-      app?.stop(drainMs)
-      return listeners.stop(drainMs, afterDrain)
-    },
+    listeners,
   }
 }
 

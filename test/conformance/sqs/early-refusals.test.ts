@@ -69,7 +69,7 @@ describe.each([
       for (const [headers, remedy] of GUARDS)
         await expectError(protocol, await send('ReceiveMessage', headers), 'AccessDenied', remedy)
     } finally {
-      await server.stop(0, () => Promise.resolve())
+      server.listeners.close()
     }
   })
 })

@@ -61,7 +61,7 @@ export class AccessRig {
     access: { ...OPEN_ACCESS_IMAGE, mode: 'required' } as AccessImage,
     featureLevel: NEWEST_FEATURE_LEVEL as number,
   }
-  readonly status = { phase: 'ready' }
+  hasBegunDrain = false
   readonly member = { hasLease: true, catchUp: async (): Promise<unknown> => null }
   readonly adminKey = generateApiKey(randomFillSync)
   readonly gate: RequestAuthenticator

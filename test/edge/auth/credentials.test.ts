@@ -453,7 +453,7 @@ test.each([
   ['closing', 'shutting-down'],
 ])('a request on a %s broker learns of lost contact as %s, and of an expiry meanwhile', (phase, code) => {
   const rig = new AccessRig()
-  rig.status.phase = phase
+  rig.hasBegunDrain = phase === 'closing'
   const caller = rig.caller(rig.putKey({ expiresAt: 2_500 }))
   const codes: unknown[] = []
   rig.gate.watch(caller, () => codes.push(caller.permissions.ended?.code))

@@ -19,7 +19,7 @@ const generateKeyText = (id?: string): string =>
 class GateFixture {
   now = 1_000
   access: AccessImage = { ...OPEN_ACCESS_IMAGE, mode: 'required' }
-  readonly status = { phase: 'ready' }
+  hasBegunDrain = false
   readonly member = { hasLease: true, catchUp: async () => {} }
   onAccess = (): void => {}
   readonly clock = new SimClock()

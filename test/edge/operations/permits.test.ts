@@ -130,9 +130,9 @@ class World {
 
   /** Runs the steps of a shutdown that end the requests and connections of clients. */
   stop(): void {
-    this.rig.broker.stopTakingWork()
+    this.rig.broker.beginDrain()
     void this.subscriptions.drain(10_000)
-    this.#served.app.stop(10_000)
+    this.#served.app.beginDrain(10_000)
   }
 
   settle(): void {

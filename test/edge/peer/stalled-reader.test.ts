@@ -37,9 +37,9 @@ test('an unread response counts against the budget, does not delay a shutdown, a
     new Uint8Array(0),
   )
   await nextTick()
-  expect([budget.usedBytes, server.isIdle]).toEqual([BODY.length, false])
+  expect([budget.usedBytes, server.activeCount]).toEqual([BODY.length, 1])
   jest.advanceTimersByTime(2_000)
-  expect([budget.usedBytes, server.isIdle]).toEqual([BODY.length, true])
+  expect([budget.usedBytes, server.activeCount]).toEqual([BODY.length, 0])
   jest.advanceTimersByTime(120_000)
   await nextTick()
   expect([budget.usedBytes, sent]).toEqual([0, ['answer', 'broke']])

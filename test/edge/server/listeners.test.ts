@@ -1,10 +1,7 @@
 // A stop delivers every response that is ready in time, on any listener of the port, and always ends.
 
-import { describe, expect, spyOn, test } from 'bun:test'
+import { describe, expect, test } from 'bun:test'
 import { PortListeners } from '../../../src/edge/server/listeners.ts'
-
-/** Longer than any test may take, so that a stop that waits this long fails. */
-const HOUR_MS = 3_600_000
 
 async function startRequest(isRenewed: boolean) {
   const [arrival, response] = [Promise.withResolvers<void>(), Promise.withResolvers<Response>()]
@@ -29,24 +26,19 @@ async function startRequest(isRenewed: boolean) {
 describe.each(['newest', 'replaced'])('a request to the %s listener', (age) => {
   const isRenewed = age === 'replaced'
 
-  test('finishes before the broker closes', async () => {
+  test('counts as pending during a stop, and gets its response', async () => {
     const { listeners, outcome, respond } = await startRequest(isRenewed)
-    setTimeout(() => respond('result'), 20)
-    await listeners.stop(HOUR_MS, async () => respond('error'))
-    expect(await outcome).toBe('result')
+    const stopped = listeners.stop()
+    expect(listeners.pendingCount).toBe(1)
+    respond('result')
+    await stopped
+    expect([await outcome, listeners.pendingCount]).toEqual(['result', 0])
   })
 
-  test('gets its error if it outlasts the drain', async () => {
-    const { listeners, outcome, respond } = await startRequest(isRenewed)
-    await listeners.stop(0, async () => void setTimeout(() => respond('error'), 20))
-    expect(await outcome).toBe('error')
-  })
-
-  test('loses its connection if it never ends, however long the broker has run', async () => {
-    const now = performance.now.bind(performance)
-    using _ = spyOn(performance, 'now').mockImplementation(() => now() + HOUR_MS)
+  test('loses its connection if it never ends', async () => {
     const { listeners, outcome } = await startRequest(isRenewed)
-    await listeners.stop(0, async () => {})
+    void listeners.stop()
+    listeners.close()
     expect(await outcome).toBe('closed')
   })
 })

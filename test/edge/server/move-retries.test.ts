@@ -33,7 +33,7 @@ async function listRetries(changes: Partial<typeof DEFAULTS>): Promise<string[]>
   const startedMs = 50_000
   let nowMs = startedMs + (changes.firstMs ?? DEFAULTS.firstMs)
   const awaitLeaderMove = async () => (nowMs += 1_000) > 0 && hasMoved
-  const broker = { monotonicMs: () => nowMs, member: { awaitLeaderMove }, status: { phase } }
+  const broker = { monotonicMs: () => nowMs, member: { awaitLeaderMove }, hasBegunDrain: phase === 'closing' }
   const call = { request: { bodyUsed, signal: { aborted } }, headers, queryText, permit: { denial } }
   const queries: string[] = []
   const retrier = new MoveRetrier(broker as never, { hasKept: () => isKept } as never)
@@ -57,7 +57,7 @@ test.each(
   Object.entries({
     'the other broker is stopping': { first: () => remote('shutting-down') },
     'it has waited long on a running broker': { firstMs: 5_000 },
-    'it has waited long for records on a stopping broker': { firstMs: 5_000, phase: 'closing', operation: 'receive' },
+    'it has waited long on a stopping broker': { firstMs: 5_000, phase: 'closing' },
     'its body is unread': { bodyUsed: false, isKept: false },
   }),
 )('repeats a request if %s', async (_, changes) => {
@@ -76,8 +76,6 @@ test.each(
     'it has stored batches': { operation: 'produceBatches' },
     'its body was compressed': { headers: { 'content-encoding': 'gzip' } },
     'its body was streamed': { isKept: false },
-    'it is a write that has waited long on a stopping broker': { firstMs: 5_000, phase: 'closing' },
-    'it is such a write to one partition': { firstMs: 5_000, phase: 'closing', operation: 'produceToPartition' },
     'the client has left': { aborted: true },
     'its permission has ended': { denial: {} },
   }),

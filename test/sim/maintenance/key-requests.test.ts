@@ -59,6 +59,7 @@ test.each(['has exited', 'is stopping too'])('a wait for a key does not prolong 
   const waiting = front.fetch('topics/kv/keys/absent?wait=60s', {})
   sim.pass(500)
   expect(front.requestsInFlight).toBe(1)
+  front.broker.announceStop()
   front.broker.beginDrain()
   sim.pass(200)
   expect(front.requestsInFlight).toBe(0)
@@ -101,14 +102,12 @@ test('a wait for a loading leader gets a retryable error when the drain ends', (
   expect(sim.finish(sim.finish(waiting).json())).toMatchObject({ code: 'shutting-down', retryable: true })
 })
 
-test('after its drain, a leader reads keys only for the jobs that are finishing', () => {
+test.each(NODE_IDS)('a draining leader serves the keys that are read and written through broker %d', (via) => {
   const cluster = start()
-  const { broker } = cluster.frontOf(leaderOf(cluster))
-  broker.beginDrain()
-  broker.stopTakingWork()
-  const request = { topic: 'kv', key: Buffer.from('k') }
-  expect(cluster.sim.finish(broker.keys.read(request)).kind).toBe('closing')
-  expect(cluster.sim.finish(broker.keys.read({ ...request, isServedWhileClosing: true })).kind).toBe('found')
+  const { sim } = cluster
+  cluster.frontOf(leaderOf(cluster)).broker.beginDrain()
+  sim.finish(cluster.call('PUT', 'topics/kv/keys/k', 'new', {}, cluster.frontOf(via)))
+  expect(sim.finish(cluster.call('GET', 'topics/kv/keys/k', undefined, {}, cluster.frontOf(via)))).toBe('new')
 })
 
 const ENDINGS = {

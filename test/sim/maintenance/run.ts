@@ -1,9 +1,10 @@
 // Simulates one seed of planned maintenance on a healthy cluster. There are no faults, so the applications must see what
-// they would see without maintenance.
+// they would see without maintenance. A second cluster then stops several brokers together.
 
 import { isReassigning } from '../../../src/core/cluster/metadata/image.ts'
 import { drawWaitingBudgets, withLimits } from '../small-limits.ts'
 import { Applications } from './applications.ts'
+import { runJointStop } from './joint-stop.ts'
 import { ServedCluster } from './served-cluster.ts'
 
 export interface MaintenanceSimResult {
@@ -63,7 +64,9 @@ const PLANNED_EVENTS = {
 }
 
 export function runMaintenanceSim(seed: number, options: MaintenanceSimOptions = {}): MaintenanceSimResult {
-  return withLimits(options.largeRecords ? drawWaitingBudgets(seed) : {}, () => simulate(seed, options))
+  const result = withLimits(options.largeRecords ? drawWaitingBudgets(seed) : {}, () => simulate(seed, options))
+  if (result.failure !== null || options.plan !== undefined) return result
+  return { ...result, failure: runJointStop(seed, { print: options.print }) }
 }
 
 function simulate(seed: number, { plan, print }: MaintenanceSimOptions): MaintenanceSimResult {

@@ -29,8 +29,10 @@ class FrontEnds {
   readonly gate: RequestAuthenticator
   readonly subscriptions: ReturnType<typeof createSubscriptions>
   readonly app: ReturnType<typeof createTestApp>['app']
+  readonly crashed = Promise.withResolvers<void>()
   requestsInFlight = 0
   isStopping = false
+  isListening = true
 
   constructor({ life }: SimBroker, sendPeerRequest: (url: URL, init: RequestInit) => Promise<Response>) {
     const { clock, peers } = life!
@@ -104,21 +106,50 @@ export class ServedCluster {
     const { clock } = simBroker.life!
     front.isStopping = true
     sim.say(`${nodeId} SIGTERM`)
-    const drainClients = async (leftMs: number, close: () => Promise<void>): Promise<void> => {
-      const deadlineMs = sim.world.now + leftMs
-      const socketsClosed = subscriptions.drain(leftMs)
-      app.stop(leftMs)
-      while (front.requestsInFlight > 0 && sim.world.now < deadlineMs) await sim.sleep(5)
-      await socketsClosed
+    const close = broker.close.bind(broker)
+    broker.close = () => {
       simBroker.life!.isClosing = true
-      await close()
+      return close()
     }
-    const { router } = subscriptions.coordinators
-    await shutDown({ broker, router, clock, drainMs, hasProxies, hasKafkaClients, drainClients })
+    const listeners = {
+      get pendingCount() {
+        return front.requestsInFlight
+      },
+      async stop() {
+        front.isListening = false
+      },
+      close() {},
+    }
+    const kafka = {
+      connectionCount: Number(hasKafkaClients()),
+      beginDrain: () => (kafka.connectionCount = 0),
+      close() {},
+    }
+    const say = (event: string, fields: object): void => sim.say(`${nodeId} ${event} ${JSON.stringify(fields)}`)
+    await shutDown({
+      settings: { drainMs, stopNoticeMs: 'auto', trustedProxies: hasProxies ? ['proxy'] : [] },
+      broker,
+      router: subscriptions.coordinators.router,
+      app,
+      listeners,
+      subscriptions,
+      kafka,
+      link: { requests: { activeCount: 0 }, transport: { close: () => this.#fronts.delete(nodeId) } },
+      connections: { drain() {} },
+      clock,
+      events: { info: say, warn: say },
+    })
     if (front.requestsInFlight > 0)
       sim.fail(`broker ${nodeId} exited with ${front.requestsInFlight} requests in flight`)
-    this.#fronts.delete(nodeId)
     simBroker.end(null)
+  }
+
+  crash(nodeId: number): void {
+    const front = this.frontOf(nodeId)
+    front.isListening = false
+    front.crashed.resolve()
+    this.#fronts.delete(nodeId)
+    this.sim.brokerOf(nodeId)!.end(null)
   }
 
   async start(nodeId: number): Promise<void> {
@@ -145,9 +176,11 @@ export class ServedCluster {
     for (const signal of [init.signal, endWait])
       signal?.addEventListener('abort', () => void travel().then(() => served.abort()))
     await travel()
+    if (endWait?.aborted) void travel().then(() => served.abort())
     // The address of a simulated broker is its id, which a URL turns into an IP address.
     const front = this.#fronts.get(Number(hostname.split('.').at(-1)))
     if (front === undefined) throw Object.assign(new Error('no connection'), { code: 'ConnectionRefused' })
+    void front.crashed.promise.then(() => reject(new Error('the connection was lost')))
     front
       .fetch(pathname + search, { ...init, signal: served.signal })
       .then((response) => travel().then(() => resolve(response)), reject)

@@ -57,8 +57,8 @@ export class InProcessListener {
   }
 
   /** Closes the connections as a stopping broker does. */
-  stop(drainMs: number): Promise<void> {
-    return this.#server.drain(drainMs)
+  beginDrain(): void {
+    this.#server.beginDrain()
   }
 
   /** Retries the writes that their clients did not accept. */

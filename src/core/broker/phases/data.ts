@@ -79,7 +79,11 @@ export function createReplicas(
   const isStandalone = options.cluster === undefined
   const waiting = new FetchWaitManager(options.clock, timers, commits)
   const traffic = new BrokerThroughputMetrics()
-  const locator = new LeaderLocator(nodeId, () => metadata.image)
+  const locator = new LeaderLocator(
+    nodeId,
+    () => metadata.image,
+    (leader) => metadata.stops.mayAwaitLeader(leader),
+  )
   const replication = new ReplicationManager({
     nodeId,
     peers,
@@ -153,7 +157,7 @@ export function createReplicas(
     folderState,
     replication,
   })
-  const isClosing = (): boolean => lifecycle.phase === 'closing'
+  const isClosing = (): boolean => lifecycle.hasBegunDrain
   const startup = new DeferredTopics({ clock: options.clock, replicas, isClosing, halt })
   const routes = new TopicRouter({ nodeId, timers, isStandalone, topicDefaults, replicas, metadata, startup })
   return {
@@ -182,7 +186,7 @@ export function createDataPaths(
   const { waiting, locator, replicas, startup, routes } = parts
   const { nodeId } = parts.identity
   const isStandalone = options.cluster === undefined
-  const isReady = (): boolean => lifecycle.phase === 'ready'
+  const isReady = (): boolean => lifecycle.takesNewWork
   const acceptsWrites = (): boolean => lifecycle.acceptsWrites
   const { forwarding } = member
   const producerIds = new ProducerIdAllocator({ forwarding, barrier: member.barrier, metadata, isAlone: isStandalone })

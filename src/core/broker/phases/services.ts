@@ -154,7 +154,6 @@ function createKeyService({ options, data }: Wiring): KeyService {
   const { identity, lifecycle, clock, member, routes, remoteDeps, producePath } = data
   const { nodeId } = identity
   const barrier = options.cluster === undefined ? null : member.barrier
-  const isReady = (): boolean => lifecycle.phase === 'ready'
   return new KeyService({
     nodeId,
     codec,
@@ -163,7 +162,6 @@ function createKeyService({ options, data }: Wiring): KeyService {
     ...remoteDeps,
     forwardedBytesMax: data.budgets.placeKeyBytesMax,
     clock,
-    isReady,
     isServing: () => lifecycle.acceptsWrites,
     barrier,
     yieldToEventLoop: () => yieldToEventLoop(clock),

@@ -75,8 +75,7 @@ export class ImpairmentMonitor implements PeerListener {
   }
 
   start(): void {
-    const { peers, timers, metadata } = this.#deps
-    metadata.quorum.isUnfit = (nodeId) => isImpaired(metadata.image.broker(nodeId))
+    const { peers, timers } = this.#deps
     peers.listen('vitals', this)
     this.#readAtMs = timers.nowMs()
     this.#task.start()

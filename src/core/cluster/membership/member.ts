@@ -143,6 +143,10 @@ export class ClusterMember {
     })
   }
 
+  get stops(): MetadataService['stops'] {
+    return this.#deps.metadata.stops
+  }
+
   /** Identifies this process in its registration. */
   get incarnationId(): string {
     return this.#registration.incarnationId
@@ -202,18 +206,13 @@ export class ClusterMember {
 
   /**
    * Call it after a leader or coordinator has refused a request without effect. If a planned move explains that, resolves
-   * to true when the request should be repeated. After a failure, or once this broker has closed, the client gets the
-   * error instead.
+   * to true when the request should be repeated. After a failure, the client gets the error instead.
    */
   async awaitLeaderMove(): Promise<boolean> {
-    return (await this.#deps.timers.unlessClosed(this.#awaitLeaderMove())) ?? false
-  }
-
-  async #awaitLeaderMove(): Promise<boolean> {
     const { timers } = this.#deps
     // The old leader can learn of the move before this broker does.
     if (!this.hasLeaderJustMoved) await timers.within(MOVE_CHECK_TIMEOUT_MS, this.catchUp())
-    if (!this.hasLeaderJustMoved) return false
+    if (!this.hasLeaderJustMoved || !this.stops.mayAwaitLeader(null)) return false
     await timers.sleep(MOVE_RETRY_INTERVAL_MS)
     return true
   }
@@ -308,6 +307,15 @@ export class ClusterMember {
     this.#monitor?.start()
   }
 
+  /** Tells the other brokers that this one is stopping, until it has closed. */
+  async announceStop(): Promise<void> {
+    this.stops.announce('stopping')
+    for (;;) {
+      await this.#deps.timers.sleep(RESIGN_CHECK_INTERVAL_MS)
+      this.stops.repeat()
+    }
+  }
+
   /**
    * Transfers the controller role and partition leaderships before a shutdown, while the broker still serves requests.
    * It keeps the partitions that no other broker can lead. Resolves when the local replicas have applied the change, or
@@ -328,7 +336,7 @@ export class ClusterMember {
     while (metadata.isHandingOver && timers.nowMs() < deadlineMs) await timers.sleep(RESIGN_CHECK_INTERVAL_MS)
   }
 
-  /** The controller does not know that this broker is stopping, and may give it leaderships until it has closed. */
+  /** A successor can appear later. Below feature level 13, the controller may also give this broker new leaderships. */
   async #keepResigning(): Promise<void> {
     const { metadata, identity, timers } = this.#deps
     const { nodeId } = identity

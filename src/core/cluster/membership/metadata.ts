@@ -14,6 +14,7 @@ import {
   hasFeature,
   hasPlannedMove,
   isBrokerHealthy,
+  isImpaired,
   type PlannedMove,
   planReplicaBalance,
   ProducerIdPrefixAllocator,
@@ -33,6 +34,7 @@ import { nodeIdOf, type RaftDriver, type RaftOptions, type ReplicaId } from '../
 import { UNUSABLE_FOLDER_ADVICE } from '../../storage/volume/index.ts'
 import { type HeldPartition, LeaderHandover } from './handover.ts'
 import { type FollowedChanges, ImageFollower, type ImageFollowerDeps } from './image-follower.ts'
+import { StopAnnouncements } from './stop-announcements.ts'
 
 export const METADATA_FOLDER = 'metadata'
 
@@ -90,6 +92,7 @@ const NEEDS_AGREED_TIME: ReadonlySet<ClusterCommand['kind']> = new Set([
 ])
 
 export class MetadataService {
+  readonly stops: StopAnnouncements
   readonly #journal: RaftStateLog
   #runtime!: StateMachineRuntime<ClusterCommand, ClusterRecord, ClusterReply, ClusterImage>
   #image: ClusterImage = EMPTY_CLUSTER_IMAGE
@@ -131,6 +134,14 @@ export class MetadataService {
     this.#journal = journal
     this.#clock = clock
     this.#halt = halt
+    this.stops = new StopAnnouncements({
+      nodeId,
+      peers,
+      image: () => this.#image,
+      voters: () => journal.driver.raft?.voters.map(nodeIdOf) ?? [],
+      onAnnounced: () => this.#markStops(),
+    })
+    journal.driver.isUnfit = (id) => isImpaired(this.#image.broker(id)) || this.stops.hasAnnounced(id)
     this.#handover = new LeaderHandover({
       nodeId,
       peers,
@@ -313,7 +324,14 @@ export class MetadataService {
   }
 
   #afterHandover<Result>(command: ClusterCommand, submit: () => Promise<Result>): Promise<Result> {
+    this.#markStops()
     return this.#handover.run(() => this.#plannedMoves(command), submit)
+  }
+
+  /** Stores the announced stops. It precedes every decision, because the previous controller may not have stored them. */
+  #markStops(): void {
+    if (!this.#wasController) return
+    for (const registration of this.stops.unmarked()) void this.#submit({ kind: 'mark-stopping', ...registration })
   }
 
   #plannedMoves(command: ClusterCommand): readonly PlannedMove[] {
@@ -398,11 +416,12 @@ export class MetadataService {
   /** Waits for in-flight commands, up to a timeout, then transfers the controller role and closes the log. */
   async close(): Promise<void> {
     const closed = this.#runtime.close()
-    const cancel = this.#clock.wakeAt(this.#clock.monotonic() + CLOSE_TIMEOUT_MS, () => this.#journal.giveUp())
+    const waitMs = this.stops.lacksQuorum ? 0 : CLOSE_TIMEOUT_MS
+    const cancel = this.#clock.wakeAt(this.#clock.monotonic() + waitMs, () => this.#journal.giveUp())
     await closed
     cancel()
     await this.followed
-    await this.#journal.transferLeadership()
+    if (!this.stops.lacksSuccessors) await this.#journal.transferLeadership()
     await this.#journal.close()
     for (const { resolve } of this.#waiting.splice(0)) resolve()
   }

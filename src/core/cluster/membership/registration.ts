@@ -204,6 +204,7 @@ export class BrokerRegistration {
   async close(): Promise<void> {
     this.#isClosed = true
     this.#leaseEndMs = 0
+    if (this.#deps.metadata.stops.lacksQuorum) return
     const farewell = this.#lastResponse.then(() => this.#heartbeat(true))
     await this.#deps.timers.within(SHUTDOWN_NOTICE_TIMEOUT_MS, farewell)
   }

@@ -27,10 +27,12 @@ export interface TopicChangeListener {
 export class LeaderLocator {
   readonly #nodeId: number
   readonly #image: () => ClusterImage
+  readonly #mayAwait: (leader: number | null) => boolean
   readonly #listeners = new Map<TopicId, Set<TopicChangeListener>>()
   readonly #due = new Set<TopicId>()
 
-  constructor(nodeId: number, image: () => ClusterImage) {
+  constructor(nodeId: number, image: () => ClusterImage, mayAwait: (leader: number | null) => boolean = () => true) {
+    this.#mayAwait = mayAwait
     this.#nodeId = nodeId
     this.#image = image
   }
@@ -60,6 +62,12 @@ export class LeaderLocator {
     if (rack === null || found === undefined) return null
     const near = found.isr.filter((one) => image.broker(one)?.rack === rack && isUp(one))
     return near.find((one) => one === found.leader) ?? near[0] ?? null
+  }
+
+  /** Whether a request may keep waiting for the partition's leader. Only a stopping broker gives up early. */
+  mayAwaitLeader(topicId: TopicId, partition: number): boolean {
+    const location = this.locate(topicId, '', partition)
+    return this.#mayAwait(location.kind === 'led' ? location.nodeId : null)
   }
 
   /** Whether the topic still has the same partition count as in the given image. */

@@ -295,7 +295,9 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
     this.#retry = timers.at(timers.nowMs() + LEADER_RETRY_INTERVAL_MS, {
       expire: () => {
         this.#retry = null
-        this.#pump()
+        if (this.#context.locator.mayAwaitLeader(this.topicId, this.partition)) return this.#pump()
+        const unsent = this.#batches.find(({ state }) => state === 'waiting')
+        if (unsent !== undefined) this.#giveUp(unsent)
       },
     })
   }
@@ -381,6 +383,10 @@ export class RemoteAppendStream implements PartitionWriter, TopicChangeListener 
 
   #expired(batch: ForwardedBatch): void {
     batch.timer = null
+    this.#giveUp(batch)
+  }
+
+  #giveUp(batch: ForwardedBatch): void {
     const mayBeIn = batch.mayBeAppended || batch.state === 'sent'
     this.#refuse(batch, mayBeIn ? this.#leaderLost() : this.#notAppended().refusal)
   }

@@ -181,8 +181,10 @@ export class RemoteIdempotencyKeys {
       }
       const refusal = answer?.kind === 'refused' ? answer.refusal : null
       if (refusal !== null && !isTransient(refusal)) return refusal
-      if (timers.nowMs() >= reachByMs || !this.#context.locator.hasSamePartitionCount(topic))
-        return this.#context.locator.notLeaderRefusal(topic.id, topic.name, partition)
+      const { locator } = this.#context
+      const mayWait = timers.nowMs() < reachByMs && locator.mayAwaitLeader(topic.id, partition)
+      if (!mayWait || !locator.hasSamePartitionCount(topic))
+        return locator.notLeaderRefusal(topic.id, topic.name, partition)
       await timers.sleep(LEADER_RETRY_INTERVAL_MS)
     }
   }

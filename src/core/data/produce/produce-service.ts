@@ -124,7 +124,7 @@ export class ProduceService implements ProduceSessionDependencies {
    * Opens a produce session, and creates the topic if that is allowed. Returns synchronously if no waiting is needed.
    */
   open(request: ProduceRequest): ProduceSession | ProduceRefusal | Promise<ProduceSession | ProduceRefusal> {
-    if (!this.#context.acceptsWrites() && request.isServedWhileClosing !== true) return { kind: 'closing' }
+    if (!this.#context.acceptsWrites()) return { kind: 'closing' }
     const route = this.#context.routes.dataRouteOf(request.topic)
     if (!(route instanceof TopicRoutingTable)) return this.#openAfterLoadOrCreate(request, route)
     if (isInternalName(request.topic)) return { kind: 'internal-topic', topic: request.topic }

@@ -20,8 +20,6 @@ import type { BatchBuilderPool } from './builder-pool.ts'
 import type { RecordKeyClaims } from './record-key-claims.ts'
 
 export interface ProduceRequest {
-  /** Set by a front end that stops its own requests before the broker closes, so that running jobs can still write. */
-  readonly isServedWhileClosing?: true
   topic: string
   /** The partition given in the URL. If null, records are partitioned by key or go to a sticky partition. */
   partition: number | null

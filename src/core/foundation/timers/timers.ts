@@ -18,7 +18,6 @@ export class Timers {
   #alarmAtMs = Number.POSITIVE_INFINITY
   #cancelAlarm: (() => void) | null = null
   #closed = false
-  readonly #closeListeners = new Set<(value: null) => void>()
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -51,15 +50,6 @@ export class Timers {
     })
   }
 
-  /** Resolves to the promise's value, or to null once the timers are closed. Use it if a response depends on a timer. */
-  unlessClosed<Value>(promise: Promise<Value>): Promise<Value | null> {
-    return new Promise((resolve, reject) => {
-      if (this.#closed) resolve(null)
-      else this.#closeListeners.add(resolve)
-      void promise.then(resolve, reject).then(() => this.#closeListeners.delete(resolve))
-    })
-  }
-
   /** Schedules `timed` to expire at `deadlineMs`. No timer fires after `close`. */
   at(deadlineMs: number, timed: TimerListener): TimerHandle {
     const handle = this.#wheel.add(deadlineMs, timed)
@@ -74,7 +64,6 @@ export class Timers {
   close(): void {
     this.#closed = true
     this.#cancelAlarm?.()
-    for (const resolve of this.#closeListeners) resolve(null)
   }
 
   #arm(deadlineMs: number): void {

@@ -29,7 +29,8 @@ export interface KeyLeaderContext extends KeyLeaderDependencies {
   readonly host: Pick<ProduceSessionDependencies, 'appendRefusal' | 'codec'>
   /** The memory for the requests that other brokers have forwarded. */
   readonly forwardedBytesMax: number
-  isReady(): boolean
+  /** Whether the broker is ready, or is letting requests finish before it closes. */
+  isServing(): boolean
   readonly onFailure: (error: unknown) => void
 }
 
@@ -50,10 +51,9 @@ export class KeyLeader {
     key: Uint8Array,
     batch: Uint8Array,
     cancellation: Cancellation,
-    isServedWhileClosing = false,
   ): KeyResponse | Promise<KeyResponse> {
     const likelyBytes = request.reservedBytes === undefined ? 0 : this.#estimateResultBytes(request, key)
-    return unreservedResult(request, likelyBytes) ?? this.#run(request, key, batch, cancellation, isServedWhileClosing)
+    return unreservedResult(request, likelyBytes) ?? this.#run(request, key, batch, cancellation)
   }
 
   #run(
@@ -61,11 +61,11 @@ export class KeyLeader {
     key: Uint8Array,
     batch: Uint8Array,
     cancellation: Cancellation,
-    isServedWhileClosing: boolean,
   ): KeyResponse | Promise<KeyResponse> {
     const { routes, timers, host, waiting } = this.#context
-    if (waiting.isClosing && !isServedWhileClosing) return { kind: 'closing' }
-    const route = this.#context.isReady() || isServedWhileClosing ? routes.route(topicId) : null
+    // A long poll would return at once, so it waits for the next leader instead.
+    if (waiting.isClosing && operation.kind === 'read' && operation.wait !== null) return { kind: 'closing' }
+    const route = this.#context.isServing() ? routes.route(topicId) : null
     const replica = route?.replica(partition) ?? null
     if (route === null || replica === null) return { kind: 'not-leader', topic: '', leader: null }
     const nowMs = timers.nowMs()

@@ -40,8 +40,6 @@ export interface KeyServiceContext extends KeyForwarderContext, Omit<KeyLeaderCo
   readonly nodeId: number
   readonly producePath: ProduceService
   readonly clock: Clock
-  /** Whether the broker is ready, or is letting the requests of its clients finish before it closes. */
-  isServing(): boolean
 }
 
 export interface KeyReadRequest {
@@ -51,13 +49,10 @@ export interface KeyReadRequest {
   readonly wait?: KeyWaitCondition & { readonly ms: number }
   /** Ends the long poll early. */
   readonly cancellation?: Cancellation
-  /** Set for the results of the jobs that finish while the broker stops. */
-  readonly isServedWhileClosing?: true
 }
 
 interface SendOptions {
   readonly cancellation?: Cancellation | undefined
-  readonly isServedWhileClosing?: boolean | undefined
   readonly reservedBytes?: number | undefined
 }
 
@@ -84,14 +79,14 @@ export class KeyService {
   read(request: KeyReadRequest): Promise<KeyReadResult | ProduceRefusal>
   read(request: KeyReadRequest, reservedBytes: number): Promise<KeyReadResult | UnreservedKeyResult | ProduceRefusal>
   async read(
-    { topic, key, wait, cancellation, isServedWhileClosing }: KeyReadRequest,
+    { topic, key, wait, cancellation }: KeyReadRequest,
     reservedBytes?: number,
   ): Promise<KeyOperationResult | ProduceRefusal> {
     const route = this.#routeOf(topic) ?? (await this.routeOf(topic))
     if (!(route instanceof TopicRoutingTable)) return route
     const partition = route.slots.partitionOfKey(key, 0, key.length)
     const operation = { kind: 'read', wait: wait ?? null } as const
-    const options = { cancellation, isServedWhileClosing, reservedBytes }
+    const options = { cancellation, reservedBytes }
     return this.#send(route, partition, operation, READ_TIMEOUT_MS, key, NO_BYTES, options)
   }
 
@@ -134,9 +129,7 @@ export class KeyService {
   #openWrite(key: Uint8Array, operation: KeyRequest['operation'], timeoutMs: number, isJobResult: boolean): KeyWrite {
     return new KeyWrite(key, async (route, partition, built) => {
       const batch = isJobResult ? markAsJobResults(built, this.#context.codec) : built
-      // The produce service has admitted the write.
-      const options = { isServedWhileClosing: true }
-      const result = await this.#send(route, partition, operation, timeoutMs, key, batch, options)
+      const result = await this.#send(route, partition, operation, timeoutMs, key, batch, {})
       return result as KeyWriteResult | ProduceRefusal
     })
   }
@@ -166,7 +159,6 @@ export class KeyService {
       producer: null,
       idempotency,
       keyTarget,
-      ...(isJobResult && { isServedWhileClosing: true }),
       mayCreate: () => false,
     })
     if (!(session instanceof ProduceSession)) return session
@@ -211,21 +203,21 @@ export class KeyService {
     timeoutMs: number,
     key: Uint8Array,
     batch: Uint8Array,
-    { cancellation = new Cancellation(), isServedWhileClosing = false, reservedBytes }: SendOptions,
+    { cancellation = new Cancellation(), reservedBytes }: SendOptions,
   ): Promise<KeyOperationResult | ProduceRefusal> {
     const context = this.#context
-    const { timers, locator, peers, clock } = context
+    const { timers, locator, peers } = context
     const startMs = timers.nowMs()
     const wait = first.kind === 'read' ? first.wait : null
     const waitEndMs = startMs + (wait?.ms ?? 0)
     const retryEndMs = waitEndMs + Math.min(timeoutMs, READ_TIMEOUT_MS)
     for (let nowMs = startMs; ; nowMs = timers.nowMs()) {
-      if (!context.isServing() && !isServedWhileClosing) return { kind: 'closing' }
+      if (!context.isServing()) return { kind: 'closing' }
       const location = locator.locate(topicId, name, partition)
       if (location.kind === 'gone') return location.refusal
       if (context.routes.image.topicById(topicId)?.config.keyIndex !== 'on')
         return { kind: 'key-index-off', topic: name }
-      const wasReady = context.isReady()
+      const wasDraining = context.waiting.isClosing
       // `waitEndMs - startMs` can exceed the wait by a rounding error, and the leader rejects more than the longest wait.
       const ms = Math.max(0, Math.ceil((wait?.ms ?? 0) - (nowMs - startMs)))
       const isReachable = location.kind === 'led' && peers.isUp(location.nodeId)
@@ -242,8 +234,7 @@ export class KeyService {
       }
       let result: KeyOperationResult | ProduceRefusal | null = null
       if (isLocal) {
-        // A stopping leader takes no new long poll, which could outlast its drain if the other brokers have left.
-        result = await this.leader.run(request, key, batch, cancellation, wait === null)
+        result = await this.leader.run(request, key, batch, cancellation)
       } else if (isReachable) {
         result = await forwardKeyRequest(context, location.nodeId, request, [key, batch], cancellation)
         if (result === null && isKeyWrite(first)) return { kind: 'leader-lost', topic: name, partition }
@@ -253,12 +244,10 @@ export class KeyService {
       const retryAtMs = timers.nowMs() + LEADER_RETRY_INTERVAL_MS
       if (retryAtMs >= retryEndMs || cancellation.isCancelled)
         return result?.kind === 'loading' ? result : locator.notLeaderRefusal(topicId, name, partition)
-      // A drain waits only for a running leader, so that a whole cluster stops promptly. A long poll continues there,
-      // because clients take an early response for the end of their wait.
-      const isLeaderRunning = isReachable && result?.kind !== 'closing'
-      if (!wasReady && !(context.isServing() && isLeaderRunning)) return { kind: 'closing' }
-      // Unlike the timers, the clock still fires if the broker closes meanwhile.
-      await new Promise<void>((resolve) => clock.wakeAt(retryAtMs, resolve))
+      // A leader that drains has found no successor.
+      if ((wasDraining && result?.kind === 'closing') || !locator.mayAwaitLeader(topicId, partition))
+        return { kind: 'closing' }
+      await timers.sleepUntil(retryAtMs)
     }
   }
 }

@@ -28,8 +28,8 @@ export class KafkaListener {
     this.#options = options
   }
 
-  get hasConnections(): boolean {
-    return this.#server?.hasConnections === true
+  get connectionCount(): number {
+    return this.#server?.connectionCount ?? 0
   }
 
   /** Throws if the port cannot be bound. */
@@ -56,12 +56,16 @@ export class KafkaListener {
     }
   }
 
-  async stop(drainMs: number): Promise<void> {
-    const sockets = [...this.#sockets.values()]
+  /** Stops accepting connections. Each open one closes when its requests in flight are answered. */
+  beginDrain(): void {
+    for (const socket of this.#sockets.values()) socket.stop(false)
     this.#sockets.clear()
-    for (const socket of sockets) socket.stop(false)
-    await this.#server?.drain(drainMs)
-    for (const socket of sockets) socket.stop(true)
+    this.#server?.beginDrain()
+  }
+
+  /** Closes the connections that have outlasted the drain. */
+  close(): void {
+    this.#server?.abortAll()
   }
 
   #listen(field: AddressField, port: number): Bun.TCPSocketListener<SocketData> {

@@ -112,6 +112,11 @@ export class RequestBodyReader {
     for (const upload of this.#open.all) upload.shortenDeadline()
   }
 
+  /** Ends the bodies that are still arriving when the drain is over. */
+  abortAll(): void {
+    for (const deadline of [...this.#deadlines]) if (deadline instanceof BodyWait) deadline.abort(stopping())
+  }
+
   /**
    * Rejects a request whose body has not been read. Drains part of the body first, so that the client receives the
    * response.
@@ -292,6 +297,11 @@ class BodyWait<Arrived = Uint8Array> extends Deadline {
   end(arrived: Arrived | Problem | Promise<Arrived | Problem>): void {
     this.#deadlines.delete(this)
     this.#resolve(arrived)
+  }
+
+  abort(problem: Problem): void {
+    this.end(problem)
+    this.expire()
   }
 
   override expire(): void {

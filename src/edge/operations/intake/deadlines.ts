@@ -50,6 +50,10 @@ export class DeadlineList {
     deadline.next = null
   }
 
+  *[Symbol.iterator](): Iterator<Deadline> {
+    for (let deadline = this.#head.next; deadline !== null; deadline = deadline.next) yield deadline
+  }
+
   #arm(atMs: number): void {
     if (this.#timer !== null) clearTimeout(this.#timer)
     this.#timerAtMs = atMs

@@ -15,7 +15,6 @@ import {
 } from './request-message.ts'
 
 const SEND_RETRY_INTERVAL_MS = 5
-const DRAIN_POLL_INTERVAL_MS = 5
 const SERVER_MESSAGE_KINDS = new Set<ForwardingHeader['kind']>(['took', 'answer', 'piece', 'broke', 'idle'])
 
 export class ForwardedRequestChannel implements PeerListener, ForwardingMessageSender {
@@ -55,9 +54,9 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
     return this.#client.fetch(link?.peer.nodeId ?? 0, url.pathname + url.search, init)
   }
 
-  /** Waits until the requests of other brokers are answered, or until `performance.now()` reaches `deadlineMs`. */
-  async drain(deadlineMs: number): Promise<void> {
-    while (!this.#server.isIdle && performance.now() < deadlineMs) await Bun.sleep(DRAIN_POLL_INTERVAL_MS)
+  /** See `ForwardedRequestServer.activeCount`. */
+  get activeCount(): number {
+    return this.#server.activeCount
   }
 
   isUp(nodeId: number): boolean {

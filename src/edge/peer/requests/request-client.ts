@@ -83,13 +83,15 @@ export class ForwardedRequestClient {
         onChunkConsumed: () => {},
       })
       signal?.addEventListener('abort', () => this.#cancel(id))
-      endWait?.addEventListener('abort', () => this.#channel.sendHeader(to, { kind: 'end-wait', id }))
       const windowBytes = responseWindow?.open()
       const requestHeader = { kind: 'ask', id, method: method as ForwardedMethod, target, windowBytes } as const
       const given = [...sentHeaders] as [string, string][]
       this.#send(to, { ...requestHeader, headers: given, more: false }, (body ?? null) as ForwardedBody | null).catch(
         (error: Error) => this.#cancel(id, error),
       )
+      const sendEndWait = (): void => this.#channel.sendHeader(to, { kind: 'end-wait', id })
+      if (endWait?.aborted === true) sendEndWait()
+      else endWait?.addEventListener('abort', sendEndWait)
     })
   }
 

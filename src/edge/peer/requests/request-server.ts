@@ -46,10 +46,10 @@ export class ForwardedRequestServer {
     return this.#inFlight.size
   }
 
-  /** Whether all requests are answered, apart from responses whose readers have stalled. */
-  get isIdle(): boolean {
+  /** The number of requests in flight, apart from those whose readers have stalled. */
+  get activeCount(): number {
     const stalledBeforeMs = performance.now() - STALLED_AFTER_MS
-    return this.#inFlight.values().every(({ unreadSinceMs }) => unreadSinceMs <= stalledBeforeMs)
+    return [...this.#inFlight.values()].filter(({ unreadSinceMs }) => unreadSinceMs > stalledBeforeMs).length
   }
 
   onMessage({ nodeId }: Peer, head: ForwardingHeader, bytes: Uint8Array): void {

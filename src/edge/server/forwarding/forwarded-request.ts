@@ -1,6 +1,5 @@
 // Forwards one request to the responsible leader and relays the response. The body has the same size and time limits as
-// a locally handled one. The request is abandoned if the leader does not respond within the client's timeout, or if
-// this broker stops.
+// a locally handled one. The request is abandoned if the leader does not respond within the client's timeout.
 //
 // A request is never sent twice. If it fails before it is sent, it had no effect. If it fails later, its outcome is
 // unknown.
@@ -8,7 +7,7 @@
 import { assert } from '../../../core/foundation/base/index.ts'
 import { type ClusterImage, hasFeature } from '../../../core/cluster/metadata/index.ts'
 import type { RequestAuthenticator } from '../../auth/index.ts'
-import { parseDurationMs, Problem } from '../../wire/index.ts'
+import { parseDurationMs, Problem, refusalToProblem } from '../../wire/index.ts'
 import {
   problemResponse,
   type RequestBodyReader,
@@ -85,10 +84,8 @@ const READ_TIMEOUT_MS = 5_000
 const WRITE_TIMEOUT_MS = 15_000
 /** Interval between checks that the target broker is still the leader. */
 const LEADER_CHECK_INTERVAL_MS = 500
-/** How long a request in flight may continue during shutdown. The outcome of a write is then unknown. */
-const SHUTDOWN_GRACE_MS = 5_000
-/** Applies if the drain time is shorter, and to a long poll that the other broker cannot be asked to end. */
-const SHUTDOWN_GRACE_MS_MIN = 1_000
+/** How long a stopping broker waits for a long poll that an older broker cannot be asked to end. */
+const LEGACY_POLL_GRACE_MS = 1_000
 /** Idle timeout of a streaming response. A healthy stream sends a heartbeat at least every 15 s. */
 const STREAM_IDLE_TIMEOUT_MS = 40_000
 
@@ -170,17 +167,10 @@ export class ForwardedRequest extends Deadline {
   /** Prepares the request for a broker shutdown, which will happen within `drainMs`. */
   stop(drainMs: number): void {
     this.#endWait?.abort()
-    if (this.#relay !== null) this.#relay.stop(drainMs)
-    else if (!this.#isLongPoll || this.#endWait !== undefined)
-      this.#arm(Math.min(SHUTDOWN_GRACE_MS, Math.max(drainMs, SHUTDOWN_GRACE_MS_MIN)))
-    else if (this.#isWrite) this.#arm(SHUTDOWN_GRACE_MS_MIN)
-    else
-      this.#abandon(
-        new Problem(
-          'shutting-down',
-          'The broker is shutting down. The request had no effect. Retry on another broker or after the restart.',
-        ),
-      )
+    if (this.#relay !== null) return this.#relay.stop(drainMs)
+    if (!this.#isLongPoll || this.#endWait !== undefined) return
+    if (this.#isWrite) this.#arm(LEGACY_POLL_GRACE_MS)
+    else this.#abandon(refusalToProblem({ kind: 'closing' }))
   }
 
   override expire(): void {

@@ -34,17 +34,13 @@ export class MoveRetrier {
     attempt: (call: HttpRequestContext) => Promise<Response>,
   ): Promise<Response> {
     const broker = this.#broker
-    // A write waits for a leader by itself. A second long wait could outlast the drain, and end without a response.
-    const hasWaited =
-      route.operation?.id.startsWith('produce') === true && broker.monotonicMs() >= startedMs + RETRY_TIMEOUT_MS
-    if (hasWaited && broker.status.phase === 'closing') return response
     // A long poll can meet several moves.
     const deadlineMs = Math.max(broker.monotonicMs(), startedMs + (waitMsOf(call) ?? 0)) + RETRY_TIMEOUT_MS
     while (broker.monotonicMs() < deadlineMs && this.#mayRepeat(route, call)) {
       if (!(await mayBeCausedByMove(response)) || !(await broker.member.awaitLeaderMove())) break
       if (call.request.signal.aborted || call.permit.denial !== null) break
       // A stopping broker ends its long polls, so this one must not begin to wait again.
-      const waitedMs = broker.status.phase === 'closing' ? Infinity : broker.monotonicMs() - startedMs
+      const waitedMs = broker.hasBegunDrain ? Infinity : broker.monotonicMs() - startedMs
       void response.body?.cancel()
       response = await attempt(withRemainingWait(call, waitedMs))
     }

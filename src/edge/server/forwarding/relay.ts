@@ -32,8 +32,8 @@ export class ResponseRelay {
   readonly #terminatorLineFeeds: number
   #controller!: ReadableStreamDefaultController<Uint8Array>
   #trailingLineFeeds = 0
-  #isStopping = false
-  #drainMs = 0
+  /** Set once the stream must end at its next boundary. */
+  #drainMs: number | null = null
   #hasEnded = false
 
   constructor(
@@ -56,8 +56,7 @@ export class ResponseRelay {
   }
 
   stop(drainMs: number): void {
-    this.#isStopping = this.#terminatorLineFeeds > 0
-    this.#drainMs = drainMs
+    if (this.#terminatorLineFeeds > 0) this.#drainMs = drainMs
     this.#endIfAtBoundary()
   }
 
@@ -99,7 +98,7 @@ export class ResponseRelay {
   }
 
   #endIfAtBoundary(): void {
-    if (!this.#isStopping || this.#hasEnded || this.#rest !== null) return
+    if (this.#drainMs === null || this.#hasEnded || this.#rest !== null) return
     if (this.#trailingLineFeeds < this.#terminatorLineFeeds) return
     if (this.#terminatorLineFeeds === 2) {
       const data = JSON.stringify({ type: 'drain', afterMs: this.#drainMs })

@@ -233,7 +233,7 @@ export class RequestForwarder {
   }
 
   /**
-   * Prepares for shutdown. Forwarded requests get a short grace period, and long polls are asked to respond at once.
+   * Prepares for shutdown. Long polls are asked to respond at once.
    * Forwarded streams end in the same way as local streams.
    */
   stop(drainMs: number): void {
@@ -246,6 +246,7 @@ export class RequestForwarder {
     const mayRespond = (): boolean => isStillLeader() || member.hasLeaderJustMoved
     const forwarded = new ForwardedRequest(this.#context, call, address, mayRespond, image)
     this.#inFlight.add(forwarded)
+    if (this.#broker.hasBegunDrain && hasFeature(image, 'handover')) forwarded.stop(0)
     return forwarded.run(() => this.#inFlight.delete(forwarded))
   }
 }

@@ -26,7 +26,7 @@ function startRegistration(
     site: { address: 'http://1', rack: null },
     sessionTimeoutMs: 30_000,
     uncleanFlush: null,
-    metadata: { image: { featureLevel, broker: () => null } },
+    metadata: { stops: { lacksQuorum: false }, image: { featureLevel, broker: () => null } },
     forwarding: {
       submit: ({ isStopping }: { isStopping: boolean }) => {
         sent.push(isStopping)

@@ -319,7 +319,7 @@ test('a job that finishes while the broker stops has its result stored, also if 
   const rig = start()
   add(rig, jobOf('a'))
   const jobs = rig.receive()
-  rig.broker.stopTakingWork()
+  rig.broker.beginDrain()
   for (let n = 0; n < 2; n++) expect(rig.settle(jobs)).toEqual([])
   rig.restart()
   expect(resultsOf(rig)).toEqual([completed('a', null)])

@@ -351,7 +351,8 @@ test('a graceful shutdown waits for push requests in flight, so that none is rep
   push.put({ concurrency: 2 })
   push.produce(4, 500)
   const { rig } = push
-  rig.run(rig.broker.queues.push.drain(5_000))
+  rig.broker.queues.push.beginDrain()
+  while (rig.broker.queues.push.finishingCount > 0) rig.pass(5)
   expect(push.sent).toHaveLength(2)
   rig.restart().pass(60_000)
   expect(push.sent.map(({ offset }) => offset)).toEqual([0, 1, 2, 3])

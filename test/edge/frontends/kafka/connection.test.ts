@@ -118,19 +118,18 @@ test('beyond loopback, the port is not opened without TLS or --kafka-plaintext',
 })
 
 test.each([
-  ['a second after it has named the leaders', 'Metadata', false, 10_000, 700],
-  ['at the end of a shorter drain', 'Metadata', false, 200, 200],
-  ['at once if it has named no leader', 'ListGroups', false, 10_000, 0],
-  ['at once if there is no other broker', 'Metadata', true, 10_000, 0],
-] as const)('a stopping broker closes a connection %s', (_, api, isStandalone, drainMs, openMs) => {
+  ['a second after it has named the leaders', 'Metadata', false, 700],
+  ['at once if it has named no leader', 'ListGroups', false, 0],
+  ['at once if there is no other broker', 'Metadata', true, 0],
+] as const)('a stopping broker closes a connection %s', (_, api, isStandalone, openMs) => {
   const { client, clock } = rig
   rig.send(api, {})
   rig.pass(300)
   using _cluster = override(rig.broker, { isStandalone })
   const startMs = clock.monotonic()
-  const stopped = rig.listener.stop(drainMs)
+  rig.listener.beginDrain()
   const late = client.send('Metadata', {}).catch(() => 'no response')
-  rig.run(stopped)
+  rig.run(late)
   expect(clock.monotonic() - startMs).toBeCloseTo(openMs, -2)
   expect([client.isClosed, rig.run(late)]).toEqual([true, 'no response'])
 })

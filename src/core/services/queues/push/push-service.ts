@@ -159,14 +159,14 @@ export class QueuePushService {
     this.#running.delete(key)
   }
 
-  /**
-   * Stops pushing before a shutdown. Waits up to `waitMs` for the requests in flight and their acknowledgements, so that
-   * the next coordinator does not repeat them.
-   */
-  async drain(waitMs: number): Promise<void> {
+  /** Starts no more pushes, because the broker is stopping. */
+  beginDrain(): void {
     this.#isDraining = true
-    const pushers = [...this.#finishing, ...Array.from(this.#running.values(), ({ pusher }) => pusher)]
-    for (const pusher of pushers) pusher.stop()
-    await this.#context.timers.within(waitMs, Promise.all(pushers.map(({ finished }) => finished)))
+    for (const key of this.#running.keys()) this.#stop(key)
+  }
+
+  /** The number of stopped pushers that still have requests or acknowledgements in flight. */
+  get finishingCount(): number {
+    return this.#finishing.size
   }
 }

@@ -106,7 +106,7 @@ export class JobResultWriter {
       (await this.#store(queue, topic, results)) ??
       // The queue also forgets a job that is purged, which must not look like an earlier acknowledgement.
       (await this.#forEach(queue, repeated, async (index) => {
-        const read = await this.#context.keys.read({ topic, key: jobs[index]!.key, isServedWhileClosing: true })
+        const read = await this.#context.keys.read({ topic, key: jobs[index]!.key })
         if (read.kind === 'absent') lost.add(index)
         return read.kind === 'absent' || read.kind === 'found' ? null : read
       }))
@@ -281,7 +281,7 @@ export class JobResultWriter {
       const put = await keys.put({ topic, key, record: encodeJobResult(value, tags, run), condition, isCopy: true })
       if (put.kind === 'written') monitor.countResult(status)
       if (put.kind !== 'precondition-failed') return put.kind === 'written' ? null : put
-      const read = await keys.read({ topic, key, isServedWhileClosing: true })
+      const read = await keys.read({ topic, key })
       if (read.kind === 'absent') {
         condition = IF_ABSENT
         continue

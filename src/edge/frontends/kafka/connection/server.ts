@@ -23,7 +23,7 @@ export class KafkaServer {
   readonly #deps: KafkaServerDeps
   readonly #context: ConnectionContext
   /** Each connection with the promise of its end. */
-  readonly #connections = new Map<KafkaConnection, Promise<void>>()
+  readonly #connections = new Set<KafkaConnection>()
   readonly #disconnects: Counter
   #loggedAtMs = -Infinity
   #cancelCheck: (() => void) | null = null
@@ -52,13 +52,13 @@ export class KafkaServer {
     }
     broker.changes.survey.hasLocalKafkaListener = true
     broker.member.onWithdrawal((isWithdrawn) => {
-      if (isWithdrawn) this.#abortAll()
+      if (isWithdrawn) this.abortAll()
     })
     this.#checkDeadlines()
   }
 
-  get hasConnections(): boolean {
-    return this.#connections.size > 0
+  get connectionCount(): number {
+    return this.#connections.size
   }
 
   /** Returns null if the connection is refused. The caller then closes its socket. */
@@ -80,21 +80,16 @@ export class KafkaServer {
       handshaking.delete(connection)
       this.#connections.delete(connection)
     }
-    this.#connections.set(connection, connection.serve().then(forget))
+    this.#connections.add(connection)
+    void connection.serve().then(forget)
     return connection
   }
 
-  /** Answers the requests in flight, and closes all connections within `drainMs`. */
-  async drain(drainMs: number): Promise<void> {
-    const { clock } = this.#deps
+  /** Closes each connection when its requests in flight are answered. */
+  beginDrain(): void {
     this.#cancelCheck?.()
     this.#cancelCheck = null
-    for (const connection of this.#connections.keys()) connection.drain()
-    const timeout = Promise.withResolvers<void>()
-    const cancel = clock.wakeAt(clock.monotonic() + drainMs, timeout.resolve)
-    await Promise.race([Promise.all(this.#connections.values()), timeout.promise])
-    cancel()
-    this.#abortAll()
+    for (const connection of this.#connections) connection.drain()
   }
 
   #whyRefused({ addressField }: ConnectionAddresses): string | null {
@@ -107,14 +102,14 @@ export class KafkaServer {
     return this.#deps.hasRoom() ? null : 'the broker has too many connections. Raise its file descriptor limit.'
   }
 
-  #abortAll(): void {
-    for (const connection of this.#connections.keys()) connection.abort()
+  abortAll(): void {
+    for (const connection of this.#connections) connection.abort()
   }
 
   #checkDeadlines(): void {
     const { clock } = this.#deps
     const nowMs = clock.monotonic()
-    for (const connection of this.#connections.keys()) connection.enforceDeadlines(nowMs)
+    for (const connection of this.#connections) connection.enforceDeadlines(nowMs)
     this.#cancelCheck = clock.wakeAt(nowMs + DEADLINE_CHECK_INTERVAL_MS, () => this.#checkDeadlines())
   }
 

@@ -173,7 +173,6 @@ function toProduceRequest(
     acks,
     timeoutMs: null,
     streaming: false,
-    isServedWhileClosing: true,
     expectOffset: null,
     producer: null,
     idempotency: key,
