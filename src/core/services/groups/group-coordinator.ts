@@ -86,7 +86,7 @@ export class GroupCoordinator implements TimerListener {
   /** The latest committed view of the groups. */
   #view: GroupsView | null = null
   /** Groups that still have to be reconciled with the topic metadata. */
-  readonly #stale = new Set<string>()
+  readonly #stale = new Map<string, 'load' | 'change'>()
   /** The joins in flight. They may have been decided before a topic changed, but are not in the view yet. */
   readonly #joins = new Set<Pick<JoinCommand, 'group' | 'topics'>>()
   #isRefreshing = false
@@ -113,6 +113,7 @@ export class GroupCoordinator implements TimerListener {
           groupCount,
           canStoreStartTime,
           onMemberExpired,
+          isDraining: () => context.waiting.isClosing,
         })),
       records: groupRecordCodec,
       isVerified: ({ kind }) => kind === 'group',
@@ -290,22 +291,22 @@ export class GroupCoordinator implements TimerListener {
   refreshSubscribers(topic: string): void {
     if (this.#view === null) return
     for (const { name, members } of this.#view.groups.values()) {
-      for (const { topics } of members.values()) if (topics.includes(topic)) this.#stale.add(name)
+      for (const { topics } of members.values()) if (topics.includes(topic)) this.#stale.set(name, 'change')
     }
-    for (const { group, topics } of this.#joins) if (topics.includes(topic)) this.#stale.add(group)
+    for (const { group, topics } of this.#joins) if (topics.includes(topic)) this.#stale.set(group, 'change')
     this.#refresh()
   }
 
   /** Refreshes all groups after a load, because topics may have changed while the groups had no coordinator. */
   #onLoaded(): void {
     for (const name of this.groups.keys()) this.#context.lag.markUsed(name)
-    this.refreshAll()
+    this.refreshAll('load')
   }
 
   /** Reconciles every group with the topic metadata. */
-  refreshAll(): void {
-    for (const name of this.#view?.groups.keys() ?? []) this.#stale.add(name)
-    if (this.#view !== null) for (const { group } of this.#joins) this.#stale.add(group)
+  refreshAll(cause: 'load' | 'change' = 'change'): void {
+    for (const name of this.#view?.groups.keys() ?? []) this.#stale.set(name, cause)
+    if (this.#view !== null) for (const { group } of this.#joins) this.#stale.set(group, cause)
     this.#refresh()
   }
 
@@ -326,11 +327,11 @@ export class GroupCoordinator implements TimerListener {
 
   async #refreshSome(): Promise<boolean> {
     const groups = [...this.#stale].slice(0, CONCURRENT_REFRESHES_MAX)
-    const replies = groups.map(async (group) => {
+    const replies = groups.map(async ([group, cause]) => {
       this.#stale.delete(group)
-      const { kind } = await this.submit({ kind: 'refresh', group })
+      const { kind } = await this.submit({ kind: 'refresh', group, isAfterLoad: cause === 'load' })
       const isDone = FINAL_REFRESH_REPLIES.has(kind)
-      if (!isDone) this.#stale.add(group)
+      if (!isDone) this.#stale.getOrInsert(group, cause)
       return isDone
     })
     const areDone = (await Promise.all(replies)).every((isDone) => isDone)

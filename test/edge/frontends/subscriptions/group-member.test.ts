@@ -525,3 +525,12 @@ test('a member with a short session stays in the group while it is idle after a 
   expect(JSON.stringify(socket.messages)).not.toContain('fenced')
   expect([...rig.broker.groups.localGroups()][0].members.size).toBe(1)
 })
+
+test('a session does not expire during a drain, in which its member cannot reconnect', () => {
+  const rig = createTwoPartitionRig()
+  joinGroup(rig, 'ann', { sessionMs: 10_000 })
+  rig.broker.beginDrain()
+  void rig.subscriptions.drain(60_000)
+  rig.pass(60_000)
+  expect([...rig.broker.groups.localGroups()][0].members.size).toBe(1)
+})

@@ -293,6 +293,8 @@ export interface RefreshGroupCommand {
   kind: 'refresh'
   group: string
   skipped?: readonly SkippedTail[]
+  /** Set if the coordinator has just loaded the group, and knows of no change to its topics. */
+  isAfterLoad?: boolean
 }
 
 /** The rest of a sealed partition, which has no record for the group. `from` is the committed offset, if there is one. */

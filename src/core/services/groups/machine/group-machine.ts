@@ -63,12 +63,15 @@ export interface GroupMachineOptions {
   /** Whether the cluster's feature level allows group records to store the group's start time (`begunAt`). */
   canStoreStartTime: () => boolean
   onMemberExpired?: NonNullable<GroupDecisionContext['onMemberExpired']>
+  /** Whether the broker has sent its clients away before a stop. */
+  isDraining?: () => boolean
   /** Lowers the maximum size of the records that one decision may change. Used only by the simulator. */
   draftBytesMax?: number
 }
 
 export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, GroupReply, GroupsView> {
   readonly #context: GroupDecisionContext
+  readonly #isDraining: (() => boolean) | undefined
   readonly #groups = new Map<string, ConsumerGroupState>()
   #view: GroupsView = { groups: new Map() }
   /** Groups that have changed since the view was last built. */
@@ -76,7 +79,8 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
   /** The sum of `classicRecordBytes` and `subscriptionBytes` over all groups. */
   #classicBytes = 0
 
-  constructor({ draftBytesMax = GROUP_CHANGE_SET_BYTES_MAX, ...options }: GroupMachineOptions) {
+  constructor({ draftBytesMax = GROUP_CHANGE_SET_BYTES_MAX, isDraining, ...options }: GroupMachineOptions) {
+    this.#isDraining = isDraining
     this.#context = { ...options, draftBytesMax, classicBytes: () => this.#classicBytes }
   }
 
@@ -138,6 +142,8 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
    * one.
    */
   decide(command: GroupCommand, now: number): GroupDecision {
+    // A member cannot reach a draining broker. The next coordinator starts its session again.
+    if (command.kind === 'session-expired' && this.#isDraining?.()) return { records: [], reply: { kind: 'timed' } }
     const group = this.#groups.get(command.group)
     if (group !== undefined && group.record !== null) {
       const decided = withoutOrphanedLosses(group, decideKnown(group, command, now, this.#context))
@@ -341,7 +347,7 @@ function decideKnown(
       return decideDeleteOffsets(group, command, context)
     case 'refresh':
       return command.skipped === undefined
-        ? decideRefreshGroup(group, context)
+        ? decideRefreshGroup(group, context, command.isAfterLoad)
         : decideSkipTails(group, command.skipped, now, context)
     case 'note-idle':
       return decideNoteIdle(group, command, now)

@@ -23,7 +23,11 @@ import { assignableTopics } from './assign/current-set.ts'
 const TAILS_PER_DECISION_MAX = 64
 
 /** Reconciles the group with the topic metadata and applies any changes that an earlier decision deferred. */
-export function decideRefreshGroup(group: ConsumerGroupState, context: GroupDecisionContext): GroupDecision {
+export function decideRefreshGroup(
+  group: ConsumerGroupState,
+  context: GroupDecisionContext,
+  isAfterLoad = false,
+): GroupDecision {
   const removed = tombstonesForDeletedTopics(group, context)
   const records = removed.length > 0 ? removed : rewindCommittedOffsets(group, context.topics)
   const reply = { kind: 'refreshed' } as const
@@ -33,8 +37,10 @@ export function decideRefreshGroup(group: ConsumerGroupState, context: GroupDeci
   }
   const draft = createGroupChangeSet(group, context)
   const { epoch, plannedEpoch, isCut, settings } = groupRecordOf(group)
+  // The targets need not cover the topics while a plan is awaited. A new epoch would make that plan stale.
+  const keepsEpoch = isAfterLoad && plannedEpoch < epoch
   if (plannedEpoch < epoch && (isCut || settings.assignor !== 'leader')) draft.computeTargets()
-  else if (group.members.size > 0 && !coversTopics(group, context)) {
+  else if (!keepsEpoch && group.members.size > 0 && !coversTopics(group, context)) {
     draft.nextEpoch()
     draft.computeTargets()
   }
