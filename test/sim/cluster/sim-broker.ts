@@ -16,6 +16,7 @@ import type {
   PushSender,
 } from '../../../src/core/foundation/ports/index.ts'
 import { DataFolder, JournaledDisk } from '../../../src/core/storage/volume/index.ts'
+import { cachingCronEvaluator } from '../../../src/edge/host/index.ts'
 import { bunCodec } from '../../../src/edge/host/index.ts'
 import { POISONING } from '../buffer-poisoning.ts'
 import { SimClock } from '../clock.ts'
@@ -202,6 +203,7 @@ export class SimBroker {
     links.attach(life)
     const sizes = new SimRandom(shape.seed, `skip index ${this.nodeId}`)
     const options: BrokerOptions = {
+      cronTimes: cachingCronEvaluator,
       disk,
       clock: life.clock,
       random,

@@ -51,10 +51,15 @@ class FrontEnds {
     this.app = app
   }
 
+  /** Resolves before the body of the response has been read. */
+  async open(path: string, init: RequestInit): Promise<Response> {
+    return this.app.fetch(new Request(new URL(path, 'http://localhost/v1/'), withContentLength(init)))
+  }
+
   async fetch(path: string, init: RequestInit): Promise<Response> {
     this.requestsInFlight++
     try {
-      const response = await this.app.fetch(new Request(new URL(path, 'http://localhost/v1/'), withContentLength(init)))
+      const response = await this.open(path, init)
       return new Response(response.body && (await response.bytes()), response)
     } finally {
       this.requestsInFlight--

@@ -1,0 +1,21 @@
+import { expect, test } from 'bun:test'
+import openapi from '../../../openapi/openapi.json'
+import { repetitions } from '../../support/repetitions.ts'
+import { MOVED_REQUESTS, runEveryOperation, UNMOVED_OPERATIONS } from './every-operation.ts'
+
+test('every operation of the API meets a move, or has a reason not to', () => {
+  const all = Object.values(openapi.paths).flatMap((methods) =>
+    Object.values(methods).map(({ operationId }) => operationId),
+  )
+  const unmoved = Object.values(UNMOVED_OPERATIONS).flatMap((ids) => ids.split(' '))
+  expect([...MOVED_REQUESTS.map(([id]) => id), ...unmoved].sort()).toEqual(all.sort())
+})
+
+test.each(
+  repetitions(
+    Array.from({ length: 12 }, (_, n) => n + 1),
+    1,
+  ),
+)('a planned move fails no operation (seed %d)', async (seed) => {
+  expect(await runEveryOperation(seed)).toEqual([])
+})
