@@ -60,7 +60,7 @@ export class ChartPods {
   /** Renders the chart with TLS, and creates its secrets and the image's files. Starts no pod. */
   static async install(...values: string[]): Promise<ChartPods> {
     const manifests = YAML.parse(
-      await renderChart(`port=${findFreePort()}`, 'tls.secretName=naru-tls', ...values),
+      await renderChart(`port=${findFreePort()}`, 'tls.secretName=naru-tls', 'stopNoticeMs=0', ...values),
     ) as StatefulSet[]
     const pods = new ChartPods(manifests.find(({ kind }) => kind === 'StatefulSet')!)
     await Promise.all([pods.#createRoot(), pods.#createSecrets()])

@@ -5,11 +5,20 @@ import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { version } from '../../../package.json'
 import { pollUntilTrue } from '../../support/broker-process.ts'
-import { CHART, ChartPods } from '../../support/chart-pods.ts'
+import { CHART, ChartPods, renderChart } from '../../support/chart-pods.ts'
 import { testRequiring } from '../../support/requirements.ts'
 
 test('the Helm chart has the same version as the package', async () => {
   expect(YAML.parse(await Bun.file(join(CHART, 'Chart.yaml')).text())).toMatchObject({ version, appVersion: version })
+})
+
+testRequiring('helm')('the chart passes the stop notice to the broker, and allows time for it', async () => {
+  expect(await renderChart()).toMatch(/NARU_STOP_NOTICE_MS\s+value: "5000"/)
+  expect(await renderChart('stopNoticeMs=0')).toMatch(/NARU_STOP_NOTICE_MS\s+value: "0"/)
+  expect(await renderChart()).not.toContain('preStop')
+  expect(await renderChart('image.tag=0.8.0')).toContain('preStop')
+  expect(await renderChart('stopNoticeMs=200000').catch(({ stderr }) => String(stderr))).toContain('must exceed')
+  expect(await renderChart('stopNoticeMs=200000', 'terminationGracePeriodSeconds=300')).toContain('Seconds: 300')
 })
 
 testRequiring(

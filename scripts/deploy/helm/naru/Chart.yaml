@@ -4,5 +4,5 @@ description: A distributed message queue and event log that speaks HTTP and WebS
 type: application
 version: 0.9.0
 appVersion: 0.9.0
-# The preStop hook uses the sleep action, because the image has no shell.
+# The rollout policy needs this version, and so does the preStop hook of images before 0.9.0.
 kubeVersion: '>=1.30.0-0'

@@ -42,6 +42,11 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
+# How long a stopping broker keeps serving, so that the Service and load balancers can stop routing to it.
+stopNoticeMs: 5000
+# Must exceed `stopNoticeMs` plus `--drain-ms` by at least 15 seconds.
+terminationGracePeriodSeconds: 180
+
 # Lets `helm upgrade` proceed even if it could stop a ready pod while another pod is not ready.
 allowUnreadyUpgrade: false
 # Creates an admission policy that pauses every rollout while a pod is not ready. Requires cluster-wide permissions.

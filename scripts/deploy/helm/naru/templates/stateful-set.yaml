@@ -35,7 +35,13 @@ spec:
       automountServiceAccountToken: false
       # A service named `naru` would otherwise set variables such as NARU_PORT.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 180
+      {{- /* `helm upgrade --reuse-values` from an older chart has neither value. */}}
+      {{- $noticeMs := ternary .Values.stopNoticeMs 5000 (hasKey .Values "stopNoticeMs") | int }}
+      {{- $graceSeconds := .Values.terminationGracePeriodSeconds | default 180 | int }}
+      {{- if lt (mul $graceSeconds 1000) (add $noticeMs 15000) }}
+      {{- fail "terminationGracePeriodSeconds must exceed stopNoticeMs plus --drain-ms by at least 15 seconds" }}
+      {{- end }}
+      terminationGracePeriodSeconds: {{ $graceSeconds }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -117,6 +123,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - name: NARU_STOP_NOTICE_MS
+              value: {{ $noticeMs | quote }}
             # The next variables are for commands that are run with `kubectl exec`.
             - name: NARU_SERVER
               value: {{ $url }}
@@ -153,11 +161,13 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3
+          {{- if regexMatch "^0[.][0-8][.]" .Values.image.tag }}
           lifecycle:
-            # Lets the service stop routing to this pod before the broker receives SIGTERM.
+            # This version ignores NARU_STOP_NOTICE_MS.
             preStop:
               sleep:
                 seconds: 5
+          {{- end }}
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
