@@ -25,6 +25,19 @@ export function haproxyConfig(port: number, brokerPorts: readonly number[]): str
   return frontend + backend + servers.join('')
 }
 
+/** Balances connections instead of requests, as a Kubernetes Service does. */
+function tcpHaproxyConfig(port: number, brokerPorts: readonly number[]): string {
+  const settings = ['mode tcp', `bind 127.0.0.1:${port}`, 'balance roundrobin', 'option httpchk GET /readyz']
+  const timeouts = ['connect 5s', 'client 5m', 'server 5m'].map((timeout) => `timeout ${timeout}`)
+  const servers = brokerPorts.map((one, index) => `server broker-${index + 1} 127.0.0.1:${one} check inter 1s`)
+  return `${['listen naru', ...settings, ...timeouts, ...servers].join('\n  ')}\n`
+}
+
+const BALANCERS = {
+  http: { flags: ['--trusted-proxies', '127.0.0.1'], configOf: haproxyConfig },
+  tcp: { flags: ['--stop-notice-ms', '5000'], configOf: tcpHaproxyConfig },
+}
+
 /** What one application has been sent and has received. */
 export class Tally {
   readonly sent = new Set<number>()
@@ -57,6 +70,7 @@ export class Stage extends AsyncDisposableStack {
   slowJobMs = 0
   sendIntervalMs = 100
   isStandalone = false
+  balancerMode: keyof typeof BALANCERS = 'http'
   isSending = true
   isEnded = false
   #sendsInFlight = 0
@@ -84,7 +98,7 @@ export class Stage extends AsyncDisposableStack {
   }
 
   async startCluster(conditions?: HostConditions): Promise<void> {
-    const flags = [...BROKER_FLAGS, '--trusted-proxies', '127.0.0.1']
+    const flags = [...BROKER_FLAGS, ...BALANCERS[this.balancerMode].flags]
     const cluster = this.adopt(new ClusterProcesses(flags, {}, undefined, conditions), (one) => one.end())
     this.#cluster = cluster
     await this.#startBroker(1)
@@ -94,7 +108,7 @@ export class Stage extends AsyncDisposableStack {
       conditions === undefined ? this.#ports.get(id)! : cluster.host(id).proxy!.port,
     )
     const port = findFreePort()
-    writeFileSync(join(this.folder, 'haproxy.cfg'), haproxyConfig(port, ports))
+    writeFileSync(join(this.folder, 'haproxy.cfg'), BALANCERS[this.balancerMode].configOf(port, ports))
     const proxy = this.spawn(['haproxy', '-db', '-f', join(this.folder, 'haproxy.cfg')], null)
     this.url = `http://127.0.0.1:${port}`
     // HAProxy assumes that the fourth broker is up until it has checked.

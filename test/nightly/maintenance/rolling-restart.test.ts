@@ -60,6 +60,30 @@ for (const [name, conditions] of Object.entries({ local: undefined, cloud: PROFI
     900_000,
   )
 
+/** Node's `fetch` keeps its connections, and does not repeat a post whose connection is reset. */
+const nodePosts: Application = async (stage, name) => {
+  const tally = await stage.declare(name)
+  stage.spawn(['node', join(import.meta.dir, 'kept-connections.mjs'), name], (line) =>
+    /^\d+$/.test(line) ? tally.receive(line) : tally.notice(line),
+  )
+}
+
+testRequiring('haproxy', 'node')(
+  'no application notices a rolling restart behind a TCP balancer (local)',
+  async () => {
+    await using stage = new Stage()
+    stage.slowJobMs = SLOW_JOB_MS
+    stage.balancerMode = 'tcp'
+    await stage.startCluster()
+    const all = { ...SHIPPED_APPLICATIONS, ...PLAIN_APPLICATIONS, ...PYTHON_APPLICATIONS, 'node-posts': nodePosts }
+    await startApplications(stage, all)
+    for (const id of [1, 2, 3]) await stage.restart(id)
+    await stage.whenAllProgress()
+    expect(await stage.finish()).toEqual([])
+  },
+  600_000,
+)
+
 testRequiring('haproxy')(
   'librdkafka reaches a new leader before it loses its last connection (local)',
   async () => {
