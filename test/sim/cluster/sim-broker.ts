@@ -16,8 +16,7 @@ import type {
   PushSender,
 } from '../../../src/core/foundation/ports/index.ts'
 import { DataFolder, JournaledDisk } from '../../../src/core/storage/volume/index.ts'
-import { cachingCronEvaluator } from '../../../src/edge/host/index.ts'
-import { bunCodec } from '../../../src/edge/host/index.ts'
+import { bunCodec, cachingCronEvaluator } from '../../../src/edge/host/index.ts'
 import { POISONING } from '../buffer-poisoning.ts'
 import { SimClock } from '../clock.ts'
 import { type PowerLossPolicy, SimDisk } from '../disk.ts'
