@@ -40,7 +40,7 @@ export async function buildClient(): Promise<void> {
     // Runtimes and bundlers that can require an ES module get that one, so that each class exists once.
     exports: {
       '.': {
-        types: './types/src/client/index.d.ts',
+        types: { require: './types/src/client/index.d.cts', default: './types/src/client/index.d.ts' },
         bun: './index.js',
         module: './index.js',
         'module-sync': './index.js',
@@ -57,7 +57,7 @@ export async function buildClient(): Promise<void> {
 
 /**
  * Emits declarations for every module reachable from the client's entry point, and rewrites their relative imports from
- * `.ts` to `.js`.
+ * `.ts` to `.js`. Each has a copy for CommonJS, which TypeScript does not let import an ES module.
  */
 async function buildTypes(): Promise<void> {
   const types = join(OUTPUT_DIR, 'types')
@@ -65,6 +65,10 @@ async function buildTypes(): Promise<void> {
   await $`${join(ROOT, 'node_modules/.bin/tsc6')} -p ${join(ROOT, 'src/client')} ${emit}`
   for (const path of new Glob('**/*.d.ts').scanSync(types)) {
     const file = Bun.file(join(types, path))
-    await Bun.write(file, (await file.text()).replaceAll(/(from '|import\(')(\.[^']*)\.ts'/g, "$1$2.js'"))
+    const text = await file.text()
+    const withImportsOf = (extension: string): string =>
+      text.replaceAll(/(from '|import\(')(\.[^']*)\.ts'/g, `$1$2.${extension}'`)
+    await Bun.write(file, withImportsOf('js'))
+    await Bun.write(join(types, path.replace(/ts$/, 'cts')), withImportsOf('cjs'))
   }
 }

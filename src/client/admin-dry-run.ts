@@ -19,11 +19,14 @@ const CHANGES_NOTHING = /^(?:(?:get|list|find|count|plan)[A-Z].*|close|construct
 
 type Method = (this: unknown, ...args: unknown[]) => Promise<unknown>
 
-/** Makes each changing method of a class reject, before it sends anything, if it would ignore a request for a dry run. */
-export function guardDryRuns(prototype: object): void {
+/**
+ * Makes each changing method of a class reject, before it sends anything, if it would ignore a request for a dry run.
+ * Returns the names of those methods.
+ */
+export function guardDryRuns({ prototype }: { prototype: object }): string[] {
   const methods = prototype as Record<string, Method>
-  for (const name of Object.getOwnPropertyNames(prototype)) {
-    if (CHANGES_NOTHING.test(name)) continue
+  const names = Object.getOwnPropertyNames(prototype).filter((name) => !CHANGES_NOTHING.test(name))
+  for (const name of names) {
     const method = methods[name]
     methods[name] = function (...args) {
       const reason = findRefusal(name, args)
@@ -32,6 +35,7 @@ export function guardDryRuns(prototype: object): void {
         : Promise.reject(new TypeError(`${reason}. Nothing was changed.`))
     }
   }
+  return names
 }
 
 function findRefusal(name: string, args: readonly unknown[]): string | null {

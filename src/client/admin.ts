@@ -2,6 +2,7 @@
 // authentication, failover and retries.
 
 import * as api from '../../openapi/client/index.ts'
+import { assert } from '../core/foundation/base/index.ts'
 import { guardDryRuns } from './admin-dry-run.ts'
 import { type ApiKeySource, BrokerSelector, type Send } from './brokers.ts'
 import { cancelJobById } from './job-cancellation.ts'
@@ -62,12 +63,9 @@ export class Admin {
   readonly #timeoutMs: number
   readonly #stopping = new StopController()
 
-  static {
-    guardDryRuns(this.prototype)
-  }
-
   /** @throws {TypeError} If an option is invalid. */
   constructor(options: AdminOptions) {
+    assert(GUARDED_METHODS.length > 0, 'the methods are guarded against ignored dry runs')
     const warnings = new ClientWarnings(options)
     const { brokers, key, timeoutMs = 30_000 } = checkOptions(options, ADMIN_RULES, warnings)
     this.#brokers = new BrokerSelector(brokers, key, warnings)
@@ -481,6 +479,10 @@ export class Admin {
     return requestWithRetries(this.#brokers, policy, send)
   }
 }
+
+// The constructor reads this, so a bundler drops the call only together with the class. React Native cannot compile a
+// static block.
+const GUARDED_METHODS = /* @__PURE__ */ guardDryRuns(Admin)
 
 /** Requests pages until the last one and concatenates their items. */
 async function collectPages<Item>(

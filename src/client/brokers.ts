@@ -4,10 +4,18 @@
 import { type Client, createClient } from '../../openapi/client/client/index.ts'
 import type { Problem } from '../../openapi/client/index.ts'
 import { InsecureRedirectError, stringifyRequest } from '../core/foundation/base/index.ts'
+import { checkHost } from './host.ts'
 import { NaruError } from './naru-error.ts'
 import type { StopSignal } from './stop.ts'
 import { BrokerHangDetector } from './hang-detector.ts'
-import { type Fetch, followRedirects, redirectModeOf, sendRequest } from './host-fetch.ts'
+import {
+  type Fetch,
+  followRedirects,
+  hideNonStandardFields,
+  isPrerenderBailout,
+  redirectModeOf,
+  sendRequest,
+} from './host-fetch.ts'
 import { withRequestTimeout } from './request-timeout.ts'
 import type { TicketCache } from './ticket-cache.ts'
 import type { ClientWarnings } from './warnings.ts'
@@ -140,6 +148,7 @@ export class BrokerSelector {
         fetch: sendRequest as typeof fetch,
         bodySerializer: stringifyRequest,
         redirect: redirectModeOf(url),
+        requestValidator: hideNonStandardFields,
       })
       client.interceptors.request.use((request) => this.#addAuthorization(request))
       client.interceptors.response.use((response, request, { serializedBody, body, fetch }) =>
@@ -184,6 +193,8 @@ export class BrokerSelector {
 
   /** Sends one request, and selects the broker for the next one. */
   async request<Data>(options: RequestOptions, send: Send<Data>): Promise<BrokerResponse<Data>> {
+    const unsupported = checkHost()
+    if (unsupported !== null) return { kind: 'failed', error: unsupported, retryAfterMs: 0, leaderUrl: null }
     const { stopping, timeoutMs, url = this.url, detectsHang = true, followsHint = true } = options
     const run = (signal: AbortSignal, watched: Fetch): Promise<Result<Data>> =>
       send({ client: this.client(url), signal, fetch: watched as typeof fetch })
@@ -284,7 +295,11 @@ export class BrokerSelector {
       ? "Check the broker's TLS certificate. To trust a private CA on Node.js or Bun, set NODE_EXTRA_CA_CERTS to its file."
       : 'Check that a broker is running and that the URL is correct.'
     const message = `No response from ${this.#urls.join(', ')} (${cause}). ${hint}`
-    return new NaruError('unreachable', message, { outcome: 'unknown', retryable: true, cause: error })
+    return new NaruError('unreachable', message, {
+      outcome: 'unknown',
+      retryable: !isPrerenderBailout(error),
+      cause: error,
+    })
   }
 }
 

@@ -2,6 +2,8 @@
 // sends a health check. A hung broker keeps its connections open, so the hang would otherwise go unnoticed until the
 // request timeout.
 
+import { probeBroker } from './host-fetch.ts'
+
 const TICK_INTERVAL_MS = 1_000
 /**
  * The number of timer ticks without broker activity after which a health check is sent. After `HUNG_AFTER_TICKS` such
@@ -42,10 +44,8 @@ export class BrokerHangDetector {
     this.#ended.abort()
   }
 
-  /** Sends a health check. Any response counts, including an opaque one that a browser page cannot read. */
   async #probe(): Promise<void> {
-    const response = await fetch(`${this.#url}/healthz`, { mode: 'no-cors', signal: this.#ended.signal })
-    await response.text()
+    await probeBroker(this.#url, this.#ended.signal)
     this.recordActivity()
   }
 }

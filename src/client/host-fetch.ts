@@ -2,6 +2,8 @@
 
 import { followSecureRedirects } from '../core/foundation/base/index.ts'
 
+const REQUEST_FIELDS = ['method', 'headers', 'body', 'signal', 'redirect']
+
 export type Fetch = (request: Request) => Promise<Response>
 
 /**
@@ -9,10 +11,31 @@ export type Fetch = (request: Request) => Promise<Response>
  * repeats the response to a GET request during a render unless `fetch` gets a URL and a signal.
  */
 export function sendRequest(request: Request): Promise<Response> {
-  const { method, url, headers, signal, redirect } = request
   // Next.js 14 marks only its function. Later versions also set a global, which a wrapper cannot hide.
-  const isNextJs = '__nextPatched' in fetch || Symbol.for('next-patch') in globalThis
-  return isNextJs && method === 'GET' ? fetch(url, { headers, signal, redirect }) : fetch(request)
+  const isLaterNextJs = Symbol.for('next-patch') in globalThis
+  if (!isLaterNextJs && !('__nextPatched' in fetch)) return fetch(request)
+  const { method, url, headers, signal, redirect } = request
+  // Next.js 14 also stores the responses to any method on disk, unless the request opts out.
+  const init = { method, headers, signal, redirect, ...(!isLaterNextJs && { cache: 'no-store' as const }) }
+  if (method === 'GET') return fetch(url, init)
+  return isLaterNextJs ? fetch(request) : request.arrayBuffer().then((body) => fetch(url, { ...init, body }))
+}
+
+/** Whether Next.js has thrown the error to end a prerender, because the page needs current data. */
+export function isPrerenderBailout(error: unknown): boolean {
+  return (error as { digest?: unknown } | undefined)?.digest === 'DYNAMIC_SERVER_USAGE'
+}
+
+/** Keeps the generated client from copying its own options into a `Request`. Some hosts give those names a meaning. */
+export async function hideNonStandardFields(options: unknown): Promise<void> {
+  for (const name of Object.keys(options as object))
+    if (!REQUEST_FIELDS.includes(name)) Object.defineProperty(options, name, { enumerable: false })
+}
+
+/** Sends a health check, and resolves when any response has arrived. */
+export async function probeBroker(url: string, signal: AbortSignal): Promise<void> {
+  const isNextJs = '__nextPatched' in fetch
+  await (await fetch(`${url}/healthz`, { signal, ...(isNextJs && { cache: 'no-store' }) })).text()
 }
 
 /**

@@ -13,7 +13,7 @@ import { uploadTimeMs } from './request-timeout.ts'
 import { StopController, type StopSignal } from './stop.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
 import { WriteSequencer } from './write-sequencer.ts'
-import { jsonOf, bytesOf, type LossHandler, warnOfLoss } from './value-encoder.ts'
+import { jsonOf, bytesOf, kindOf, type LossHandler, warnOfLoss } from './value-encoder.ts'
 
 /** Options for {@link KeyStore}. */
 export interface KeyStoreOptions extends WarningOptions {
@@ -236,7 +236,7 @@ export class KeyStore<T = unknown> {
   /** Appends JSON values to a key atomically, and returns its new ETag. The last one becomes the value of the key. */
   async append(key: string | Uint8Array, values: readonly T[], options: KeyWriteOptions = {}): Promise<string> {
     const records = values.map((value) => {
-      if (value instanceof Uint8Array) throw new TypeError('append() takes JSON values. Use put() to store bytes.')
+      if (kindOf(value) === 'Uint8Array') throw new TypeError('append() takes JSON values. Use put() to store bytes.')
       return `{"value":${toJson(value, this.#onLoss)}${options.tags === undefined ? '' : `,"tags":${JSON.stringify(options.tags)}`}}`
     })
     return this.#write('POST', key, '/records', `{"records":[${records.join()}]}`, { ...options, tags: undefined })
@@ -301,7 +301,7 @@ export class KeyStore<T = unknown> {
   /** Encodes every key as base64url, because a URL cannot hold all keys as text. */
   #address(key: string | Uint8Array): { url: string; query: { keyEncoding: string } } {
     const bytes = typeof key === 'string' ? new TextEncoder().encode(key) : key
-    if (!(bytes instanceof Uint8Array) || bytes.length === 0)
+    if (kindOf(bytes) !== 'Uint8Array' || bytes.length === 0)
       throw new TypeError('A key must be a non-empty string or Uint8Array')
     const base64 = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''))
     const segment = base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')

@@ -23,6 +23,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `job-at-risk`: retention may delete a job before its next attempt, an aborted job was acknowledged, or a job's
  *   download outlasted its lease.
  *   This code is used only for warnings.
+ * - `missing-polyfill`: the runtime lacks a web standard that the client needs.
  * - `unreachable`: no broker responded.
  * - `value-incomplete`: an object such as a `Map` was stored as `{}`. This code is used only for warnings.
  */
@@ -37,6 +38,7 @@ export type ClientCode =
   | 'search-truncated'
   | 'invalid-record'
   | 'job-at-risk'
+  | 'missing-polyfill'
   | 'unreachable'
   | 'value-incomplete'
 

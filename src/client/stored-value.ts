@@ -17,7 +17,7 @@ export function restoreBytes(value: unknown, wrap: Restorer): unknown {
 export function restoreDates(value: unknown, paths: readonly (readonly string[])[], wrap: Restorer): unknown {
   const isSelected = paths.some((path) => path.length === 0)
   if (typeof value === 'string') return isSelected && JSON_DATE.test(value) ? wrap(new Date(value)) : value
-  if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return value
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return value
   const pathsByKey = new Map<string, (readonly string[])[]>()
   for (const [key, ...rest] of isSelected ? [] : paths) {
     if (!pathsByKey.has(key)) pathsByKey.set(key, [])

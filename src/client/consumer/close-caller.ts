@@ -1,11 +1,11 @@
 // Tells `Consumer.close` about its caller. If the code that processes the current record awaits `close`, then waiting
 // for that record is a deadlock. An async context would identify that code exactly, but it slows down every record.
 
-const { process } = globalThis as { process?: { nextTick?: (callback: () => void) => void } }
+import { tryProcess } from '../host.ts'
 
 /** Must be called in an earlier task than `isCalledFromEventLoop`, because Bun runs its first tick callback early. */
 export function prepareCallerCheck(): void {
-  process?.nextTick?.(() => {})
+  tryProcess((host) => host.nextTick(() => {}))
 }
 
 /**
@@ -16,7 +16,7 @@ export function prepareCallerCheck(): void {
 export function isCalledFromEventLoop(): Promise<boolean> {
   let hasTicked = false
   const result = Promise.resolve().then(() => hasTicked)
-  process?.nextTick?.(() => (hasTicked = true))
+  tryProcess((host) => host.nextTick(() => (hasTicked = true)))
   return result
 }
 

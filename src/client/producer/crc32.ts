@@ -1,6 +1,8 @@
 // CRC-32 (IEEE 802.3). Uses the runtime's native implementation if available, and otherwise the slicing-by-16
 // algorithm.
 
+import { findBuiltinModule } from '../host.ts'
+
 const SLICES = 16
 const POLYNOMIAL = 0xedb8_8320
 
@@ -8,8 +10,7 @@ type Crc32 = (bytes: Uint8Array, seed?: number) => number
 
 /** Returns the native CRC-32 function of Node or Bun, or null in browsers. */
 export function nativeCrc32(): Crc32 | null {
-  const { process } = globalThis as { process?: { getBuiltinModule?: (name: string) => { crc32?: Crc32 } | undefined } }
-  return process?.getBuiltinModule?.('node:zlib')?.crc32 ?? null
+  return findBuiltinModule<{ crc32?: Crc32 }>('node:zlib')?.crc32 ?? null
 }
 
 /** Builds the lookup tables (16 KiB in total) and returns a CRC-32 function that uses them. */

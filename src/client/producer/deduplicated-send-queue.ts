@@ -12,13 +12,14 @@ import { formatRecordJsonFields } from './record-text.ts'
 import { sendWithRetries } from './retried-request.ts'
 import { BATCH_AGE_SPREAD, deliveryTimeoutError, type SendQueueContext, UNKNOWN_POSITION } from './send-queue.ts'
 import { gzip } from './codec.ts'
+import { createTextEncoder } from '../../core/foundation/base/index.ts'
 
 const BATCH_RECORDS_MAX = 1_000
 /** The partition of a batch whose records the broker routes. */
 const ANY_PARTITION = -1
 /** The lane of a batch that can reach any partition, and is therefore sent alone. */
 const ALL_LANES = -1
-const encoder = new TextEncoder()
+const encoder = createTextEncoder()
 
 interface JsonBatch {
   readonly batch: PendingBatch

@@ -1,9 +1,9 @@
 // Yields to the event loop so that responses can be handled. Avoids timers, which browsers delay by several
-// milliseconds.
+// milliseconds, unless the host has no other means.
 
 export function yieldToEventLoop(): Promise<void> {
   const { setImmediate } = globalThis as { setImmediate?: (run: () => void) => unknown }
-  return new Promise((resolve) => {
+  return new Promise<void>((resolve) => {
     if (setImmediate !== undefined) {
       setImmediate(resolve)
       return
@@ -14,5 +14,5 @@ export function yieldToEventLoop(): Promise<void> {
       resolve()
     }
     port2.postMessage(null)
-  })
+  }).catch(() => new Promise((resolve) => setTimeout(resolve)))
 }

@@ -1,12 +1,10 @@
 // Tracks which job the current code belongs to. `Worker.close()` uses this to avoid waiting for the job that called it.
 
+import { findBuiltinModule } from '../host.ts'
+
 interface ContextStorage<Value> {
   run(value: Value, callback: () => void): void
   getStore(): Value | undefined
-}
-
-interface NodeGlobals {
-  process?: { getBuiltinModule?(name: string): { AsyncLocalStorage: new <Value>() => ContextStorage<Value> } }
 }
 
 let storage: ContextStorage<object> | null | undefined
@@ -15,8 +13,7 @@ let synchronousJob: object | undefined
 /** Calls `callback` as part of `job`. */
 export function runInJobContext(job: object, callback: () => void): void {
   if (storage === undefined) {
-    // An import of `node:async_hooks` would break browser bundles.
-    const hooks = (globalThis as NodeGlobals).process?.getBuiltinModule?.('node:async_hooks')
+    const hooks = findBuiltinModule<{ AsyncLocalStorage: new <Value>() => ContextStorage<Value> }>('node:async_hooks')
     storage = hooks === undefined ? null : new hooks.AsyncLocalStorage<object>()
   }
   if (storage !== null) return storage.run(job, callback)

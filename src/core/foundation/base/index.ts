@@ -84,3 +84,4 @@ export { isKafkaProducerId, isKafkaSessionId, KAFKA_SEQUENCES, lowestKafkaProduc
 export { isPartitioner, type Partitioner, PARTITIONERS } from './partitioners.ts'
 export { stringifyRequest } from './request-json.ts'
 export { followSecureRedirects, InsecureRedirectError } from './secure-redirects.ts'
+export { createTextDecoder, createTextEncoder } from './text-codecs.ts'

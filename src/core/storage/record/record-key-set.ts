@@ -1,8 +1,9 @@
 // A small set of record keys, which are compared as UTF-8 bytes without decoding the record's key.
 
 import type { RecordFieldSpans } from './record/record.ts'
+import { createTextEncoder } from '../../foundation/base/index.ts'
 
-const encoder = new TextEncoder()
+const encoder = createTextEncoder()
 
 export class RecordKeySet {
   readonly keys: readonly Uint8Array[]

@@ -3,13 +3,20 @@
 //
 //   u8 count · { varint name length · name · varint value length · value }…
 
-import { limits, readVarint, varintBytes, varintEnd, writeVarint } from '../../../foundation/base/index.ts'
+import {
+  createTextEncoder,
+  limits,
+  readVarint,
+  varintBytes,
+  varintEnd,
+  writeVarint,
+} from '../../../foundation/base/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import type { RecordFieldSpans } from '../record/record.ts'
 
 export type HeaderNameValuePair = readonly [name: string, value: string]
 
-const encoder = new TextEncoder()
+const encoder = createTextEncoder()
 
 /** Encodes shared headers. Together they must fit the header limits of one record. */
 export function encodeSharedHeaders(headers: readonly HeaderNameValuePair[]): Uint8Array {

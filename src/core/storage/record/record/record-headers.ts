@@ -1,14 +1,21 @@
 // Reads and changes the headers of a decoded record. Each header is stored as a name and a value, both prefixed with
 // their length as a varint.
 
-import { readVarint, varintBytes, varintEnd, writeVarint } from '../../../foundation/base/index.ts'
+import {
+  createTextDecoder,
+  createTextEncoder,
+  readVarint,
+  varintBytes,
+  varintEnd,
+  writeVarint,
+} from '../../../foundation/base/index.ts'
 import type { RecordFieldSpans } from './record.ts'
 
 /** Headers to set on a record. A null value removes the header. */
 export type RecordHeaderChanges = readonly (readonly [name: string, value: string | null])[]
 
-const encoder = new TextEncoder()
-const decoder = new TextDecoder()
+const encoder = createTextEncoder()
+const decoder = createTextDecoder()
 
 /** Returns the value of the first header with this ASCII name, or null if the record has no such header. */
 export function readRecordHeader(record: RecordFieldSpans, name: string): string | null {
