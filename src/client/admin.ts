@@ -7,7 +7,7 @@ import { guardDryRuns } from './admin-dry-run.ts'
 import { type ApiKeySource, BrokerSelector, type Send } from './brokers.ts'
 import { cancelJobById } from './job-cancellation.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
-import { requestWithRetries } from './request-retries.ts'
+import { requestWithRetries, type RetryPolicy } from './request-retries.ts'
 import { StopController } from './stop.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
 
@@ -104,15 +104,13 @@ export class Admin {
 
   /** Returns the settings and partitions of a topic. */
   getTopic(topic: string): Promise<api.Topic> {
-    return this.#idempotent((request) => api.getTopic({ ...request, path: { topic } }))
+    return this.#read((request) => api.getTopic({ ...request, path: { topic } }))
   }
 
   /** Returns all topics, ordered by name. */
   listTopics(): Promise<TopicSummary[]> {
     return collectPages(async (query) => {
-      const { topics, after } = await this.#idempotent<api.TopicList>((request) =>
-        api.listTopics({ ...request, query }),
-      )
+      const { topics, after } = await this.#read<api.TopicList>((request) => api.listTopics({ ...request, query }))
       return [topics, after]
     })
   }
@@ -138,12 +136,12 @@ export class Admin {
       queue === undefined
         ? api.deleteTopic({ ...request, path: { topic }, query })
         : api.deleteQueue({ ...request, path: { topic, queue }, query })
-    return (await this.#idempotent(send)).effects ?? []
+    return (await this.#read(send)).effects ?? []
   }
 
   /** Lists the queues, groups, schedules and other features that depend on a topic. */
   listTopicUses(topic: string): Promise<api.TopicUses> {
-    return this.#idempotent((request) => api.listTopicUses({ ...request, path: { topic } }))
+    return this.#read((request) => api.listTopicUses({ ...request, path: { topic } }))
   }
 
   // --- queues ---
@@ -157,15 +155,13 @@ export class Admin {
 
   /** Returns the settings of a queue, its receivers and the number of jobs in each state. */
   getQueue(topic: string, queue: string): Promise<api.Queue> {
-    return this.#idempotent((request) => api.getQueue({ ...request, path: { topic, queue } }))
+    return this.#read((request) => api.getQueue({ ...request, path: { topic, queue } }))
   }
 
   /** Returns the queues of all topics, with their record counts. */
   listQueues(): Promise<QueueSummary[]> {
     return collectPages(async (query) => {
-      const { queues, after } = await this.#idempotent<api.QueuePage>((request) =>
-        api.listAllQueues({ ...request, query }),
-      )
+      const { queues, after } = await this.#read<api.QueuePage>((request) => api.listAllQueues({ ...request, query }))
       return [queues, after]
     })
   }
@@ -189,12 +185,12 @@ export class Admin {
    * null, even if a page is empty. {@link Admin.listDelayed} lists the delayed jobs.
    */
   listJobs(topic: string, queue: string, query: NonNullable<api.ListJobsData['query']> = {}): Promise<api.JobList> {
-    return this.#idempotent((request) => api.listJobs({ ...request, path: { topic, queue }, query }))
+    return this.#read((request) => api.listJobs({ ...request, path: { topic, queue }, query }))
   }
 
   /** Returns the state, attempts and result of the job with this id. The field `job` is null if it was not found. */
   findJob(topic: string, queue: string, id: string): Promise<api.JobSearch> {
-    return this.#idempotent((request) => api.findJob({ ...request, path: { topic, queue }, query: { id } }))
+    return this.#read((request) => api.findJob({ ...request, path: { topic, queue }, query: { id } }))
   }
 
   /**
@@ -231,7 +227,7 @@ export class Admin {
     queue: string,
     query: NonNullable<api.ListDeadReasonsData['query']> = {},
   ): Promise<api.DeadReasons> {
-    return this.#idempotent((request) => api.listDeadReasons({ ...request, path: { topic, queue }, query }))
+    return this.#read((request) => api.listDeadReasons({ ...request, path: { topic, queue }, query }))
   }
 
   /** Returns the records in one state without leasing them. By default, it returns the first 100 dead records. */
@@ -241,7 +237,7 @@ export class Admin {
     query: NonNullable<api.GetQueueRecordsData['query']> = {},
   ): Promise<QueueRecord[]> {
     const send: Send<api.HeldRecords> = (request) => api.getQueueRecords({ ...request, path: { topic, queue }, query })
-    return (await this.#idempotent(send)).records
+    return (await this.#read(send)).records
   }
 
   /** Delivers dead records again with their attempts reset, and returns their number. Default: all dead records. */
@@ -313,7 +309,7 @@ export class Admin {
     queue: string,
     query: NonNullable<api.ListAttemptsData['query']> = {},
   ): Promise<api.AttemptPage> {
-    return this.#idempotent((request) => api.listAttempts({ ...request, path: { topic, queue }, query }))
+    return this.#read((request) => api.listAttempts({ ...request, path: { topic, queue }, query }))
   }
 
   /** Sends a test event to the URL of a push queue. Resolves to the result, even if the endpoint rejects the event. */
@@ -346,7 +342,7 @@ export class Admin {
 
   /** Returns a page of the delayed records of a topic, earliest first. */
   listDelayed(topic: string, query: NonNullable<api.ListScheduledData['query']> = {}): Promise<api.ScheduledList> {
-    return this.#idempotent((request) => api.listScheduled({ ...request, path: { topic }, query }))
+    return this.#read((request) => api.listScheduled({ ...request, path: { topic }, query }))
   }
 
   /** Returns the number of delayed records of a topic. */
@@ -375,12 +371,12 @@ export class Admin {
 
   /** Returns the definition and state of a schedule. */
   getSchedule(schedule: string): Promise<api.Schedule> {
-    return this.#idempotent((request) => api.getSchedule({ ...request, path: { schedule } }))
+    return this.#read((request) => api.getSchedule({ ...request, path: { schedule } }))
   }
 
   /** Returns all schedules, ordered by name. */
   async listSchedules(): Promise<api.Schedule[]> {
-    return (await this.#idempotent<api.ScheduleList>((request) => api.listSchedules(request))).schedules
+    return (await this.#read<api.ScheduleList>((request) => api.listSchedules(request))).schedules
   }
 
   /** Stops a schedule from running until it is resumed. */
@@ -415,12 +411,12 @@ export class Admin {
 
   /** Returns the settings of a webhook, without its URL and signing secret. */
   getWebhook(topic: string, webhook: string): Promise<api.Webhook> {
-    return this.#idempotent((request) => api.getWebhook({ ...request, path: { topic, webhook } }))
+    return this.#read((request) => api.getWebhook({ ...request, path: { topic, webhook } }))
   }
 
   /** Returns the webhooks of a topic, ordered by name. */
   async listWebhooks(topic: string): Promise<api.Webhook[]> {
-    return (await this.#idempotent((request) => api.listWebhooks({ ...request, path: { topic } }))).webhooks
+    return (await this.#read((request) => api.listWebhooks({ ...request, path: { topic } }))).webhooks
   }
 
   /** Returns the deliveries that a webhook has recently rejected, newest first. */
@@ -430,7 +426,7 @@ export class Admin {
     query: NonNullable<api.ListWebhookRejectionsData['query']> = {},
   ): Promise<api.WebhookRejectionList['rejections']> {
     const path = { topic, webhook }
-    return (await this.#idempotent((request) => api.listWebhookRejections({ ...request, path, query }))).rejections
+    return (await this.#read((request) => api.listWebhookRejections({ ...request, path, query }))).rejections
   }
 
   /** Replaces the URL of a webhook. The previous URL stays valid for `overlapMs`, which defaults to 0. */
@@ -445,7 +441,7 @@ export class Admin {
 
   /** Creates a short-lived credential for a web page, optionally limited to record keys or tags. */
   createTicket(ticket: api.TicketAsk): Promise<api.Ticket> {
-    return this.#idempotent((request) => api.createTicket({ ...request, body: ticket }))
+    return this.#read((request) => api.createTicket({ ...request, body: ticket }))
   }
 
   // --- requests ---
@@ -466,16 +462,27 @@ export class Admin {
    */
   async #once<Data>(send: Send<Data>): Promise<Data> {
     const deadlineMs = Date.now() + this.#timeoutMs
-    await this.#request((request) => api.getHealth(request), true, deadlineMs)
-    return this.#request(send, false, deadlineMs)
+    await this.#read((request) => api.getHealth(request))
+    return this.#request(send, { isIdempotent: false, deadlineMs })
   }
 
-  #idempotent<Data>(send: Send<Data>): Promise<Data> {
-    return this.#request(send, true, Date.now() + this.#timeoutMs)
+  /** Sends a change that can be retried. A late copy could undo a later change, so a health check finds dead connections. */
+  async #idempotent<Data>(send: Send<Data>): Promise<Data> {
+    const deadlineMs = Date.now() + this.#timeoutMs
+    if (this.#brokers.hasIdleConnections) {
+      const check = { stopping: this.#stopping, timeoutMs: this.#timeoutMs / 2, hedgeAllowanceMs: 0 }
+      await this.#brokers.request(check, (request) => api.getHealth(request))
+    }
+    return this.#request(send, { deadlineMs })
   }
 
-  #request<Data>(send: Send<Data>, isIdempotent: boolean, deadlineMs: number): Promise<Data> {
-    const policy = { stopping: this.#stopping, timeoutMs: Infinity, deadlineMs, isIdempotent, owner: 'admin client' }
+  /** Sends a request that changes nothing. */
+  #read<Data>(send: Send<Data>): Promise<Data> {
+    return this.#request(send, { deadlineMs: Date.now() + this.#timeoutMs, hedgeAllowanceMs: 0 })
+  }
+
+  #request<Data>(send: Send<Data>, options: Partial<RetryPolicy>): Promise<Data> {
+    const policy = { stopping: this.#stopping, timeoutMs: Infinity, owner: 'admin client', ...options }
     return requestWithRetries(this.#brokers, policy, send)
   }
 }

@@ -4,7 +4,8 @@
 import { type Client, createClient } from '../../openapi/client/client/index.ts'
 import type { Problem } from '../../openapi/client/index.ts'
 import { InsecureRedirectError, stringifyRequest } from '../core/foundation/base/index.ts'
-import { checkHost } from './host.ts'
+import { HEDGE_AFTER_MS, sendHedged } from './hedged-request.ts'
+import { checkHost, isRequestScopedHost } from './host.ts'
 import { NaruError } from './naru-error.ts'
 import type { StopSignal } from './stop.ts'
 import { BrokerHangDetector } from './hang-detector.ts'
@@ -23,6 +24,8 @@ import type { ClientWarnings } from './warnings.ts'
 const RETRY_AFTER_MS_MAX = 30_000
 /** How long to ignore leader hints that point to a broker that failed to respond. */
 const UNREACHABLE_COOLDOWN_MS = 30_000
+/** After this long without a response, the process may have been frozen. */
+const IDLE_AFTER_MS = 1_000
 /** Maximum number of nested causes that an error message includes. */
 const CAUSES_SHOWN_MAX = 3
 
@@ -60,6 +63,11 @@ export interface RequestOptions {
   readonly followsHint?: boolean
   /** Whether later requests go to the leader that a successful response names. Default: false. */
   readonly followsLeader?: boolean
+  /**
+   * Set if the broker may receive the request twice, in any order with later ones. It is the time that the upload or a
+   * long poll may take. A request that is silent for much longer is repeated on another connection.
+   */
+  readonly hedgeAllowanceMs?: number | undefined
 }
 
 /**
@@ -84,6 +92,7 @@ export class BrokerSelector {
   readonly #urls: readonly string[]
   readonly #clients = new Map<string, Client>()
   #urlIndex = 0
+  #respondedAtMs: number | null = null
   /** The broker URL from the latest leader hint. Requests go to it until it fails. */
   #hintedUrl: string | null = null
   /** Time of the last failure of each broker that is not in the configured list. */
@@ -113,6 +122,11 @@ export class BrokerSelector {
   /** The URL for the next request: the hinted leader, or else the current entry of the configured list. */
   get url(): string {
     return this.#hintedUrl ?? this.#urls[this.#urlIndex]
+  }
+
+  /** Whether earlier requests have left connections, which may have died since. */
+  get hasIdleConnections(): boolean {
+    return this.#respondedAtMs !== null && Date.now() - this.#respondedAtMs >= IDLE_AFTER_MS
   }
 
   /** Whether the current broker was selected by a leader hint instead of from the configured list. */
@@ -195,12 +209,9 @@ export class BrokerSelector {
   async request<Data>(options: RequestOptions, send: Send<Data>): Promise<BrokerResponse<Data>> {
     const unsupported = checkHost()
     if (unsupported !== null) return { kind: 'failed', error: unsupported, retryAfterMs: 0, leaderUrl: null }
-    const { stopping, timeoutMs, url = this.url, detectsHang = true, followsHint = true } = options
-    const run = (signal: AbortSignal, watched: Fetch): Promise<Result<Data>> =>
-      send({ client: this.client(url), signal, fetch: watched as typeof fetch })
-    const deadlineMs = options.isDefaultDeadline === true ? Infinity : options.deadlineMs
-    const watchedUrl = detectsHang ? this.urlToMonitor(url) : null
-    const response = this.toResponse(await withRequestTimeout(timeoutMs, stopping, run, watchedUrl, deadlineMs))
+    const { stopping, url = this.url, followsHint = true } = options
+    const isHedged = options.hedgeAllowanceMs !== undefined && !isRequestScopedHost()
+    const response = await (isHedged ? this.#attemptHedged(url, options, send) : this.#attempt(url, options, send))
     if (stopping.aborted) return response
     if (response.kind === 'done' && options.followsLeader === true) this.switchToLeader(response.leaderUrl)
     if (response.kind === 'done' || !response.error.retryable) {
@@ -212,6 +223,49 @@ export class BrokerSelector {
     // A former leader that names its successor works, and may lead other partitions.
     if (options.url === undefined || response.leaderUrl === null) this.markFailed(url)
     return response
+  }
+
+  async #attempt<Data>(url: string, options: RequestOptions, send: Send<Data>): Promise<BrokerResponse<Data>> {
+    const { stopping, timeoutMs, detectsHang = true } = options
+    const run = (signal: AbortSignal, watched: Fetch): Promise<Result<Data>> =>
+      send({ client: this.client(url), signal, fetch: watched as typeof fetch })
+    const deadlineMs = options.isDefaultDeadline === true ? Infinity : options.deadlineMs
+    const watchedUrl = detectsHang ? this.urlToMonitor(url) : null
+    const result = await withRequestTimeout(timeoutMs, stopping, run, watchedUrl, deadlineMs)
+    if (result.response !== undefined) this.#respondedAtMs = Date.now()
+    return this.toResponse(result)
+  }
+
+  async #attemptHedged<Data>(url: string, options: RequestOptions, send: Send<Data>): Promise<BrokerResponse<Data>> {
+    const endMs = Date.now() + options.timeoutMs
+    const respondedBeforeMs = this.#respondedAtMs
+    const wasIdle = respondedBeforeMs === null || this.hasIdleConnections
+    let hasResponded = false
+    const observed: Send<Data> = (call) => {
+      const observe: Fetch = (request) => call.fetch(request).finally(() => (hasResponded = true))
+      return send({ ...call, fetch: observe as typeof fetch })
+    }
+    const responses = await sendHedged<BrokerResponse<Data>>({
+      url,
+      afterMs: HEDGE_AFTER_MS + options.hedgeAllowanceMs!,
+      stopping: options.stopping,
+      attempt: (stopping, isRepeat) =>
+        this.#attempt(
+          url,
+          { ...options, stopping, ...(isRepeat && { timeoutMs: Math.max(1, endMs - Date.now()) }) },
+          observed,
+        ),
+      // If a busy client gets other responses, the broker is slow, and a repeat would add to its load.
+      isSuspect: () => !hasResponded && (wasIdle || this.#respondedAtMs === respondedBeforeMs),
+      isFinal: (response, isRepeat) => response.kind === 'done' || (isRepeat && !response.error.retryable),
+    })
+    const success = responses.find((response) => response?.kind === 'done')
+    if (success) return success
+    // A rejection of one request says nothing about the other.
+    if (responses.includes(null)) return this.toResponse({ error: new Error('the connection is silent') })
+    return (
+      responses.find((response) => response?.kind === 'failed' && response.error.outcome !== 'none') ?? responses[0]!
+    )
   }
 
   toResponse<Data>({ data, error, response }: Result<Data>): BrokerResponse<Data> {

@@ -293,9 +293,7 @@ export class KeyStore<T = unknown> {
       const result = await client.request(request)
       return { ...result, data: result.response?.headers.get('etag') ?? undefined }
     }
-    return this.#writes.run([url], () =>
-      this.#request(send, this.#timeoutMs === undefined ? uploadTimeMs(body?.length ?? 0) : 0),
-    )
+    return this.#writes.run([url], () => this.#request(send, 0, this.#stopping, uploadTimeMs(body?.length ?? 0)))
   }
 
   /** Encodes every key as base64url, because a URL cannot hold all keys as text. */
@@ -308,12 +306,19 @@ export class KeyStore<T = unknown> {
     return { url: `${this.#url}/${segment}`, query: { keyEncoding: 'base64url' } }
   }
 
-  #request<Data>(send: Send<Data>, waitMs = 0, stopping: StopSignal = this.#stopping): Promise<Data> {
-    const deadlineMs = Date.now() + waitMs + (this.#timeoutMs ?? TIMEOUT_MS)
+  #request<Data>(send: Send<Data>, waitMs = 0, stopping: StopSignal = this.#stopping, uploadMs = 0): Promise<Data> {
+    const deadlineMs = Date.now() + waitMs + (this.#timeoutMs ?? TIMEOUT_MS + uploadMs)
     const isDefaultDeadline = this.#timeoutMs === undefined
     return requestWithRetries(
       this.#brokers,
-      { stopping, timeoutMs: Infinity, deadlineMs, isDefaultDeadline, owner: 'key store' },
+      {
+        stopping,
+        timeoutMs: Infinity,
+        deadlineMs,
+        isDefaultDeadline,
+        hedgeAllowanceMs: waitMs + uploadMs,
+        owner: 'key store',
+      },
       send,
     )
   }

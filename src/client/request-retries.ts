@@ -6,7 +6,7 @@ import { NaruError } from './naru-error.ts'
 
 export interface RetryPolicy extends Pick<
   RequestOptions,
-  'stopping' | 'timeoutMs' | 'followsLeader' | 'isDefaultDeadline'
+  'stopping' | 'timeoutMs' | 'followsLeader' | 'isDefaultDeadline' | 'hedgeAllowanceMs'
 > {
   /** No retry starts after this time, and an attempt in progress ends then. Default: none. */
   readonly deadlineMs?: number

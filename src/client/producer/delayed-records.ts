@@ -57,14 +57,17 @@ export async function scheduleDelayedRecord(
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)
   const names = [`${topic}/${id}`, ...(debounce === undefined ? [] : [`${topic}/~debounce-${debounce}`])]
   try {
-    const { scheduled = [] } = await sendInOrder({ ...context, bodyBytes: body.length }, names, (request) =>
-      produce({
-        ...request,
-        path: { topic },
-        // The body is already serialized, so every retry sends the same bytes.
-        body: body as unknown as ProduceBody,
-        bodySerializer: null,
-      }),
+    const { scheduled = [] } = await sendInOrder(
+      { ...context, bodyBytes: body.length, isReplacement: record.scheduleId !== undefined },
+      names,
+      (request) =>
+        produce({
+          ...request,
+          path: { topic },
+          // The body is already serialized, so every retry sends the same bytes.
+          body: body as unknown as ProduceBody,
+          bodySerializer: null,
+        }),
     )
     return { topic, id, deliverAt: scheduled[0]?.deliverAt ?? null }
   } catch (error) {

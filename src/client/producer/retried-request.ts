@@ -22,6 +22,8 @@ export interface RetriedRequestContext {
   readonly deadlineMs?: number
   /** The size of the request body, if it may be large. */
   readonly bodyBytes?: number
+  /** Set if a late copy of the request would undo a later request. */
+  readonly isReplacement?: boolean
   requested(isRetry: boolean): void
 }
 
@@ -38,6 +40,7 @@ export async function sendWithRetries<Data>(
     deadlineMs: deadlineMs + (settings.extendsDelivery ? uploadMs : 0),
     timeoutMs: settings.requestTimeoutMs + (settings.extendsRequests ? uploadMs : 0),
     isUpload: true,
+    hedgeAllowanceMs: context.isReplacement === true ? undefined : uploadMs,
   }
   let attempts = 0
   try {

@@ -280,7 +280,8 @@ export class PartitionSendQueue {
     // may just be slow.
     const detectsHang = identity !== null && !batch.isUncertain
     const timeoutMs = settings.requestTimeoutMs + (settings.extendsRequests ? this.#uploadMs : 0)
-    const options = { stopping, url, timeoutMs, detectsHang, followsHint: false }
+    const hedgeAllowanceMs = identity === null ? undefined : this.#uploadMs
+    const options = { stopping, url, timeoutMs, detectsHang, hedgeAllowanceMs, followsHint: false }
     const headers = identity && {
       'Producer-Id': identity.producerId,
       'Producer-Epoch': identity.producerEpoch,

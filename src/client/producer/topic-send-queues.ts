@@ -413,7 +413,7 @@ export class TopicSendQueues {
       const isNeeded = deadlines.length > 0 ? deadlines.some((ms) => ms > Date.now()) : this.#waiting.count > 0
       return !isNeeded && this.#route === null
     }
-    const policy = { stopping, timeoutMs: settings.requestTimeoutMs, shouldGiveUp }
+    const policy = { stopping, timeoutMs: settings.requestTimeoutMs, shouldGiveUp, hedgeAllowanceMs: 0 }
     const topic = await requestWithRetries<Topic>(brokers, policy, async ({ client, signal }) => {
       const request = { client, signal, path: { topic: this.name } }
       const described = await getTopic(request)
