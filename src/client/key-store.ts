@@ -5,6 +5,7 @@ import type { Problem, RecordKeyList } from '../../openapi/client/index.ts'
 import { isValidJobId, type JobPosition, jobResultKey, limits } from '../core/foundation/base/index.ts'
 import { sleep } from './backoff.ts'
 import { type ApiKeySource, BrokerSelector, type Send } from './brokers.ts'
+import { isRequestScopedHost } from './host.ts'
 import { KeyWatcher } from './key-watcher.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule, TIMER_MS_MAX } from './option-rules.ts'
 import { generateRandomId } from './random-name.ts'
@@ -200,7 +201,7 @@ export class KeyStore<T = unknown> {
   }
 
   async #waitForKey(key: string, endMs: number, stopping: StopSignal): Promise<{ value: unknown } | null> {
-    let mayShare = true
+    let mayShare = !isRequestScopedHost()
     do {
       let entry: { value: unknown } | null
       const leftMs = Math.max(0, endMs - Date.now())

@@ -1,6 +1,8 @@
 // An abort signal that supports any number of listeners. Node warns about a leak if an `AbortSignal` has more than ten
 // listeners, and a producer registers one listener per in-flight batch.
 
+import { isRequestScopedHost } from './host.ts'
+
 /** The subset of `AbortSignal` that the client uses. */
 export interface StopSignal {
   readonly aborted: boolean
@@ -18,7 +20,14 @@ export class StopController implements StopSignal {
     if (this.aborted) return
     this.aborted = true
     this.reason = reason
-    for (const listener of this.#listeners) listener()
+    for (const listener of this.#listeners) {
+      try {
+        listener()
+      } catch (error) {
+        // Such a host refuses to abort the work of another request.
+        if (!isRequestScopedHost()) throw error
+      }
+    }
     this.#listeners.clear()
   }
 

@@ -2,24 +2,16 @@
 // partitions. The requests have no sequence numbers, so two in flight must not share a partition. The partitions are
 // divided among `inFlightMax` lanes, each of which sends one request at a time while its next batch fills.
 
-import { produce, type ProduceBody, produceToPartition } from '../../../openapi/client/index.ts'
 import { type RecordFieldSpans, type HashSlotToPartitionTable } from '../../core/storage/record/index.ts'
 import { NaruError } from '../naru-error.ts'
-import { generateRandomId } from '../random-name.ts'
 import { PendingBatch } from './pending-batch.ts'
 import type { ProducerRecord } from './record-encoder.ts'
-import { formatRecordJsonFields } from './record-text.ts'
-import { sendWithRetries } from './retried-request.ts'
-import { BATCH_AGE_SPREAD, deliveryTimeoutError, type SendQueueContext, UNKNOWN_POSITION } from './send-queue.ts'
-import { gzip } from './codec.ts'
-import { createTextEncoder } from '../../core/foundation/base/index.ts'
+import { formatDeduplicatedRecord } from './record-text.ts'
+import { BATCH_AGE_SPREAD, type SendQueueContext, UNKNOWN_POSITION } from './send-queue.ts'
+import { ANY_PARTITION, BATCH_RECORDS_MAX, sendJsonBatch } from './json-batch.ts'
 
-const BATCH_RECORDS_MAX = 1_000
-/** The partition of a batch whose records the broker routes. */
-const ANY_PARTITION = -1
 /** The lane of a batch that can reach any partition, and is therefore sent alone. */
 const ALL_LANES = -1
-const encoder = createTextEncoder()
 
 interface JsonBatch {
   readonly batch: PendingBatch
@@ -76,7 +68,7 @@ export class DeduplicatedSendQueue {
   ): PendingBatch {
     const { lingerMs, batchBytes, deliveryTimeoutMs, inFlightMax } = this.#context.settings
     const { partition = ANY_PARTITION } = record
-    const key = JSON.stringify(spans.idempotencyKey ?? generateRandomId())
+    const text = formatDeduplicatedRecord(record, spans)
     if (this.isEmpty) this.#linger = setTimeout(() => this.endLinger(), lingerMs)
     const target =
       record.partition ?? (spans.keyStart < 0 ? null : slots.partitionOfKey(spans.key, spans.keyStart, spans.keyEnd))
@@ -103,7 +95,7 @@ export class DeduplicatedSendQueue {
       this.#keys.add(spans.idempotencyKey)
       open.keys.push(spans.idempotencyKey)
     }
-    batch.recordCount = records.push(`{"idempotencyKey":${key}${formatRecordJsonFields(record, spans)}}`)
+    batch.recordCount = records.push(text)
     if (batch.recordCount >= BATCH_RECORDS_MAX || batch.costBytes + spans.payloadBytes >= batchBytes) {
       this.#open = this.#open.filter((other) => other !== open)
       this.endLinger()
@@ -128,7 +120,8 @@ export class DeduplicatedSendQueue {
     this.#open = this.#open.filter((other) => other !== next)
     let failure: NaruError | null = null
     try {
-      await this.#send(next)
+      const records = await sendJsonBatch(next.batch, next.records.splice(0), this.#context)
+      next.batch.succeed({ ...UNKNOWN_POSITION, records })
     } catch (error) {
       failure = error instanceof NaruError ? error : this.#context.brokers.unreachableError(error)
       next.batch.fail(failure)
@@ -137,28 +130,5 @@ export class DeduplicatedSendQueue {
     for (const key of next.keys) this.#keys.delete(key)
     this.#context.settled(next.batch, failure)
     this.endLinger()
-  }
-
-  async #send({ batch, records: texts }: JsonBatch): Promise<void> {
-    const { settings, stopping } = this.#context
-    const { topic, partition, deadlineMs } = batch
-    if (stopping.aborted || Date.now() > deadlineMs) throw deliveryTimeoutError(batch, null, this.#context)
-    batch.bytes = encoder.encode(`[${texts.splice(0).join(',')}]`)
-    if (settings.isCompressed) batch.bytes = await gzip(batch.bytes)
-    const headers = settings.isCompressed ? { 'Content-Encoding': 'gzip' as const } : {}
-    const { records, duplicates = 0 } = await sendWithRetries(
-      { ...this.#context, deadlineMs, bodyBytes: batch.bytes.length },
-      'request',
-      (given) => {
-        // The body is already serialized.
-        const body = batch.bytes as unknown as ProduceBody
-        const request = { ...given, query: { acks: settings.acks }, headers, body, bodySerializer: null }
-        return partition === ANY_PARTITION
-          ? produce({ ...request, path: { topic } })
-          : produceToPartition({ ...request, path: { topic, partition } })
-      },
-    )
-    batch.duplicateCount = duplicates
-    batch.succeed({ ...UNKNOWN_POSITION, records })
   }
 }

@@ -20,6 +20,20 @@ export interface BatchPosition {
   readonly ordinal: number
 }
 
+/** The plain data of a batch, from which its request, its errors and the producer's counters are derived. */
+export type BatchSummary = Pick<
+  PendingBatch,
+  | 'topic'
+  | 'partition'
+  | 'deadlineMs'
+  | 'recordCount'
+  | 'duplicateCount'
+  | 'costBytes'
+  | 'bytes'
+  | 'isUncertain'
+  | 'hasUnawaitedRecords'
+>
+
 /** Tracks a batch from its first record until its outcome is known. */
 export class PendingBatch {
   readonly topic: string

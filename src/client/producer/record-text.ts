@@ -3,6 +3,7 @@
 import { RecordAttribute, type RecordFieldSpans } from '../../core/storage/record/index.ts'
 import type { ProducerRecord } from './record-encoder.ts'
 import { createTextDecoder } from '../../core/foundation/base/index.ts'
+import { generateRandomId } from '../random-name.ts'
 
 const decoder = createTextDecoder({ ignoreBOM: true })
 /** Number of bytes converted to a string per call during base64 encoding. */
@@ -24,6 +25,11 @@ export function formatRecordJsonFields(
   if (spans.tags.length > 0) text += `,"tags":${JSON.stringify(spans.tags)}`
   if (timestamp !== undefined) text += `,"timestamp":${timestamp}`
   return ttlMs === undefined ? text : `${text},"ttlMs":${ttlMs}`
+}
+
+/** Serializes a record with its idempotency key or a random one, so that it can be sent any number of times. */
+export function formatDeduplicatedRecord(record: ProducerRecord, spans: RecordFieldSpans): string {
+  return `{"idempotencyKey":${JSON.stringify(spans.idempotencyKey ?? generateRandomId())}${formatRecordJsonFields(record, spans)}}`
 }
 
 function encodeBase64(bytes: Uint8Array): string {

@@ -20,7 +20,7 @@ import { type BrokerResponse, errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import type { BatchBufferPool } from './batch-buffer-pool.ts'
 import { gzipBatch } from './codec.ts'
-import { PendingBatch } from './pending-batch.ts'
+import { type BatchSummary, PendingBatch } from './pending-batch.ts'
 import type { RetriedRequestContext, UploadTimeouts } from './retried-request.ts'
 import { UPLOAD_TIMEOUT_MS_MIN } from '../request-retries.ts'
 import { uploadTimeMs } from '../request-timeout.ts'
@@ -49,7 +49,7 @@ export interface SendQueueContext extends RetriedRequestContext {
    * are not retried.
    */
   freshIdentity(): Promise<ClientProducerIdentity | null>
-  settled(batch: PendingBatch, error: NaruError | null): void
+  settled(batch: BatchSummary, error: NaruError | null): void
 }
 
 const SEQUENCE_MODULUS = 0x1_0000_0000
@@ -455,7 +455,7 @@ export class PartitionSendQueue {
 }
 
 export function deliveryTimeoutError(
-  batch: PendingBatch,
+  batch: BatchSummary,
   reason: NaruError | null,
   { settings, stopping }: SendQueueContext,
 ): NaruError {

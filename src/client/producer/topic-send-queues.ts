@@ -13,6 +13,7 @@ import {
   type RecordFieldSpans,
 } from '../../core/storage/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
+import type { Send } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import type { ProducerBufferBudget } from './budget.ts'
 import {
@@ -414,14 +415,11 @@ export class TopicSendQueues {
       return !isNeeded && this.#route === null
     }
     const policy = { stopping, timeoutMs: settings.requestTimeoutMs, shouldGiveUp, hedgeAllowanceMs: 0 }
-    const topic = await requestWithRetries<Topic>(brokers, policy, async ({ client, signal }) => {
-      const request = { client, signal, path: { topic: this.name } }
-      const described = await getTopic(request)
-      if (described.error?.code !== 'unknown-topic' || !this.#context.createsTopics) return described
-      // The broker decides whether a produce request creates the topic, and which settings the topic gets.
-      const created = await produce({ ...request, body: { records: [] } })
-      return created.error === undefined ? getTopic(request) : { ...created, data: undefined }
-    })
+    const topic = await requestWithRetries<Topic>(
+      brokers,
+      policy,
+      describeTopic(this.name, this.#context.createsTopics),
+    )
     this.#metadataFailure = null
     return topic
   }
@@ -437,6 +435,18 @@ export class TopicSendQueues {
       this.#waiting.shift()
       first.refuse(waitTimeoutError(this.name, this.#route === null, this.#metadataFailure))
     }
+  }
+}
+
+/** Returns the request for the metadata of a topic, which first creates a missing topic if `creates` is set. */
+export function describeTopic(topic: string, creates: boolean): Send<Topic> {
+  return async ({ client, signal }) => {
+    const request = { client, signal, path: { topic } }
+    const described = await getTopic(request)
+    if (described.error?.code !== 'unknown-topic' || !creates) return described
+    // The broker decides whether a produce request creates the topic, and which settings the topic gets.
+    const created = await produce({ ...request, body: { records: [] } })
+    return created.error === undefined ? getTopic(request) : { ...created, data: undefined }
   }
 }
 
