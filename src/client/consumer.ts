@@ -30,6 +30,7 @@ import type { Producer } from './producer/producer.ts'
 import type { Transaction } from './producer/transaction.ts'
 import { StopController } from './stop.ts'
 import { TicketCache } from './ticket-cache.ts'
+import { isTracing, runInConsumerSpan } from './tracing.ts'
 import { ClientWarnings } from './warnings.ts'
 import { validateBatch } from './consumer/batch-validation.ts'
 import { isCalledFromEventLoop, LazyPromise, prepareCallerCheck } from './consumer/close-caller.ts'
@@ -297,7 +298,17 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
    * its offsets and left. Rejects if `handle` throws or the consumer fails with a non-retryable {@link NaruError}.
    */
   async run(handle: (batch: RecordBatch<T>) => void | Promise<void>): Promise<void> {
-    for await (const batch of this.batches()) await handle(batch)
+    for await (const batch of this.batches()) await this.#trace(batch, () => handle(batch))
+  }
+
+  /** Calls the handler of a batch in a span that links to the senders of its records. */
+  #trace({ topic, records }: RecordBatch<T>, handle: () => void | Promise<void>): void | Promise<void> {
+    if (!isTracing(this.#options)) return handle()
+    const attributes = {
+      'messaging.consumer.group.name': this.#options.group,
+      'messaging.batch.message_count': records.length,
+    }
+    return runInConsumerSpan({ topic, records, isBatch: true, attributes }, handle)
   }
 
   /**
@@ -319,7 +330,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       const attempt = { isHandled: false }
       try {
         await producer.transaction(async (transaction) => {
-          if (batch.records.length > 0) await handle(batch, transaction)
+          if (batch.records.length > 0) await this.#trace(batch, () => handle(batch, transaction))
           transaction.offsets(membership.consumed(received))
           attempt.isHandled = true
         })

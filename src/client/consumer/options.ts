@@ -6,6 +6,7 @@ import { checkOptions, CONNECTION_RULES, CREDENTIAL_RULE, type OptionRules, rule
 import type { ApiKeySource } from '../brokers.ts'
 import { SCHEMA_RULE, type StandardSchema } from '../schema.ts'
 import type { TicketSource } from '../ticket-cache.ts'
+import type { TracingOptions } from '../tracing.ts'
 import type { ClientWarnings, WarningOptions } from '../warnings.ts'
 import type { InvalidRecordCallback } from './batch-validation.ts'
 import type { GroupOptions } from './membership.ts'
@@ -16,7 +17,7 @@ import { VALUE_RULES, type ValueOptions } from './value-parser.ts'
 export type Transport = 'websocket' | 'events' | 'poll'
 
 /** Options for a `Consumer`. */
-export interface ConsumerOptions<T = unknown> extends GroupOptions, ValueOptions, WarningOptions {
+export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptions, ValueOptions, WarningOptions {
   /** One or more broker URLs. Any broker can serve any partition. The consumer fails over between them. */
   brokers: string | readonly string[]
   /**
@@ -121,6 +122,7 @@ const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = {
   onReset: rule.callback,
   onStateComplete: rule.callback,
   onInterrupted: rule.callback,
+  tracing: rule.boolean,
 }
 
 /** The pairs of options that cannot be used together. */

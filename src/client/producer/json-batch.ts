@@ -1,6 +1,7 @@
 // Sends a batch of JSON records. Each has an idempotency key, so the batch can be sent any number of times.
 
 import { produce, type ProduceBody, produceToPartition } from '../../../openapi/client/index.ts'
+import { runUntraced } from '../tracing.ts'
 import { gzip } from './codec.ts'
 import type { BatchAcknowledgement, BatchSummary } from './pending-batch.ts'
 import { sendWithRetries } from './retried-request.ts'
@@ -29,9 +30,11 @@ export async function sendJsonBatch(
       // The body is already serialized.
       const body = batch.bytes as unknown as ProduceBody
       const request = { ...given, query: { acks: settings.acks }, headers, body, bodySerializer: null }
-      return partition === ANY_PARTITION
-        ? produce({ ...request, path: { topic } })
-        : produceToPartition({ ...request, path: { topic, partition } })
+      return runUntraced(() =>
+        partition === ANY_PARTITION
+          ? produce({ ...request, path: { topic } })
+          : produceToPartition({ ...request, path: { topic, partition } }),
+      )
     },
   )
   batch.duplicateCount = duplicates

@@ -8,6 +8,7 @@ import type { RecordFieldSpans } from '../../core/storage/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
 import type { ProducedValueCheck } from '../schema.ts'
+import { addCurrentTrace, type TracingOptions } from '../tracing.ts'
 import type { IgnoredInputCheck } from './ignored-input.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
@@ -19,7 +20,7 @@ import { type RetriedRequestContext, sendWithRetries } from './retried-request.t
  */
 export type ConsumedOffsets = TransactionOffsets
 
-export interface TransactionContext extends RetriedRequestContext {
+export interface TransactionContext extends RetriedRequestContext, TracingOptions {
   readonly encoder: RecordEncoder
   /** Maximum size of the buffered records of one transaction. */
   readonly bytesMax: number
@@ -59,6 +60,7 @@ export class Transaction<T = unknown> {
     this.#checkOpen()
     this.#context.input.checkWithoutKey(record, arguments[2])
     this.#context.values.check(record)
+    record = addCurrentTrace(record, this.#context)
     const text = recordText(topic, record, this.#context.encoder.encode(record))
     this.#chars += text.length
     if (this.#chars > this.#context.bytesMax) {

@@ -6,6 +6,7 @@ import type { ConsumedRecord } from '../consumer/consumed-record.ts'
 import { VALUE_RULES, type ValueOptions, valueParserOf } from '../consumer/value-parser.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRule, type OptionRules, rule } from '../option-rules.ts'
 import { SCHEMA_RULE, type StandardSchema } from '../schema.ts'
+import type { TracingOptions } from '../tracing.ts'
 import type { ClientWarnings, WarningOptions } from '../warnings.ts'
 
 /** A record delivered from a queue. `T` is the type of its value. */
@@ -34,7 +35,7 @@ export interface QueueAddress {
 }
 
 /** The options that do not depend on the number of queues. */
-export interface CommonWorkerOptions<T = unknown> extends ValueOptions, WarningOptions {
+export interface CommonWorkerOptions<T = unknown> extends TracingOptions, ValueOptions, WarningOptions {
   /** One or more broker URLs. The worker fails over between them. */
   readonly brokers: string | readonly string[]
   /**
@@ -119,6 +120,7 @@ const RULES: OptionRules<WorkerOptions & MultiQueueWorkerOptions> = {
   timeoutMs: rule.duration(),
   onCompleted: rule.callback,
   onFailed: rule.callback,
+  tracing: rule.boolean,
 }
 
 /**

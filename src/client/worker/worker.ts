@@ -17,10 +17,11 @@ import { renewKey } from '../brokers.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { TIMER_MS_MAX } from '../option-rules.ts'
 import { StopController } from '../stop.ts'
+import { isTracing, runInConsumerSpan } from '../tracing.ts'
 import { ClientWarnings } from '../warnings.ts'
 import { type LossHandler, warnOfLoss } from '../value-encoder.ts'
 import { currentJobContext, runInJobContext } from './job-context.ts'
-import { StopWorkerError } from './job-errors.ts'
+import { PostponeError, StopWorkerError } from './job-errors.ts'
 import { JOB_INTERRUPT_GRACE_MS, JobRun } from './job-run.ts'
 import { type AnyWorkerOptions, checkWorkerOptions, type CommonWorkerOptions, type Work } from './options.ts'
 import { type LeasedJob, QueueSession, type QueueSessionOwner } from './queue-session.ts'
@@ -303,7 +304,7 @@ export class Worker<T = unknown> {
   async #process(leased: LeasedJob, run: JobRun): Promise<void> {
     const { session } = leased
     const { schema, timeoutMs, onCompleted } = this.#options
-    run.start(this.#work, schema, timeoutMs)
+    run.start(isTracing(this.#options) ? traceJobs(this.#work) : this.#work, schema, timeoutMs)
     const outcome = await run.outcome
     if (outcome.kind === 'completed') {
       const wasAborted = leased.lease.signal.aborted
@@ -401,5 +402,19 @@ export class Worker<T = unknown> {
 
   #notify(): void {
     if (this.#waiters.length > 0) for (const resolve of this.#waiters.splice(0)) resolve()
+  }
+}
+
+/** Returns a handler that runs each job in the trace of its sender. */
+function traceJobs(work: Work): Work {
+  return (job, signal) => {
+    const attributes = {
+      'messaging.destination.subscription.name': job.queue,
+      'messaging.message.id': `${job.partition}:${job.offset}`,
+    }
+    const isFailure = (error: unknown): boolean => !(error instanceof PostponeError)
+    return runInConsumerSpan({ topic: job.topic, records: [job], isBatch: false, attributes, isFailure }, () =>
+      work(job, signal),
+    )
   }
 }
