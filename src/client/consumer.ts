@@ -22,9 +22,10 @@ import {
   resumeMembership,
   shortenSession,
 } from './feeds/feed-member.ts'
-import { runLongPollTransport, pollOnce } from './feeds/feed-poll.ts'
+import { isBrokerReachable, runLongPollTransport, pollOnce } from './feeds/feed-poll.ts'
 import { runWebSocketTransport, hasWebSocket } from './feeds/feed-websocket.ts'
 import { type ConsumerTransportLoop, type ConsumerTransportContext, RecordExceedsFrameSizeError } from './feeds/feed.ts'
+import { checkHost, isRequestScopedHost } from './host.ts'
 import { NaruError } from './naru-error.ts'
 import type { Producer } from './producer/producer.ts'
 import type { Transaction } from './producer/transaction.ts'
@@ -96,6 +97,8 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   readonly #warnings: ClientWarnings
   readonly #tickets: TicketCache | null
   readonly #member: GroupMember | null
+  readonly #backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
+  #endBackoff: (() => void) | null = null
   #transportIndex = 0
   #isOpen = false
   /** The error that ended the latest connection. */
@@ -488,11 +491,25 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
 
   async #run(): Promise<void> {
     prepareCallerCheck()
+    const host = isRequestScopedHost() ? {} : (globalThis as Partial<EventTarget>)
+    const reconnect = (): void => this.#reconnect()
+    host.addEventListener?.('online', reconnect)
     await this.#maintainConnection()
+    host.removeEventListener?.('online', reconnect)
     this.#member?.detach(this.#connectionError)
     // If the consumer is still a group member after losing its connection, leave the group explicitly. Otherwise the
     // other members would have to wait for `sessionMs`.
     if (this.#membership?.isJoined === true) await leaveGroup(this.#context, this.#membership)
+  }
+
+  /** Starts again with the preferred transport. A change of network can leave a connection open but dead. */
+  #reconnect(): void {
+    if (this.#closing.signal.aborted) return
+    this.#isOpen = false
+    this.#transportIndex = 0
+    this.#backoff.reset()
+    this.#connection.abort()
+    this.#endBackoff?.()
   }
 
   #end(error: unknown): void {
@@ -507,18 +524,18 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   async #maintainConnection(): Promise<void> {
     const { signal } = this.#closing
     const { brokers } = this.#context
-    const backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
+    const backoff = this.#backoff
     let failures = 0
     while (!signal.aborted) {
       this.#connection = new AbortController()
       const { url, usesLeaderHint } = brokers
-      const error = await this.#connect(this.#connection.signal)
+      const error = checkHost() ?? (await this.#connect(this.#connection.signal))
       if (this.#membership !== null && isMemberRemoved(error)) this.#membership.isJoined = false
       if (isMemberRemoved(error)) this.#member?.detach(error)
       else this.#member?.suspend(error)
       this.#connectionError = error
       if (signal.aborted) return
-      // The connection was ended to replace its ticket.
+      // The connection was ended to replace its ticket, or because the network has changed.
       if (this.#connection.signal.aborted) continue
       if (error instanceof NaruError && !error.retryable && !this.#recoverFrom(error)) return this.#end(error)
       // Below feature level 6, a WebSocket member must connect to the group coordinator. HTTP requests need no
@@ -538,14 +555,26 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       } else if (error instanceof NaruError && error.problem !== null) {
         // The transport works but this broker rejected the request, so try another broker.
         brokers.markFailed(url)
-      } else if (usesLeaderHint || ++failures >= ATTEMPTS_PER_TRANSPORT) {
-        if (!usesLeaderHint) this.#transportIndex = (this.#transportIndex + 1) % this.#transports.length
+      } else if (usesLeaderHint || !(await this.#isReachable(url))) {
+        // An outage says nothing about the transport.
+        failures = 0
+        brokers.markFailed(url)
+      } else if (++failures >= ATTEMPTS_PER_TRANSPORT) {
+        this.#transportIndex = (this.#transportIndex + 1) % this.#transports.length
         failures = 0
         brokers.markFailed(url)
       }
       this.#isOpen = false
-      await sleep(backoff.next(), signal)
+      await sleep(backoff.next(), signal, (wake) => (this.#endBackoff = wake))
     }
+  }
+
+  /** Whether plain requests reach the broker, so that another transport may work. */
+  async #isReachable(url: string): Promise<boolean> {
+    const { brokers } = this.#context
+    return (
+      this.#transports.length > 1 && brokers.url === url && isBrokerReachable(this.#context, this.#connection.signal)
+    )
   }
 
   /** Prepares a new connection after an error that is not retryable. Returns false if that would not help. */

@@ -2,17 +2,34 @@
 
 import type { Fetched } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/foundation/base/index.ts'
-import type { BrokerResponse } from '../brokers.ts'
+import { type BrokerResponse, isProblem } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
+import { withRequestTimeout } from '../request-timeout.ts'
 import { bufferResponseRecords, type ConsumerTransportContext, resumePosition, bufferOffsetResets } from './feed.ts'
 
 const POLL_WAIT_S = 20
+const REACHABILITY_TIMEOUT_MS = 10_000
 
 export async function runLongPollTransport(context: ConsumerTransportContext, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     await context.inbox.waitForCapacity(signal)
     if (!signal.aborted) await pollOnce(context, signal)
   }
+}
+
+/** Whether an empty fetch gets any response other than the error of a gateway. */
+export async function isBrokerReachable(
+  { brokers, topics }: ConsumerTransportContext,
+  stopping: AbortSignal,
+): Promise<boolean> {
+  const send = async (signal: AbortSignal): Promise<boolean> => {
+    const query = { ...(await brokers.ticketQuery(REACHABILITY_TIMEOUT_MS, signal)), from: 'latest', limit: 1 }
+    const { response, error } = await brokers.client().get({ url: `/v1/topics/${topics[0]}/records`, query, signal })
+    return response !== undefined && (response.status < 500 || isProblem(error))
+  }
+  return withRequestTimeout(REACHABILITY_TIMEOUT_MS, stopping, send, brokers.urlToMonitor(brokers.url)).catch(
+    () => false,
+  )
 }
 
 /** Sends a single fetch request, for example to read a record that is too large for a WebSocket frame. */
