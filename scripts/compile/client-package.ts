@@ -5,9 +5,26 @@ import { $, Glob } from 'bun'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { license, version } from '../../package.json'
+import { limits } from '../../src/core/foundation/base/index.ts'
 
 const ROOT = join(import.meta.dir, '../..')
 const OUTPUT_DIR = join(ROOT, 'dist/client')
+
+/**
+ * Lets an application's bundler drop the parts of the client that it does not import. A bundler would keep the whole
+ * table of limits, and the default instance of the generated client.
+ */
+const TREE_SHAKING_PLUGIN: Bun.BunPlugin = {
+  name: 'tree-shaking',
+  setup(build) {
+    build.onLoad({ filter: /\.ts$/ }, async ({ path }) => ({
+      loader: 'ts',
+      contents: (await Bun.file(path).text())
+        .replaceAll(/(?<![.\w])limits\.([A-Z_]+)\b/g, (_, name: keyof typeof limits) => `(${limits[name]})`)
+        .replace(/= createClient\(\s*createConfig/, '= /* @__PURE__ */ createClient(/* @__PURE__ */ createConfig'),
+    }))
+  },
+}
 
 export async function buildClient(): Promise<void> {
   await rm(OUTPUT_DIR, { recursive: true, force: true })
@@ -16,6 +33,7 @@ export async function buildClient(): Promise<void> {
     outdir: OUTPUT_DIR,
     target: 'browser',
     format: 'esm',
+    plugins: [TREE_SHAKING_PLUGIN],
     sourcemap: 'linked',
   })
   await Bun.build({

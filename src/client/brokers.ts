@@ -41,8 +41,8 @@ export interface FailedRequest {
 }
 
 /** Makes one call to the generated API client. A call whose response may be large must use `fetch`. */
-export type Send<Data> = (request: {
-  readonly client: Client
+export type Send<Data, Target = Client> = (request: {
+  readonly client: Target
   readonly signal: AbortSignal
   readonly fetch: typeof fetch
 }) => Promise<Result<Data>>
@@ -88,9 +88,8 @@ export function renewKey(key: ApiKeySource | RenewableKey | undefined): boolean 
  * Tracks the current broker of one producer or consumer. Each has its own instance, because each follows its own leader
  * hints.
  */
-export class BrokerSelector {
+export abstract class BrokerRouter<Target> {
   readonly #urls: readonly string[]
-  readonly #clients = new Map<string, Client>()
   #urlIndex = 0
   #respondedAtMs: number | null = null
   /** The broker URL from the latest leader hint. Requests go to it until it fails. */
@@ -99,7 +98,7 @@ export class BrokerSelector {
   readonly #failedAtMs = new Map<string, number>()
   readonly #key: ApiKeySource | undefined
   readonly #warnings: ClientWarnings | null
-  readonly #tickets: TicketCache | null
+  protected readonly tickets: TicketCache | null
 
   /** If `warnings` is given, it is told about requests that get no response. `tickets` replaces `key`. */
   constructor(
@@ -110,7 +109,7 @@ export class BrokerSelector {
   ) {
     this.#key = key
     this.#warnings = warnings
-    this.#tickets = tickets
+    this.tickets = tickets
     this.#urls = (typeof urls === 'string' ? [urls] : urls).map((url) => url.replace(/\/+$/, ''))
     if (this.#urls.length === 0)
       throw new TypeError('The "brokers" option must contain at least one URL, such as http://localhost:7070')
@@ -153,32 +152,20 @@ export class BrokerSelector {
     return true
   }
 
-  /** Returns the generated API client for a broker. Clients are cached by URL. */
-  client(url = this.url): Client {
-    let client = this.#clients.get(url)
-    if (client === undefined) {
-      client = createClient({
-        baseUrl: url,
-        fetch: sendRequest as typeof fetch,
-        bodySerializer: stringifyRequest,
-        redirect: redirectModeOf(url),
-        requestValidator: hideNonStandardFields,
-      })
-      client.interceptors.request.use((request) => this.#addAuthorization(request))
-      client.interceptors.response.use((response, request, { serializedBody, body, fetch }) =>
-        followRedirects(response, request, serializedBody ?? (body as RequestInit['body']), fetch),
-      )
-      this.#clients.set(url, client)
-    }
-    return client
-  }
+  /** Returns what a `Send` function uses to reach a broker. */
+  protected abstract client(url: string): Target
 
   /** Returns the same result as the generated client with `parseAs: 'text'`, without its cost of merging options. */
-  async fetchText(client: Client, path: string, init: RequestInit, send: Fetch = sendRequest): Promise<Result<string>> {
+  async fetchText(
+    baseUrl: string,
+    path: string,
+    init: RequestInit,
+    send: Fetch = sendRequest,
+  ): Promise<Result<string>> {
     let response: Response | undefined
     try {
-      const { baseUrl, redirect = 'follow' } = client.getConfig()
-      const request = await this.#addAuthorization(new Request(`${baseUrl}${path}`, { ...init, redirect }))
+      const redirect = redirectModeOf(baseUrl)
+      const request = await this.addAuthorization(new Request(`${baseUrl}${path}`, { ...init, redirect }))
       response = await followRedirects(await send(request), request, init.body, send)
       const text = await response.text()
       return response.ok ? { response, data: text } : { response, error: JSON.parse(text) }
@@ -192,21 +179,8 @@ export class BrokerSelector {
     return this.#urls.some((other) => other !== url) ? url : null
   }
 
-  /**
-   * Monitors the current broker for hangs during a long-lived connection. After a hang, the next connection goes to
-   * another broker. Returns null if there is no other broker.
-   */
-  watch(onHang: () => void): BrokerHangDetector | null {
-    const { url } = this
-    if (this.urlToMonitor(url) === null) return null
-    return new BrokerHangDetector(url, () => {
-      this.markFailed(url)
-      onHang()
-    })
-  }
-
   /** Sends one request, and selects the broker for the next one. */
-  async request<Data>(options: RequestOptions, send: Send<Data>): Promise<BrokerResponse<Data>> {
+  async request<Data>(options: RequestOptions, send: Send<Data, Target>): Promise<BrokerResponse<Data>> {
     const unsupported = checkHost()
     if (unsupported !== null) return { kind: 'failed', error: unsupported, retryAfterMs: 0, leaderUrl: null }
     const { stopping, url = this.url, followsHint = true } = options
@@ -225,7 +199,7 @@ export class BrokerSelector {
     return response
   }
 
-  async #attempt<Data>(url: string, options: RequestOptions, send: Send<Data>): Promise<BrokerResponse<Data>> {
+  async #attempt<Data>(url: string, options: RequestOptions, send: Send<Data, Target>): Promise<BrokerResponse<Data>> {
     const { stopping, timeoutMs, detectsHang = true } = options
     const run = (signal: AbortSignal, watched: Fetch): Promise<Result<Data>> =>
       send({ client: this.client(url), signal, fetch: watched as typeof fetch })
@@ -236,12 +210,16 @@ export class BrokerSelector {
     return this.toResponse(result)
   }
 
-  async #attemptHedged<Data>(url: string, options: RequestOptions, send: Send<Data>): Promise<BrokerResponse<Data>> {
+  async #attemptHedged<Data>(
+    url: string,
+    options: RequestOptions,
+    send: Send<Data, Target>,
+  ): Promise<BrokerResponse<Data>> {
     const endMs = Date.now() + options.timeoutMs
     const respondedBeforeMs = this.#respondedAtMs
     const wasIdle = respondedBeforeMs === null || this.hasIdleConnections
     let hasResponded = false
-    const observed: Send<Data> = (call) => {
+    const observed: Send<Data, Target> = (call) => {
       const observe: Fetch = (request) => call.fetch(request).finally(() => (hasResponded = true))
       return send({ ...call, fetch: observe as typeof fetch })
     }
@@ -284,37 +262,19 @@ export class BrokerSelector {
     return { kind: 'failed', error: this.unreachableError(cause), retryAfterMs: 0, leaderUrl: null }
   }
 
-  /** The query parameter that carries the ticket. Empty if the client has no ticket. */
-  async ticketQuery(ms: number, stopping: StopSignal): Promise<{ ticket?: string }> {
-    const tickets = this.#tickets
-    if (tickets === null) return {}
-    return {
-      ticket: await withRequestTimeout(ms, stopping, (signal) => awaitCredential('ticket', tickets.get(), signal)),
-    }
-  }
-
-  /**
-   * The WebSocket subprotocol that carries the API key, because browsers cannot set headers on a WebSocket. Empty if
-   * there is no key.
-   */
-  async keyProtocols(signal: AbortSignal): Promise<string[]> {
-    const key = await this.#resolveKey(signal)
-    return key === null ? [] : [`bearer.${btoa(key).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`]
-  }
-
   /** Call it after a broker has refused the credential. Returns true if the next request may present another. */
   renewCredential(): boolean {
-    return renewKey(this.#key) || this.#tickets?.canRenew === true
+    return renewKey(this.#key) || this.tickets?.canRenew === true
   }
 
-  async #addAuthorization(request: Request): Promise<Request> {
-    const key = await this.#resolveKey(request.signal)
+  protected async addAuthorization(request: Request): Promise<Request> {
+    const key = await this.resolveKey(request.signal)
     if (key !== null) request.headers.set('authorization', `Bearer ${key}`)
     return request
   }
 
   /** Returns the current key. Stops waiting for an async key function when `signal` aborts. */
-  #resolveKey(signal: AbortSignal): string | null | Promise<string> {
+  protected resolveKey(signal: AbortSignal): string | null | Promise<string> {
     const key = typeof this.#key === 'function' ? this.#key() : (this.#key ?? null)
     return key === null || typeof key === 'string' ? key : awaitCredential('key', key, signal)
   }
@@ -354,6 +314,62 @@ export class BrokerSelector {
       retryable: !isPrerenderBailout(error),
       cause: error,
     })
+  }
+}
+
+/** A router whose requests use the generated API client. It is a subclass, so that `send` is bundled without that client. */
+export class BrokerSelector extends BrokerRouter<Client> {
+  readonly #clients = new Map<string, Client>()
+
+  /** Returns the generated API client for a broker. Clients are cached by URL. */
+  client(url = this.url): Client {
+    let client = this.#clients.get(url)
+    if (client === undefined) {
+      client = createClient({
+        baseUrl: url,
+        fetch: sendRequest as typeof fetch,
+        bodySerializer: stringifyRequest,
+        redirect: redirectModeOf(url),
+        requestValidator: hideNonStandardFields,
+      })
+      client.interceptors.request.use((request) => this.addAuthorization(request))
+      client.interceptors.response.use((response, request, { serializedBody, body, fetch }) =>
+        followRedirects(response, request, serializedBody ?? (body as RequestInit['body']), fetch),
+      )
+      this.#clients.set(url, client)
+    }
+    return client
+  }
+
+  /**
+   * Monitors the current broker for hangs during a long-lived connection. After a hang, the next connection goes to
+   * another broker. Returns null if there is no other broker.
+   */
+  watch(onHang: () => void): BrokerHangDetector | null {
+    const { url } = this
+    if (this.urlToMonitor(url) === null) return null
+    return new BrokerHangDetector(url, () => {
+      this.markFailed(url)
+      onHang()
+    })
+  }
+
+  /** The query parameter that carries the ticket. Empty if the client has no ticket. */
+  async ticketQuery(ms: number, stopping: StopSignal): Promise<{ ticket?: string }> {
+    const tickets = this.tickets
+    if (tickets === null) return {}
+    return {
+      ticket: await withRequestTimeout(ms, stopping, (signal) => awaitCredential('ticket', tickets.get(), signal)),
+    }
+  }
+
+  /**
+   * The WebSocket subprotocol that carries the API key, because browsers cannot set headers on a WebSocket. Empty if
+   * there is no key.
+   */
+  async keyProtocols(signal: AbortSignal): Promise<string[]> {
+    const key = await this.resolveKey(signal)
+    return key === null ? [] : [`bearer.${btoa(key).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')}`]
   }
 }
 

@@ -12,6 +12,7 @@ import { generateRandomId } from './random-name.ts'
 import { requestWithRetries } from './request-retries.ts'
 import { uploadTimeMs } from './request-timeout.ts'
 import { StopController, type StopSignal } from './stop.ts'
+import { decodeBody } from './stored-value.ts'
 import { ClientWarnings, type WarningOptions } from './warnings.ts'
 import { WriteSequencer } from './write-sequencer.ts'
 import { jsonOf, bytesOf, kindOf, type LossHandler, warnOfLoss } from './value-encoder.ts'
@@ -332,13 +333,7 @@ function toJson(value: unknown, onLoss: LossHandler): string {
 }
 
 function toEntry<T>(bytes: Uint8Array, headers: Headers): KeyEntry<T> {
-  let value: unknown = bytes
-  try {
-    value = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)
-    if (/^[^;]*[/+]json(;|$)/.test(headers.get('content-type') ?? '')) value = JSON.parse(value as string)
-  } catch {
-    // The value stays bytes or text.
-  }
+  const value = decodeBody(bytes, headers.get('content-type'))
   const [partition, offset] = [Number(headers.get('naru-partition')), Number(headers.get('naru-offset'))]
   return { value: value as T, etag: headers.get('etag')!, partition, offset }
 }

@@ -19,6 +19,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `delivery-timeout`: the broker did not acknowledge the write within `deliveryTimeoutMs`.
  * - `search-truncated`: `from: 'last:N'` may have missed older matches. This code is used only for warnings.
  * - `ignored-option`: an option has no effect. This code is used only for warnings.
+ * - `invalid-push`: a push request has no valid signature, or is too old.
  * - `invalid-record`: the record failed validation, so it was not sent or not passed to the application.
  * - `job-at-risk`: retention may delete a job before its next attempt, an aborted job was acknowledged, or a job's
  *   download outlasted its lease.
@@ -36,6 +37,7 @@ export type ClientCode =
   | 'delivery-timeout'
   | 'ignored-option'
   | 'search-truncated'
+  | 'invalid-push'
   | 'invalid-record'
   | 'job-at-risk'
   | 'missing-polyfill'

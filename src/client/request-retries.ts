@@ -1,7 +1,8 @@
 // The client's request loop. Only sequenced batches have their own, in producer/send-queue.ts.
 
+import type { Client } from '../../openapi/client/client/index.ts'
 import { Backoff, sleep } from './backoff.ts'
-import type { BrokerSelector, RequestOptions, Send } from './brokers.ts'
+import type { BrokerRouter, RequestOptions, Send } from './brokers.ts'
 import { NaruError } from './naru-error.ts'
 
 export interface RetryPolicy extends Pick<
@@ -24,10 +25,10 @@ export interface RetryPolicy extends Pick<
 export const UPLOAD_TIMEOUT_MS_MIN = 2_000
 
 /** Sends a request until it succeeds. Otherwise throws the last error, whose `outcome` covers all attempts. */
-export async function requestWithRetries<Data>(
-  brokers: BrokerSelector,
+export async function requestWithRetries<Data, Target = Client>(
+  brokers: BrokerRouter<Target>,
   policy: RetryPolicy,
-  send: Send<Data>,
+  send: Send<Data, Target>,
 ): Promise<Data> {
   const { stopping, deadlineMs = Infinity, isIdempotent = true, isUpload = false, owner } = policy
   const backoff = new Backoff()

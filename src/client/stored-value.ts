@@ -45,3 +45,15 @@ export function isPlainJson(value: unknown, depth = 0): boolean {
   for (const key in value) if (!isPlainJson((value as Record<string, unknown>)[key], depth + 1)) return false
   return true
 }
+
+/** Returns a value that was sent as an HTTP body: parsed JSON, a string if it is other valid UTF-8, or else the bytes. */
+export function decodeBody(bytes: Uint8Array, contentType: string | null): unknown {
+  let value: unknown = bytes
+  try {
+    value = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)
+    if (/^[^;]*[/+]json(;|$)/.test(contentType ?? '')) value = JSON.parse(value as string)
+  } catch {
+    // The value stays bytes or text.
+  }
+  return value
+}

@@ -44,7 +44,7 @@ export function toConsumedRecord(wire: WireRecord, topic: string): ConsumedRecor
   return record as ConsumedRecord
 }
 
-function decodeBase64(base64: string): Uint8Array {
+export function decodeBase64(base64: string): Uint8Array<ArrayBuffer> {
   const text = atob(base64)
   const bytes = new Uint8Array(text.length)
   for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i)

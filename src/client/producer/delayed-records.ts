@@ -71,13 +71,18 @@ export async function scheduleDelayedRecord(
     )
     return { topic, id, deliverAt: scheduled[0]?.deliverAt ?? null }
   } catch (error) {
-    // An earlier attempt succeeded although its response was lost, and the record has since been delivered, or
-    // replaced by a later record with its debounce ID.
-    const code = error instanceof NaruError && error.outcome === 'unknown' ? error.code : null
-    if (code === 'already-delivered' || (code === 'already-cancelled' && debounce !== undefined))
-      return { topic, id, deliverAt: null }
+    if (wasScheduledEarlier(error, record)) return { topic, id, deliverAt: null }
     throw error
   }
+}
+
+/**
+ * Whether an earlier attempt succeeded although its response was lost, and the record has since been delivered, or
+ * replaced by a later record with its debounce ID.
+ */
+export function wasScheduledEarlier(error: unknown, { debounce }: DelayedRecord): boolean {
+  const code = error instanceof NaruError && error.outcome === 'unknown' ? error.code : null
+  return code === 'already-delivered' || (code === 'already-cancelled' && debounce !== undefined)
 }
 
 /** Cancels a delayed record. Resolves once the record is guaranteed not to be delivered. */

@@ -32,7 +32,7 @@ export function formatDeduplicatedRecord(record: ProducerRecord, spans: RecordFi
   return `{"idempotencyKey":${JSON.stringify(spans.idempotencyKey ?? generateRandomId())}${formatRecordJsonFields(record, spans)}}`
 }
 
-function encodeBase64(bytes: Uint8Array): string {
+export function encodeBase64(bytes: Uint8Array): string {
   let text = ''
   for (let at = 0; at < bytes.length; at += BASE64_CHUNK_BYTES) {
     text += String.fromCharCode(...bytes.subarray(at, at + BASE64_CHUNK_BYTES))

@@ -1,6 +1,6 @@
 // Sends a producer's write within its delivery timeout. The write carries a unique id, so it is applied only once.
 
-import type { BrokerSelector, Send } from '../brokers.ts'
+import type { BrokerRouter, BrokerSelector, Send } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { requestWithRetries } from '../request-retries.ts'
 import { uploadTimeMs } from '../request-timeout.ts'
@@ -28,10 +28,10 @@ export interface RetriedRequestContext {
 }
 
 /** Rejects on a non-retryable error or after `deliveryTimeoutMs`. `operation` describes the request in error messages. */
-export async function sendWithRetries<Data>(
-  context: RetriedRequestContext,
+export async function sendWithRetries<Data, Target>(
+  context: Omit<RetriedRequestContext, 'brokers'> & { readonly brokers: BrokerRouter<Target> },
   operation: string,
-  send: Send<Data>,
+  send: Send<Data, Target>,
 ): Promise<Data> {
   const { brokers, settings, stopping, deadlineMs = Date.now() + settings.deliveryTimeoutMs } = context
   const uploadMs = uploadTimeMs(context.bodyBytes ?? 0)

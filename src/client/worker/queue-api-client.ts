@@ -152,7 +152,12 @@ export class QueueApiClient {
 
   #sender(method: 'GET' | 'POST', path: string, init: RequestInit): Send<string> {
     return async ({ client, signal, fetch }) => {
-      const result = await this.#brokers.fetchText(client, this.#path + path, { ...init, method, signal }, fetch)
+      const result = await this.#brokers.fetchText(
+        client.getConfig().baseUrl!,
+        this.#path + path,
+        { ...init, method, signal },
+        fetch,
+      )
       if (result.error === undefined) this.#refusals.recovered()
       else if (isProblem(result.error) && result.error.retryable) this.#refusals.failed(NaruError.of(result.error))
       return result

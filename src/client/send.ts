@@ -1,0 +1,150 @@
+// Sends one record in one request. Calls share nothing, and leave no timer or request behind. The broker validates
+// the record, which keeps the bundle of a function small.
+
+import type { ProduceResponse } from '../../openapi/client/index.ts'
+import { stringifyRequest } from '../core/foundation/base/index.ts'
+import { type ApiKeySource, BrokerRouter, errorMessageOf } from './brokers.ts'
+import { NaruError } from './naru-error.ts'
+import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
+import { type DelayedRecord, type ScheduledRecord, wasScheduledEarlier } from './producer/delayed-records.ts'
+import type { Sent } from './producer/producer.ts'
+import { isScheduled, type ProducerRecord } from './producer/record-encoder.ts'
+import { encodeBase64 } from './producer/record-text.ts'
+import { sendWithRetries } from './producer/retried-request.ts'
+import { generateRandomId } from './random-name.ts'
+import { StopController } from './stop.ts'
+import { addCurrentTrace, type TracingOptions } from './tracing.ts'
+import { bytesOf, invalidRecordError, jsonOf } from './value-encoder.ts'
+import { ClientWarnings, type WarningOptions } from './warnings.ts'
+
+/** Options for {@link send}. */
+export interface SendOptions extends TracingOptions, WarningOptions {
+  /** One or more broker URLs. A retry goes to the next one. */
+  brokers: string | readonly string[]
+  /** API key or JWT, if the cluster requires authentication. A function, which may be async, is called for each request. */
+  key?: ApiKeySource | undefined
+  /** A ticket with the `write` action, to use instead of `key`. A ticket cannot send delayed records. */
+  ticket?: string | undefined
+  /** Total time for the call, including retries. Default: 20 seconds, plus one for each 64 KiB. */
+  timeoutMs?: number | undefined
+}
+
+/** It outlasts a failover, and ends before Cloudflare cancels the work of `waitUntil`. */
+const TIMEOUT_MS = 20_000
+const RULES: OptionRules<SendOptions> = {
+  ...CONNECTION_RULES,
+  ticket: rule.where('a string', (ticket) => typeof ticket === 'string'),
+  timeoutMs: rule.duration(),
+  tracing: rule.boolean,
+}
+
+class UrlRouter extends BrokerRouter<string> {
+  protected client(url: string): string {
+    return url
+  }
+}
+
+/**
+ * Stores a record for delayed delivery. A repeat with the same `scheduleId` replaces the pending record. If that record has
+ * been delivered, the repeat stores nothing, and its `deliverAt` is null.
+ */
+export function send<T>(
+  options: SendOptions,
+  topic: string,
+  record: Omit<DelayedRecord<T>, 'json'> & ({ delayMs: number } | { deliverAt: number }),
+): Promise<ScheduledRecord>
+/**
+ * Stores a record once, also if its request has to be retried. Concurrent calls are stored in any order.
+ *
+ * @throws {NaruError} `invalid-record`, `delivery-timeout`, or an error from the broker. `outcome` indicates whether the
+ * record may have been stored.
+ * @example
+ * await send({ brokers, key }, 'mail', { value: { to: 'ann@example.org' } })
+ */
+export function send<T>(
+  options: SendOptions,
+  topic: string,
+  record: Omit<ProducerRecord<T>, 'partition' | 'json'>,
+): Promise<Sent>
+export async function send(
+  given: SendOptions,
+  topic: string,
+  record: ProducerRecord & DelayedRecord,
+): Promise<Sent | ScheduledRecord> {
+  const options = checkOptions(given, RULES, new ClientWarnings(given))
+  if (options.key && options.ticket !== undefined) throw new TypeError('The "key" option cannot be used with "ticket"')
+  if (rule.name.read(topic) === undefined) throw new TypeError(`The topic must be ${rule.name.expected}`)
+  if (record?.value === undefined && record?.tombstone !== true)
+    throw invalidRecordError('put your data in the "value" field')
+  const traced = { ...record, value: record.value, headers: addCurrentTrace(record, options).headers }
+  if (!isScheduled(record)) {
+    const { records } = await post(options, topic, {
+      ...traced,
+      idempotencyKey: record.idempotencyKey ?? generateRandomId(),
+    })
+    const { partition, offset, appendedAt, duplicate } = records![0]
+    return { topic, partition, offset, appendedAt, ...(record.idempotencyKey && { duplicate }) }
+  }
+  const id = record.scheduleId ?? generateRandomId()
+  try {
+    const { scheduled } = await post(options, topic, { ...traced, scheduleId: id }, id === record.scheduleId)
+    return { topic, id, deliverAt: scheduled?.[0]?.deliverAt ?? null }
+  } catch (error) {
+    // The caller may repeat a call whose record has since been delivered.
+    if ((error as NaruError).code === 'already-delivered' || wasScheduledEarlier(error, record))
+      return { topic, id, deliverAt: null }
+    throw error
+  }
+}
+
+function post(
+  options: SendOptions,
+  topic: string,
+  record: ProducerRecord & DelayedRecord,
+  isReplacement = false,
+): Promise<ProduceResponse> {
+  const { ticket, timeoutMs = TIMEOUT_MS } = options
+  const body = serializeRecord(record)
+  const brokers = new UrlRouter(options.brokers, options.key)
+  const settings = {
+    deliveryTimeoutMs: timeoutMs,
+    requestTimeoutMs: Math.max(timeoutMs, TIMEOUT_MS) / 2,
+    extendsDelivery: options.timeoutMs === undefined,
+    extendsRequests: true,
+  }
+  const context = {
+    brokers,
+    settings,
+    stopping: new StopController(),
+    bodyBytes: body.length,
+    isReplacement,
+    requested(): void {},
+  }
+  const path = `/v1/topics/${topic}/records${ticket === undefined ? '' : `?ticket=${encodeURIComponent(ticket)}`}`
+  return sendWithRetries<ProduceResponse, string>(context, 'request', async ({ client, signal, fetch }) => {
+    const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body, signal }
+    const { data, ...result } = await brokers.fetchText(client, path, init, fetch)
+    if (data === undefined) return result
+    const produced = /^\{.*\}\s*$/s.test(data) ? (JSON.parse(data) as ProduceResponse) : null
+    return produced?.count === undefined
+      ? { error: new Error('the server is not a Naru broker') }
+      : { ...result, data: produced }
+  })
+}
+
+function serializeRecord({ key, value, headers, ...settings }: ProducerRecord): string {
+  const field = (name: string, content: unknown): object => {
+    const bytes = bytesOf(content)
+    return bytes === null ? { [name]: content } : { [`${name}Base64`]: encodeBase64(bytes) }
+  }
+  try {
+    return jsonOf({
+      ...(JSON.parse(stringifyRequest(settings)) as object),
+      ...field('key', key),
+      ...field('value', value),
+      headers,
+    })!
+  } catch (error) {
+    throw error instanceof NaruError ? error : invalidRecordError(errorMessageOf(error), error)
+  }
+}
