@@ -2034,6 +2034,10 @@ export type QueuePush = {
      */
     pauseOnGone: boolean;
     /**
+     * If true, every request that reaches the endpoint counts as an attempt, also during an outage. `attemptsMax` then limits how often the endpoint runs a job, but a long outage can make jobs dead.
+     */
+    countAllAttempts: boolean;
+    /**
      * Names of the additional request headers, in lower case.
      */
     headerNames: Array<string>;
@@ -2662,6 +2666,10 @@ export type QueuePut = {
          * If true, a response with status 410 (Gone) pauses the queue and does not count as a failed attempt. Defaults to false.
          */
         pauseOnGone?: boolean;
+        /**
+         * If true, every request that reaches the endpoint counts as an attempt, also during an outage. `attemptsMax` then limits how often the endpoint runs a job, but a long outage can make jobs dead. Defaults to false.
+         */
+        countAllAttempts?: boolean;
         /**
          * Additional request headers, such as `Authorization`. Their values are never returned. If this field is omitted, the stored headers are kept, unless the scheme, host or port of the URL changes.
          */

@@ -38,6 +38,16 @@ export const PUSH_SETTINGS = {
     help: 'pause the queue if the endpoint responds with 410 (Gone)',
     negatedHelp: 'treat status 410 like any other failure',
   },
+  countAllAttempts: {
+    kind: 'boolean',
+    default: false,
+    featureLevel: 13,
+    about:
+      'If true, every request that reaches the endpoint counts as an attempt, also during an outage. `attemptsMax` then ' +
+      'limits how often the endpoint runs a job, but a long outage can make jobs dead.',
+    help: 'count every request that reaches the endpoint as an attempt, also during an outage',
+    negatedHelp: 'spare the attempts of jobs during an outage',
+  },
 } as const satisfies SettingTable
 
 export interface PushSettings extends SettingValues<typeof PUSH_SETTINGS> {

@@ -435,8 +435,12 @@ export class QueuePusher {
     }
     const outcome = classifyPushResult(result)
     this.#failed.noteFailed(receipt, outcome === 'rejected')
+    const hasReachedEndpoint = result.kind === 'response' || result.kind === 'no-response'
     const isAttempt =
-      outcome === 'rejected' || !isOutage || (outcome === 'failed' && this.#endpoint.chargesAttempt(attempt))
+      outcome === 'rejected' ||
+      !isOutage ||
+      (settings.push!.countAllAttempts && hasReachedEndpoint) ||
+      (outcome === 'failed' && this.#endpoint.chargesAttempt(attempt))
     if (!isAttempt) {
       void this.#settler.settle([receipt], RELEASE)
       return false
