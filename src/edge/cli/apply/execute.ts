@@ -14,6 +14,7 @@ import {
   groupOf,
   labelOf,
   mapValues,
+  PUSH_DEFAULTS,
   type Settings,
   growsInPlace,
 } from './resources.ts'
@@ -77,7 +78,7 @@ function requestsOf({ action, resource, current }: Step): Request[] {
   if (kind === 'topic' && current !== null) return topicUpdates(path, settings, current)
   if (kind === 'topic' || kind === 'schedule') return [['PUT', path, settings]]
   // Unchanged settings are omitted, because they may need further permissions or a newer broker.
-  const changed = differingSettings(settings, current ?? defaultsOf(resource))
+  const changed = withoutUnchangedPush(differingSettings(settings, current ?? defaultsOf(resource)), current)
   if (kind === 'webhook') return [['PUT', path, changed]]
   // The broker would otherwise choose the retries of a push queue, and omit a dead-letter topic that is not permitted.
   const { attemptsMax, backoffMs, deadLetter } = settings
@@ -100,6 +101,14 @@ function topicUpdates(path: string, settings: Settings, current: Settings): Requ
   if (count !== undefined)
     requests.push(['POST', `${path}/${growsInPlace(settings, current) ? 'partitions' : 'resize'}`, { count }])
   return requests
+}
+
+/** Keeps the URL, which every change of the push settings requires, and the headers, whose values cannot be compared. */
+function withoutUnchangedPush(changed: Settings, current: Settings | null): Settings {
+  const push = groupOf(changed, 'push')
+  if (push === null) return changed
+  const { url, headers } = push
+  return { ...changed, push: { ...differingSettings(push, groupOf(current, 'push') ?? PUSH_DEFAULTS), url, headers } }
 }
 
 function generatesSecret({ resource: { kind, settings }, current }: Step): boolean {
