@@ -466,14 +466,8 @@ export class Admin {
     return this.#request(send, { isIdempotent: false, deadlineMs })
   }
 
-  /** Sends a change that can be retried. A late copy could undo a later change, so a health check finds dead connections. */
-  async #idempotent<Data>(send: Send<Data>): Promise<Data> {
-    const deadlineMs = Date.now() + this.#timeoutMs
-    if (this.#brokers.hasIdleConnections) {
-      const check = { stopping: this.#stopping, timeoutMs: this.#timeoutMs / 2, hedgeAllowanceMs: 0 }
-      await this.#brokers.request(check, (request) => api.getHealth(request))
-    }
-    return this.#request(send, { deadlineMs })
+  #idempotent<Data>(send: Send<Data>): Promise<Data> {
+    return this.#request(send, { deadlineMs: Date.now() + this.#timeoutMs, checksConnection: true })
   }
 
   /** Sends a request that changes nothing. */

@@ -4,7 +4,7 @@
 import { type Client, createClient } from '../../openapi/client/client/index.ts'
 import type { Problem } from '../../openapi/client/index.ts'
 import { InsecureRedirectError, stringifyRequest } from '../core/foundation/base/index.ts'
-import { HEDGE_AFTER_MS, sendHedged } from './hedged-request.ts'
+import { checkConnection, HEDGE_AFTER_MS, sendHedged } from './hedged-request.ts'
 import { checkHost, isRequestScopedHost } from './host.ts'
 import { NaruError } from './naru-error.ts'
 import type { StopSignal } from './stop.ts'
@@ -124,7 +124,7 @@ export abstract class BrokerRouter<Target> {
   }
 
   /** Whether earlier requests have left connections, which may have died since. */
-  get hasIdleConnections(): boolean {
+  get #hasIdleConnections(): boolean {
     return this.#respondedAtMs !== null && Date.now() - this.#respondedAtMs >= IDLE_AFTER_MS
   }
 
@@ -179,6 +179,11 @@ export abstract class BrokerRouter<Target> {
     return this.#urls.some((other) => other !== url) ? url : null
   }
 
+  /** After a pause, sends health checks until one has a response, so that the next request finds a live connection. */
+  async replaceDeadConnections(stopping: StopSignal, timeoutMs: number): Promise<void> {
+    if (this.#hasIdleConnections && !isRequestScopedHost()) await checkConnection(this.url, stopping, timeoutMs)
+  }
+
   /** Sends one request, and selects the broker for the next one. */
   async request<Data>(options: RequestOptions, send: Send<Data, Target>): Promise<BrokerResponse<Data>> {
     const unsupported = checkHost()
@@ -217,7 +222,7 @@ export abstract class BrokerRouter<Target> {
   ): Promise<BrokerResponse<Data>> {
     const endMs = Date.now() + options.timeoutMs
     const respondedBeforeMs = this.#respondedAtMs
-    const wasIdle = respondedBeforeMs === null || this.hasIdleConnections
+    const wasIdle = respondedBeforeMs === null || this.#hasIdleConnections
     let hasResponded = false
     const observed: Send<Data, Target> = (call) => {
       const observe: Fetch = (request) => call.fetch(request).finally(() => (hasResponded = true))

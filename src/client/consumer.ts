@@ -25,6 +25,7 @@ import {
 import { isBrokerReachable, runLongPollTransport, pollOnce } from './feeds/feed-poll.ts'
 import { runWebSocketTransport, hasWebSocket } from './feeds/feed-websocket.ts'
 import { type ConsumerTransportLoop, type ConsumerTransportContext, RecordExceedsFrameSizeError } from './feeds/feed.ts'
+import { checkConnection } from './hedged-request.ts'
 import { checkHost, isRequestScopedHost } from './host.ts'
 import { NaruError } from './naru-error.ts'
 import type { Producer } from './producer/producer.ts'
@@ -99,6 +100,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   readonly #member: GroupMember | null
   readonly #backoff = new Backoff(RETRY_FIRST_MS, RETRY_LONGEST_MS)
   #endBackoff: (() => void) | null = null
+  #hasNetworkChanged = false
   #transportIndex = 0
   #isOpen = false
   /** The error that ended the latest connection. */
@@ -507,6 +509,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     if (this.#closing.signal.aborted) return
     this.#isOpen = false
     this.#transportIndex = 0
+    this.#hasNetworkChanged = true
     this.#backoff.reset()
     this.#connection.abort()
     this.#endBackoff?.()
@@ -628,6 +631,8 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
   async #connect(signal: AbortSignal): Promise<unknown> {
     const transport = this.#transports[this.#transportIndex]
     try {
+      if (this.#hasNetworkChanged) await checkConnection(this.#context.brokers.url, signal, Infinity)
+      this.#hasNetworkChanged = false
       // A member that has been polling resumes with its next heartbeat.
       if (transport !== 'poll' || this.#membership?.generation === null) await resumeMembership(this.#context, signal)
       if (!signal.aborted) await FEEDS[transport](this.#context, signal)

@@ -57,8 +57,19 @@ export async function sendHedged<Result>(hedge: Hedge<Result>): Promise<(Result 
   }
 }
 
+/** Looks for a live connection for up to `timeoutMs`, and closes the dead ones that it has tried. */
+export async function checkConnection(url: string, stopping: StopSignal, timeoutMs: number): Promise<void> {
+  const ended = new StopController()
+  await sleep(
+    Math.min(timeoutMs, HEDGE_AFTER_MS),
+    stopping,
+    (wake) => void findLiveConnection(url, ended, wake).then(wake),
+  )
+  ended.abort(null)
+}
+
 /** Resolves when a health check has a response, or `ended` aborts. A broker that hangs therefore gets no repeat. */
-async function findLiveConnection(url: string, ended: StopSignal): Promise<void> {
+async function findLiveConnection(url: string, ended: StopSignal, onFailure = (): void => {}): Promise<void> {
   const found = new StopController()
   const stop = (): void => found.abort(null)
   ended.addEventListener('abort', stop)
@@ -69,7 +80,7 @@ async function findLiveConnection(url: string, ended: StopSignal): Promise<void>
     for (let i = 0; i < count && !found.aborted; i++) {
       const probe = new AbortController()
       ended.addEventListener('abort', () => probe.abort())
-      probeBroker(url, probe.signal).then(stop, () => {})
+      probeBroker(url, probe.signal).then(stop, onFailure)
     }
     await sleep(PROBE_INTERVAL_MS, found)
   }

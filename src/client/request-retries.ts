@@ -15,6 +15,8 @@ export interface RetryPolicy extends Pick<
   readonly isIdempotent?: boolean
   /** Set for writes that may be large. A slow network must not be mistaken for a hung broker on every attempt. */
   readonly isUpload?: boolean
+  /** Set instead of `hedgeAllowanceMs` if a late copy of the request could undo a later one. */
+  readonly checksConnection?: boolean
   /** Called after each retryable failure. Returning true ends the retries. */
   readonly shouldGiveUp?: (error: NaruError, attempts: number) => boolean
   /** Names the caller in the error `closed`, which replaces the last error once `stopping` has aborted. */
@@ -35,6 +37,7 @@ export async function requestWithRetries<Data, Target = Client>(
   let isUncertain = false
   let hasRenewed = false
   let error: NaruError | undefined
+  if (policy.checksConnection === true) await brokers.replaceDeadConnections(stopping, (deadlineMs - Date.now()) / 2)
   for (let attempts = 1; !stopping.aborted; attempts++) {
     const leftMs = Math.max(deadlineMs - Date.now(), isUpload ? UPLOAD_TIMEOUT_MS_MIN : 1)
     const timeoutMs = Math.min(policy.timeoutMs, leftMs)

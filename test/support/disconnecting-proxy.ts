@@ -32,6 +32,11 @@ export class DisconnectingProxy {
     this.#open.clear()
   }
 
+  /** Makes all open connections discard their data without closing, as after a change of network. */
+  silenceAll(): void {
+    for (const socket of this.#open) socket.unpipe().resume()
+  }
+
   stop(): void {
     this.cutAll()
     this.#server.close()

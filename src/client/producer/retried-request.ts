@@ -40,6 +40,7 @@ export async function sendWithRetries<Data, Target>(
     deadlineMs: deadlineMs + (settings.extendsDelivery ? uploadMs : 0),
     timeoutMs: settings.requestTimeoutMs + (settings.extendsRequests ? uploadMs : 0),
     isUpload: true,
+    checksConnection: context.isReplacement === true,
     hedgeAllowanceMs: context.isReplacement === true ? undefined : uploadMs,
   }
   let attempts = 0

@@ -17,6 +17,7 @@ import {
 } from '../../core/storage/record/index.ts'
 import { Backoff, sleep } from '../backoff.ts'
 import { type BrokerResponse, errorMessageOf } from '../brokers.ts'
+import { HEDGE_AFTER_MS } from '../hedged-request.ts'
 import { NaruError } from '../naru-error.ts'
 import type { BatchBufferPool } from './batch-buffer-pool.ts'
 import { gzipBatch } from './codec.ts'
@@ -280,7 +281,8 @@ export class PartitionSendQueue {
     // may just be slow.
     const detectsHang = identity !== null && !batch.isUncertain
     const timeoutMs = settings.requestTimeoutMs + (settings.extendsRequests ? this.#uploadMs : 0)
-    const hedgeAllowanceMs = identity === null ? undefined : this.#uploadMs
+    const hedgeAllowanceMs =
+      identity === null || Date.now() + HEDGE_AFTER_MS > batch.deadlineMs ? undefined : this.#uploadMs
     const options = { stopping, url, timeoutMs, detectsHang, hedgeAllowanceMs, followsHint: false }
     const headers = identity && {
       'Producer-Id': identity.producerId,

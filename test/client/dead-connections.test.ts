@@ -1,0 +1,163 @@
+// A connection can die without notice, while a function is frozen or when a device changes its network.
+
+import { afterAll, expect, setSystemTime, test } from 'bun:test'
+import { Admin, Consumer, KeyStore, type NaruError, Producer, send } from '../../src/client/index.ts'
+import { waitUntil } from '../support/broker-process.ts'
+import { DisconnectingProxy } from '../support/disconnecting-proxy.ts'
+import { findFreePort } from '../support/free-port.ts'
+import { expectWithinTimeLimit } from '../support/time-limit.ts'
+import { BrokerFixture } from './broker-fixture.ts'
+import { diskLowResponse, FaultyProxy } from './faulty-proxy.ts'
+
+const fixture = await BrokerFixture.start()
+const { broker } = fixture
+afterAll(() => fixture.end())
+
+/** No timeout can rescue a call. */
+const HOUR_MS = 3_600_000
+
+async function createStage(callName = '') {
+  const topic = crypto.randomUUID()
+  await broker.setUp('PUT', `/v1/topics/${topic}`, {
+    config: { keyIndex: callName.startsWith('KeyStore') ? 'on' : 'off' },
+  })
+  const proxy = await DisconnectingProxy.start(broker.port)
+  const brokers = `http://127.0.0.1:${proxy.port}`
+  const options = { brokers, timeoutMs: HOUR_MS }
+  const producer = new Producer({ brokers, requestTimeoutMs: HOUR_MS, deliveryTimeoutMs: HOUR_MS })
+  return {
+    topic,
+    proxy,
+    options,
+    producer,
+    admin: new Admin(options),
+    store: new KeyStore({ ...options, topic }),
+    [Symbol.dispose]: () => proxy.stop(),
+  }
+}
+
+type Call = (stage: Awaited<ReturnType<typeof createStage>>, record: { key: string; value: number }) => Promise<unknown>
+const WRITES: Record<string, Call> = {
+  send: ({ options, topic }, record) => send(options, topic, record),
+  'Producer.send': ({ producer, topic }, record) => producer.send(topic, record),
+  'Producer.send with a key': ({ producer, topic }, record) =>
+    producer.send(topic, { ...record, idempotencyKey: `${record.value}` }),
+  'Producer.schedule': ({ producer, topic }, record) => producer.schedule(topic, { ...record, delayMs: 0 }),
+  'Producer.schedule with an id': ({ producer, topic }, record) =>
+    producer.schedule(topic, { ...record, delayMs: 0, scheduleId: `${record.value}` }),
+  'Producer.transaction': ({ producer, topic }, record) => producer.transaction((one) => one.add(topic, record)),
+  'KeyStore.put': ({ store }, { key, value }) => store.put(key, value),
+}
+const OTHERS: Record<string, Call> = {
+  'KeyStore.get': ({ store }) => store.get('k'),
+  'Admin.createTicket': ({ admin, topic }) =>
+    admin.createTicket({ topics: [topic] }).catch(({ problem }) => problem.code),
+  'Admin.putQueue': ({ admin, topic }) => admin.putQueue(topic, 'q'),
+  'Admin.putWebhook': ({ admin, topic }) => admin.putWebhook(topic, 'w'),
+}
+
+test.concurrent.each(Object.entries({ ...WRITES, ...OTHERS }))(
+  '%s succeeds once although its pooled connections are dead',
+  async (name, call) => {
+    using stage = await createStage(name)
+    await call(stage, { key: 'k', value: 0 })
+    await Promise.all([1, 2, 3].map(async () => (await fetch(`${stage.options.brokers}/healthz`)).text()))
+    stage.proxy.silenceAll()
+    await Bun.sleep(1_100)
+    const startedMs = Date.now()
+    await call(stage, { key: 'k', value: 1 })
+    expectWithinTimeLimit(Date.now() - startedMs, 4_000)
+    if (!(name in WRITES)) return
+    await waitUntil(async () => (await broker.readValues(stage.topic)).length >= 2)
+    expect(await broker.readValues(stage.topic)).toEqual([0, 1])
+  },
+)
+
+test.concurrent.each(Object.entries(WRITES))(
+  '%s is stored once and in order if its first request is only slow',
+  async (name, call) => {
+    using stage = await createStage(name)
+    const slow = new FaultyProxy(() => fixture.url)
+    stage.proxy.target = Number(new URL(slow.url).port)
+    let late: Promise<Response> | undefined
+    slow.fault = (request) => {
+      if (late !== undefined || !/records|batches|keys/.test(request.url)) return null
+      // The request reaches the broker although its client has abandoned it.
+      const { url, method, headers } = request
+      late = Promise.all([request.bytes(), Bun.sleep(3_000)]).then(([body]) =>
+        fetch(url.replace(stage.options.brokers, fixture.url), { method, headers, body }),
+      )
+      return { kind: 'refuse', response: late as unknown as Response }
+    }
+    for (const value of [0, 1]) await call(stage, { key: 'k', value })
+    await late
+    await waitUntil(async () => (await broker.readValues(stage.topic)).length >= 2)
+    expect(await broker.readValues(stage.topic)).toEqual([0, 1])
+    await slow.end()
+  },
+)
+
+test.concurrent('a rejected repeat does not claim that the silent request had no effect', async () => {
+  const proxy = new FaultyProxy(() => fixture.url)
+  const release = Promise.withResolvers<void>()
+  const problem = { ...((await diskLowResponse().json()) as object), retryable: false }
+  proxy.fault = (_, nth) =>
+    nth === 0
+      ? { kind: 'hold-answer', until: release.promise }
+      : { kind: 'refuse', response: Response.json(problem, { status: 403 }) }
+  const error = await send({ brokers: proxy.url, timeoutMs: HOUR_MS }, 'doubtful', { value: 1 }).catch((one) => one)
+  expect(error).toMatchObject({ code: 'disk-low', outcome: 'unknown' })
+  release.resolve()
+  await proxy.end()
+})
+
+test('warns of an added record that has expired while the process was frozen', async () => {
+  const warning = Promise.withResolvers<NaruError>()
+  const producer = new Producer({ brokers: fixture.url, onWarning: warning.resolve })
+  await producer.send('frozen', { value: 0 })
+  await producer.add('frozen', { value: 1 })
+  setSystemTime(Date.now() + 130_000)
+  expect(await warning.promise.finally(() => setSystemTime())).toMatchObject({
+    code: 'delivery-timeout',
+    outcome: 'none',
+  })
+})
+
+for (const group of [undefined, 'g'])
+  test.each(['an outage', 'an outage and the online event', 'a change of network'])(
+    `a consumer is on a WebSocket after %s (group: ${group})`,
+    async (event) => {
+      using stage = await createStage()
+      const { topic, proxy } = stage
+      const values: unknown[] = []
+      let interruptions = 0
+      await using consumer = new Consumer({
+        brokers: stage.options.brokers,
+        topics: topic,
+        group: group && topic,
+        onWarning() {},
+        onInterrupted: () => void interruptions++,
+      })
+      void consumer.run(({ records }) => void values.push(...records.map(({ value }) => value)))
+      await broker.produce(topic, [{ key: 'k', value: 0 }])
+      await waitUntil(() => values.length === 1)
+      if (group)
+        await waitUntil(
+          async () => (await broker.call('GET', `/v1/groups/${topic}/offsets`)).offsets[0].nextOffset === 1,
+        )
+      if (event === 'a change of network') proxy.silenceAll()
+      else {
+        proxy.target = findFreePort()
+        proxy.cutAll()
+        await waitUntil(() => interruptions >= 3)
+        proxy.target = broker.port
+      }
+      await broker.produce(topic, [{ key: 'k', value: 1 }])
+      const startedMs = Date.now()
+      if (event !== 'an outage') dispatchEvent(new Event('online'))
+      await waitUntil(() => values.includes(1))
+      if (event !== 'an outage') expectWithinTimeLimit(Date.now() - startedMs, 2_000)
+      expect([values, consumer.transport]).toEqual([[0, 1], 'websocket'])
+      if (event === 'a change of network') expect(interruptions).toBe(0)
+    },
+  )
