@@ -85,7 +85,7 @@ async function buildTypes(): Promise<void> {
     const file = Bun.file(join(types, path))
     const text = await file.text()
     const withImportsOf = (extension: string): string =>
-      text.replaceAll(/(from '|import\(')(\.[^']*)\.ts'/g, `$1$2.${extension}'`)
+      text.replaceAll(/((?:from |import\()['"]\.[^'"]*)\.ts(?=['"])/g, `$1.${extension}`)
     await Bun.write(file, withImportsOf('js'))
     await Bun.write(join(types, path.replace(/ts$/, 'cts')), withImportsOf('cjs'))
   }

@@ -22,7 +22,7 @@ export function sendRequest(request: Request): Promise<Response> {
 }
 
 /** Whether Next.js has thrown the error to end a prerender, because the page needs current data. */
-export function isPrerenderBailout(error: unknown): boolean {
+export function isPrerenderBailout(error: unknown): error is { digest: string } {
   return (error as { digest?: unknown } | undefined)?.digest === 'DYNAMIC_SERVER_USAGE'
 }
 

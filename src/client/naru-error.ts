@@ -1,6 +1,7 @@
 // The client's error type. `code` identifies the failure, and `outcome` reports whether the request was applied.
 
 import type { Problem } from '../../openapi/client/index.ts'
+import { isPrerenderBailout } from './host-fetch.ts'
 
 /**
  * The effect of a failed request. `none`: nothing was applied, so it is safe to retry. `partial`: only part of the
@@ -69,6 +70,8 @@ export class NaruError extends Error {
     this.outcome = about.outcome
     this.retryable = about.retryable
     this.problem = about.problem ?? null
+    // Next.js fails its build unless it recognizes its own error by this field.
+    if (isPrerenderBailout(about.cause)) Object.assign(this, { digest: about.cause.digest })
   }
 
   /** Creates an error from the error response of a broker. */

@@ -125,7 +125,7 @@ function post(
     const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body, signal }
     const { data, ...result } = await brokers.fetchText(client, path, init, fetch)
     if (data === undefined) return result
-    const produced = /^\{.*\}\s*$/s.test(data) ? (JSON.parse(data) as ProduceResponse) : null
+    const produced = (await new Response(data).json().catch(() => null)) as ProduceResponse | null
     return produced?.count === undefined
       ? { error: new Error('the server is not a Naru broker') }
       : { ...result, data: produced }

@@ -105,9 +105,7 @@ function isEqualInConstantTime(given: Uint8Array, expected: Uint8Array): boolean
 }
 
 function decodeKey(header: string): string | Uint8Array {
-  const parts = header.match(/%[\da-f]{2}|./gi) ?? []
-  const bytes = Uint8Array.from(parts, (part) => (part.length === 3 ? parseInt(part.slice(1), 16) : part.charCodeAt(0)))
-  return decodeBody(bytes, null) as string | Uint8Array
+  return header.startsWith('base64:') ? decodeBase64(header.slice('base64:'.length)) : decodeURIComponent(header)
 }
 
 function invalidPushError(reason: string): NaruError {

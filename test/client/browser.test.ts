@@ -76,3 +76,17 @@ test.each([
     await page.close()
   },
 )
+
+test('a consumer with two broker URLs stays connected to a quiet topic', async () => {
+  await broker.setUp('PUT', '/v1/topics/quiet', {})
+  const page = await browser.newPage()
+  await page.goto(`http://127.0.0.1:${server.port}`)
+  const brokers = [broker.url, `http://localhost:${broker.port}`]
+  await page.evaluate(
+    `(globalThis.consumer = new naru.Consumer({ brokers: ${JSON.stringify(brokers)}, topics: 'quiet' })).open()`,
+  )
+  // Three probes take longer than the client waits for a silent broker.
+  for (let probes = 0; probes < 3; probes++) await page.waitForRequest('**/healthz')
+  expect(await page.evaluate('consumer.connections')).toBe(1)
+  await page.close()
+})

@@ -13,6 +13,7 @@ type Call = (options: Options) => Promise<unknown>
 
 const FAULTS = ['dead', 'hung', 'refusing'] as const
 const LOCAL_CALLS = [
+  'verifyPush',
   ...['Admin.close', 'KeyStore.close', 'Consumer.pause', 'Consumer.resume'],
   // These only finish the work of the other calls, whose entries use them.
   ...['Producer.flush', 'Producer.close', 'Consumer.close', 'Consumer.shutdown', 'Worker.close'],
@@ -75,6 +76,7 @@ const CALLS: Record<string, Call> = {
       .filter((name) => name !== 'close')
       .map((name) => [`Admin.${name}`, administering(name)]),
   ),
+  send: (options) => client.send(options, 'output', { value: 1 }),
   'Producer.send': producing((producer) => producer.send('output', { value: 1, idempotencyKey: 'once' })),
   'Producer.add': producing((producer) => producer.add('output', { value: 1 })),
   'Producer.transaction': producing((producer) => producer.transaction((it) => it.add('output', { value: 1 }))),
@@ -105,7 +107,9 @@ const CALLS: Record<string, Call> = {
 }
 
 test('every public call has an entry', () => {
-  const names = Object.entries(client).flatMap(([name, type]) => methodsOf(type).map((method) => `${name}.${method}`))
+  const names = Object.entries(client).flatMap(([name, type]) =>
+    /^[a-z]/.test(name) ? [name] : methodsOf(type).map((method) => `${name}.${method}`),
+  )
   expect([...Object.keys(CALLS), ...LOCAL_CALLS].toSorted()).toEqual(names.toSorted())
 })
 

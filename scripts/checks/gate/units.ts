@@ -69,6 +69,13 @@ export const GATE_UNITS: readonly GateUnit[] = [
   wholeSuite('recoveries', 3, 'test/nightly/recoveries.test.ts', 'docs'),
   wholeSuite('install', 3, 'test/nightly/install.test.ts', 'docs'),
   wholeSuite('python_hosts', 3, 'test/nightly/python', 'test/client-python'),
+  wholeSuite(
+    'javascript_hosts',
+    3,
+    'test/nightly/javascript-hosts.test.ts',
+    'test/client/hosts',
+    'docs/guides/functions.md',
+  ),
   kafka('clients', 3),
   kafka('failover', 3),
 

@@ -39,7 +39,7 @@ ESCAPE[0x75] = 2
 for (const char of '0123456789abcdefABCDEF') HEX[char.charCodeAt(0)] = 1
 for (const char of ' \t\n\r') SPACE[char.charCodeAt(0)] = 1
 
-const { JSON_DEPTH_MAX } = limits
+const JSON_DEPTH_MAX = limits.JSON_DEPTH_MAX
 const NO_WORDS = new Int32Array(0)
 /**
  * Minimum input size for scanning 32 bits at a time. Shorter inputs are scanned byte by byte, which is faster than
