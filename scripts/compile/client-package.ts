@@ -20,7 +20,7 @@ const TREE_SHAKING_PLUGIN: Bun.BunPlugin = {
     build.onLoad({ filter: /\.ts$/ }, async ({ path }) => ({
       loader: 'ts',
       contents: (await Bun.file(path).text())
-        .replaceAll(/(?<![.\w])limits\.([A-Z_]+)\b/g, (_, name: keyof typeof limits) => `(${limits[name]})`)
+        .replaceAll(/(?<![.\w])limits\.([A-Z_]+)\b/g, (_, name: string) => `(${Reflect.get(limits, name)})`)
         .replace(/= createClient\(\s*createConfig/, '= /* @__PURE__ */ createClient(/* @__PURE__ */ createConfig'),
     }))
   },
