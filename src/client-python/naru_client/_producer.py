@@ -16,6 +16,7 @@ from ._records import Duration, Instant, ProducerRecord, Sent, encode_duration, 
 from ._runtime import Operation, await_write, awaitable, blocking, blocking_close, call_async, spawn
 from ._send_ids import SendIds
 from ._send_queue import EncodedRecord, SendQueue
+from ._tracing import add_current_trace, has_opentelemetry, leave_trace
 
 T = TypeVar("T")
 
@@ -53,6 +54,7 @@ class _Producer:
         key: KeySource = None,
         ssl: SSLContext | None = None,
         delivery_timeout_ms: int = 120_000,
+        tracing: bool = True,
     ) -> None:
         check_integer("delivery_timeout_ms", delivery_timeout_ms)
         self._brokers = Brokers(brokers, key, ssl)
@@ -60,6 +62,7 @@ class _Producer:
         self._timeout_s = delivery_timeout_ms / 1000
         self._writes_by_process: dict[int, _Writes] = {}
         self._is_closed = False
+        self._is_tracing = tracing
 
     @property
     def _writes(self) -> _Writes:
@@ -90,7 +93,7 @@ class _Producer:
             tombstone=tombstone,
             idempotency_key=idempotency_key,
         )
-        encoded = _encode(record)
+        encoded = _encode(self._add_trace(record))
 
         async def store() -> Sent:
             return (await self._store(topic, [record], [encoded]))[0]
@@ -100,8 +103,11 @@ class _Producer:
     def _send_batch(self, topic: str, records: Iterable[ProducerRecord]) -> Operation[list[Sent]]:
         """Stores records in order, and returns their positions. A failure can leave some of them stored."""
         # This runs on the caller's thread, because the iterable may block.
-        encoded = [(record, _encode(record)) for record in records]
+        encoded = [(record, _encode(self._add_trace(record))) for record in records]
         return self._store(topic, [record for record, _ in encoded], [text for _, text in encoded])
+
+    def _add_trace(self, record: ProducerRecord) -> ProducerRecord:
+        return add_current_trace(record) if self._is_tracing and has_opentelemetry() else record
 
     async def _store(self, topic: str, records: list[ProducerRecord], encoded: list[EncodedRecord]) -> list[Sent]:
         self._check_open()
@@ -121,6 +127,7 @@ class _Producer:
         return await writes.queues[path].send(encoded, self._timeout_s)
 
     async def _drain(self, path: str) -> None:
+        leave_trace()
         await self._writes.queues[path].drain()
         del self._writes.queues[path]
 
@@ -154,7 +161,7 @@ class _Producer:
             "delayMaxMs": encode_duration("delay_max_ms", delay_max_ms),
         }
         record = ProducerRecord(value, key=key, headers=headers, tags=tags, ttl_ms=ttl_ms)
-        body = encode_record(record, {"scheduleId": schedule_id, **timing})
+        body = encode_record(self._add_trace(record), {"scheduleId": schedule_id, **timing})
         names = {(topic, name) for name in (schedule_id, debounce) if name is not None}
         try:
             produced = await self._write_in_order(names, Request("POST", api_path("topics", topic, "records"), body))

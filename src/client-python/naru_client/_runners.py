@@ -13,6 +13,10 @@ from ._errors import StopWorkerError
 from ._greenlets import loop_hidden
 from ._job import AbortSignal
 
+# Surrounds a function on its own thread or task.
+Scope = contextlib.AbstractContextManager[None]
+NO_SCOPE: Scope = contextlib.nullcontext()
+
 
 class Returned(NamedTuple):
     """How a function ended. The error is a value, because raising `SystemExit` on the I/O thread would end it."""
@@ -29,13 +33,19 @@ class ThreadRunner:
         self._thread_count = 0
         self._busy_count = 0
 
-    def start(self, function: Callable[[], Any], signal: AbortSignal | None = None) -> asyncio.Future[Returned]:
+    def start(
+        self, function: Callable[[], Any], signal: AbortSignal | None = None, scope: Scope = NO_SCOPE
+    ) -> asyncio.Future[Returned]:
         ended: asyncio.Future[Returned] = asyncio.Future()
         context = contextvars.copy_context()
 
+        def call() -> Any:
+            with scope:
+                return function()
+
         def run() -> None:
             try:
-                returned = Returned(context.run(function))
+                returned = Returned(context.run(call))
                 if inspect.iscoroutine(returned.value):
                     returned.value.close()
                     raise StopWorkerError("Worker cannot run an async function. Use AsyncWorker")
@@ -68,13 +78,16 @@ class TaskRunner:
         # Belongs to the application's thread.
         self._tasks: dict[asyncio.Future[Returned], asyncio.Task[Returned]] = {}
 
-    def start(self, function: Callable[[], Any], signal: AbortSignal | None = None) -> asyncio.Future[Returned]:
+    def start(
+        self, function: Callable[[], Any], signal: AbortSignal | None = None, scope: Scope = NO_SCOPE
+    ) -> asyncio.Future[Returned]:
         ended: asyncio.Future[Returned] = asyncio.Future()
 
         async def run() -> Returned:
             try:
-                value = function()
-                return Returned(await value if inspect.isawaitable(value) else value)
+                with scope:
+                    value = function()
+                    return Returned(await value if inspect.isawaitable(value) else value)
             except BaseException as error:
                 return Returned(error=error)
 

@@ -20,9 +20,10 @@ from ._errors import AbortReason, JobAbortedError, PostponeError, StopWorkerErro
 from ._job import Job
 from ._queue_session import Lease, QueueSession, unstorable_result_error
 from ._records import ValueFormat, check_value_format, decode_record, encode_json
-from ._runners import Returned, TaskRunner, ThreadRunner
+from ._runners import NO_SCOPE, Returned, TaskRunner, ThreadRunner
 from ._runtime import Runtime, awaitable, block_on, blocking_close, get_runtime, job_writes, run_until, spawn, submit
 from ._sigterm import on_sigterm
+from ._tracing import consumer_span, has_opentelemetry
 
 # Stopping an idle worker takes up to this long.
 POLL_WAIT_MS = 1_000
@@ -74,6 +75,7 @@ class _Worker:
         value_format: ValueFormat = "auto",
         on_completed: Callable[[Any, Job], object] | None = None,
         on_failed: Callable[[BaseException, Job], object] | None = None,
+        tracing: bool = True,
     ) -> None:
         check_integer("concurrency", concurrency, most=1_000)
         check_integer("lease_ms", lease_ms, least=1_000, most=43_200_000)
@@ -81,6 +83,7 @@ class _Worker:
         check_integer("timeout_ms", timeout_ms)
         path = api_path("topics", topic, "queues", queue)
         self._session = QueueSession(Brokers(brokers, key, ssl), path, name, lease_ms, extend_interval_ms)
+        self._is_tracing = tracing
         self._topic = topic
         self._queue = queue
         self._concurrency = concurrency
@@ -213,7 +216,8 @@ class _Worker:
             signal.raise_if_aborted()
             return self._handler(run.job)
 
-        ended = self._runner.start(handle, signal)
+        scope = consumer_span(run.job) if self._is_tracing and has_opentelemetry() else NO_SCOPE
+        ended = self._runner.start(handle, signal, scope)
         timer = None
         if self._timeout_ms is not None:
             timer = asyncio.get_running_loop().call_later(self._timeout_ms / 1000, run.interrupt, "timeout")
