@@ -6338,6 +6338,14 @@ export type Fetched = {
      */
     searchTruncated?: boolean;
     /**
+     * Present if the request has `from=last:N` and `until`. Pass it as `until` to get the next older page. Null if there are no older records.
+     */
+    before?: string | null;
+    /**
+     * Present with `before` if the page has ended early. Fetch with `cursor` and this `until` until `caughtUp` is true, to get the rest of the page.
+     */
+    until?: string;
+    /**
      * Present while a fetch that began with `from=state` reads the state. If true, this response completes the state, and `cursor` leads to the changes.
      */
     stateComplete?: boolean;
@@ -15457,7 +15465,7 @@ export type FetchData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. On a topic with a key index, `state` returns the newest record of each key and then the changes.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. With `until`, it returns the last 50 before that position. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -15793,7 +15801,7 @@ export type FetchPartitionData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. On a topic with a key index, `state` returns the newest record of each key and then the changes.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. With `until`, it returns the last 50 before that position. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -16470,7 +16478,7 @@ export type FetchTopicsData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. On a topic with a key index, `state` returns the newest record of each key and then the changes.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. With `until`, it returns the last 50 before that position. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -16711,7 +16719,7 @@ export type StreamData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. On a topic with a key index, `state` returns the newest record of each key and then the changes.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. With `until`, it returns the last 50 before that position. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**
@@ -16815,7 +16823,7 @@ export type StreamTopicsData = {
          */
         cursor?: string;
         /**
-         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. On a topic with a key index, `state` returns the newest record of each key and then the changes.
+         * Start position. `earliest` starts at the oldest record, and `latest` reads only new records. A negative number such as `-10` starts at the last 10 records of each partition. A time such as `@2026-12-24T08:00:00Z` starts at that time. When reading one partition, an offset such as `42` is also allowed. `last:50` starts at the last 50 records that match the filter, and reports `searchTruncated` if the search stops early. With `until`, it returns the last 50 before that position. On a topic with a key index, `state` returns the newest record of each key and then the changes.
          */
         from?: string;
         /**

@@ -43,6 +43,8 @@ export function responseHeaderDescriptions(): Readonly<Record<string, Readonly<R
     ...position,
     'Naru-Held-By': 'Has the value `transaction` if reading stopped at the first record of an open transaction.',
     'Naru-Search-Truncated': '`true` if `from=last:N` stopped searching at its limit, so older matches may be missing.',
+    'Naru-Before': 'With `from=last:N` and `until`, the `until` of the next older page. Absent if there is none.',
+    'Naru-Until': 'With `from=last:N` and `until`, the end of a page that this response has not completed.',
     'Naru-State-Complete': 'Sent while `from=state` reads the state. `true` if this response completes it.',
     'Naru-Served-By': 'Ids of the brokers whose replicas were read. Sent if the request has `replica=nearest`.',
     'Naru-Resets':

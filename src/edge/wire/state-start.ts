@@ -49,7 +49,7 @@ export function checkStateStart(
   { start, topics }: Pick<FetchRequest, 'start' | 'topics'>,
   conflict: string | null = null,
 ): Problem | null {
-  if (start.kind === 'last' && start.countsMatches === true && conflict !== null && conflict !== 'follow=true')
+  if (start.kind === 'last' && start.countsMatches === true && ![null, 'follow=true', 'until'].includes(conflict))
     return new Problem('invalid', `from=last:${start.count} cannot be used with ${conflict}`, { parameter: 'from' })
   if (start.kind !== 'cursor' || start.state === undefined) return null
   const other = topics.length > 1 ? 'several topics' : conflict

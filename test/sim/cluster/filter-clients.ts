@@ -18,6 +18,7 @@ import {
 import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
+import { HistoryClients } from './history-clients.ts'
 
 const TOPIC = 'rooms'
 const READS_MAX = 100
@@ -35,12 +36,14 @@ export class FilterClients {
   readonly clients: SimBrokerClient[]
   /** The number of records that filtered reads did not have to load. */
   skippedCount = 0
+  readonly history: HistoryClients
   readonly #random: SimRandom
 
   constructor(random: SimRandom) {
     this.#random = random
+    this.history = new HistoryClients(random)
     const reader = { thinkMsMean: 100, step: (site: SimClientContext) => this.#compare(site) }
-    this.clients = [{ step: (site) => this.#write(site) }, reader, reader, reader]
+    this.clients = [{ step: (site) => this.#write(site) }, reader, reader, reader, ...this.history.clients]
   }
 
   async #write({ broker, ledger }: SimClientContext): Promise<void> {

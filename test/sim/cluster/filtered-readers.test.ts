@@ -125,4 +125,5 @@ test('filtered reads skip records, and agree with scans of every topic during fa
   const cluster = new ClusterSimulation({ ...generateClusterSwarmConfig(2, options), troubleMs: 2_000 }, options)
   cluster.run()
   expect(cluster.filters!.skippedCount).toBeGreaterThan(0)
+  expect(cluster.filters!.history.comparedCount).toBeGreaterThan(0)
 })

@@ -52,7 +52,8 @@ export function addConsumeCommand(program: Command): void {
     )
     .option(
       '--until <position>',
-      'where to stop reading: "latest" (the end of the topic) or @time (@-1h is an hour ago)',
+      'where to stop reading: "latest" (the end of the topic), @time (@-1h is an hour ago) or a cursor. ' +
+        'With --from last:N, the cursor of the next older page is printed on standard error',
     )
     .option('--follow', 'keep printing new records, and reconnect if the broker restarts')
     .option(
@@ -143,14 +144,16 @@ async function consume(topic: string, options: ConsumeOptions): Promise<void> {
     if (options.from !== 'state' && response.headers.has('naru-resets'))
       warn('some records no longer exist; skipping them')
     left -= await printLines(response)
+    const before = response.headers.get('naru-before')
+    if (before !== null) warn(`for older records, use --until ${before}`)
     const cursor = response.headers.get('naru-cursor')
     if (left <= 0 || cursor === null || response.headers.get('naru-state-complete') === 'true') return
     if (response.headers.get('naru-caught-up') === 'true') return warnIfBlockedByTransaction(response.headers)
     // The cursor did not advance, but the broker has not confirmed the end of the topic. Retry with a short wait.
     const isStalled = cursor === position['cursor']
     if (isStalled) stalledFetches++
-    const until = options.until === undefined ? null : { until: options.until }
-    position = { cursor, ...until, ...(isStalled ? { wait: '1s' } : null) }
+    const until = response.headers.get('naru-until') ?? position['until']
+    position = { cursor, ...(until === undefined ? null : { until }), ...(isStalled ? { wait: '1s' } : null) }
   }
   throw new CommandError(
     'could not read to the end of the topic. A partition may be unavailable (run naru cluster status) or ' +

@@ -18,10 +18,10 @@ const REQUEST_HEADERS =
   'Producer-Epoch, Producer-Id, Producer-Seq'
 /** Headers that every response exposes. They include `Naru-Request-Id`, which is set after the CORS headers. */
 const EXPOSED_HEADERS =
-  'Allow, ETag, Idempotency-Replayed, Location, Naru-Appended-At, Naru-Caught-Up, Naru-Cursor, Naru-Full, Naru-Generation, ' +
-  'Naru-Held-By, Naru-High-Watermark, Naru-Key, Naru-Leader, Naru-Leader-Epoch, Naru-Log-End-Offset, Naru-Log-Start-Offset, ' +
-  'Naru-Member-State, Naru-Next-Offset, Naru-Offset, Naru-Partition, Naru-Partition-State, Naru-Request-Id, ' +
-  'Naru-Resets, Naru-Search-Truncated, Naru-Served-By, Naru-State-Complete, Naru-Timestamp, Retry-After'
+  'Allow, ETag, Idempotency-Replayed, Location, Naru-Appended-At, Naru-Before, Naru-Caught-Up, Naru-Cursor, Naru-Full, ' +
+  'Naru-Generation, Naru-Held-By, Naru-High-Watermark, Naru-Key, Naru-Leader, Naru-Leader-Epoch, Naru-Log-End-Offset, ' +
+  'Naru-Log-Start-Offset, Naru-Member-State, Naru-Next-Offset, Naru-Offset, Naru-Partition, Naru-Partition-State, Naru-Request-Id, ' +
+  'Naru-Resets, Naru-Search-Truncated, Naru-Served-By, Naru-State-Complete, Naru-Timestamp, Naru-Until, Retry-After'
 const PREFLIGHT_MAX_AGE_SECONDS = '600'
 /** Matches a lower-case HTTP header name (RFC 9110). It excludes `*`, which is a wildcard in CORS. */
 const HEADER_NAME = /^[!#$%&'+.^_`|~0-9a-z-]+$/

@@ -381,6 +381,21 @@ export const FetchResponseSchema = z
           'the `heldBy` field of that partition is set.',
       ),
     searchTruncated: SearchTruncated,
+    before: z
+      .string()
+      .nullable()
+      .optional()
+      .describe(
+        'Present if the request has `from=last:N` and `until`. Pass it as `until` to get the next older page. Null if ' +
+          'there are no older records.',
+      ),
+    until: z
+      .string()
+      .optional()
+      .describe(
+        'Present with `before` if the page has ended early. Fetch with `cursor` and this `until` until `caughtUp` is ' +
+          'true, to get the rest of the page.',
+      ),
     stateComplete: z
       .boolean()
       .optional()

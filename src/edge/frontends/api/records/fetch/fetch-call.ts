@@ -69,7 +69,8 @@ export function parseFetchRequest(
   if (request instanceof Problem) return request
   const follow = FETCH_QUERY.follow.parse(query, 'follow')
   if (follow instanceof Problem) return follow
-  const conflict = what === 'batches' ? 'stored batches' : request.until ? 'until' : follow ? 'follow=true' : null
+  const bounds = [request.until && 'until', follow && 'follow=true'].filter(Boolean).join(' and ')
+  const conflict = what === 'batches' ? 'stored batches' : bounds || null
   const unsupported = checkStateStart(request, conflict)
   if (unsupported !== null) return unsupported
   const form = what === 'batches' ? 'json' : negotiateFetchFormat(query, headers, follow, TOPIC_FETCH_FORMATS)

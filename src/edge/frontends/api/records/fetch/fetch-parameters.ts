@@ -95,7 +95,8 @@ export const FETCH_QUERY = {
   cursor: { ...BATCH_FETCH_QUERY.cursor, shape: ReadCursorSchema },
   from: textParameter(
     `${START_DESCRIPTION} \`last:50\` starts at the last 50 records that match the filter, and reports ` +
-      `\`searchTruncated\` if the search stops early. On a topic with a key index, \`state\` returns the newest ` +
+      `\`searchTruncated\` if the search stops early. With \`until\`, it returns the last 50 before that position. ` +
+      `On a topic with a key index, \`state\` returns the newest ` +
       `record of each key and then the changes.`,
     ReadStartSchema.default('earliest'),
   ),

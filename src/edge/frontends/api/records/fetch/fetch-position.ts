@@ -1,6 +1,6 @@
 // Serializes the position that a fetch has reached, either as the end of a JSON response or as response headers.
 
-import type { FetchPosition } from '../../../../../core/data/contracts/index.ts'
+import type { CursorEntry, FetchPosition } from '../../../../../core/data/contracts/index.ts'
 import { type FetchSession, StateSession } from '../../../../../core/data/fetch/index.ts'
 import {
   changesCursor,
@@ -8,6 +8,7 @@ import {
   refusalToProblem,
   toOffsetResetView,
   servingBrokerIds,
+  writeCursor,
 } from '../../../../wire/index.ts'
 
 /**
@@ -28,7 +29,8 @@ export function formatFetchPositionJson(
   const resets = formatResetsJson(session)
   const optionalField = resets === null ? '' : `,"resets":${resets}`
   const stateField = session instanceof StateSession ? `,"stateComplete":${session.isComplete}` : ''
-  const searchField = session.isSearchTruncated ? ',"searchTruncated":true' : ''
+  const pageFields = session.historyPage === null ? '' : `,${JSON.stringify(historyCursors(session)).slice(1, -1)}`
+  const searchField = (session.isSearchTruncated ? ',"searchTruncated":true' : '') + pageFields
   const isCaughtUp = coversAllPartitions && session.isAtEnd
   return `],"cursor":"${cursor}","caughtUp":${isCaughtUp}${stateField},"partitions":[${partitions}]${optionalField}${searchField}}`
 }
@@ -48,6 +50,9 @@ export function fetchPositionHeaders(
   }
   if (session instanceof StateSession) headers['naru-state-complete'] = String(session.isComplete)
   if (session.isSearchTruncated) headers['naru-search-truncated'] = 'true'
+  if (session.historyPage !== null)
+    for (const [name, text] of Object.entries(historyCursors(session)))
+      if (text !== null) headers[`naru-${name}`] = text
   const only = session.positions.length === 1 ? session.positions[0] : null
   if (only !== null) {
     headers['naru-next-offset'] = String(only.offset)
@@ -60,6 +65,17 @@ export function fetchPositionHeaders(
   const resets = formatResetsJson(session)
   if (resets !== null) headers['naru-resets'] = resets
   return headers
+}
+
+/** Returns the cursors of a page of history. `until` is needed only to finish a page that has ended early. */
+function historyCursors({ historyPage, isAtEnd }: FetchSession): { before: string | null; until?: string } {
+  const { before, until } = historyPage!
+  const write = (entries: readonly CursorEntry[]): string =>
+    writeCursor(
+      entries.map((entry) => ({ ...entry, topicId: entry.topicId!, isRequired: true })),
+      true,
+    )
+  return { before: before && write(before), ...(!isAtEnd && { until: write(until) }) }
 }
 
 /** The response that completes a state has an ordinary cursor, so that the next fetch returns the changes. */
