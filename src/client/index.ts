@@ -31,6 +31,7 @@ export {
   type KeyWriteOptions,
   type ListedKey,
 } from './key-store.ts'
+export { history, type HistoryOptions, type HistoryPage } from './history.ts'
 export { NaruError, type ClientCode, type Outcome } from './naru-error.ts'
 export { Producer, type ProducerMetrics, type ProducerOptions, type Sent } from './producer/producer.ts'
 export type { DelayedRecord, LaterRecord, ScheduledRecord } from './producer/delayed-records.ts'

@@ -76,6 +76,7 @@ const CALLS: Record<string, Call> = {
       .filter((name) => name !== 'close')
       .map((name) => [`Admin.${name}`, administering(name)]),
   ),
+  history: (options) => client.history({ ...options, topic: 'input' }),
   send: (options) => client.send(options, 'output', { value: 1 }),
   'Producer.send': producing((producer) => producer.send('output', { value: 1, idempotencyKey: 'once' })),
   'Producer.add': producing((producer) => producer.add('output', { value: 1 })),

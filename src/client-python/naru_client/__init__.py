@@ -3,6 +3,7 @@
 from ._admin import Admin, AsyncAdmin, Ticket
 from ._consumer import AsyncConsumer, Consumer
 from ._errors import JobAbortedError, NaruError, NonRetryableError, PostponeError, RetryAfterError, StopWorkerError
+from ._history import HistoryPage
 from ._job import AbortSignal, Job
 from ._key_store import AsyncKeyStore, JobResult, KeyEntry, KeyStore
 from ._producer import AsyncProducer, Producer, ScheduledRecord
@@ -19,6 +20,7 @@ __all__ = [
     "AsyncWorker",
     "ConsumedRecord",
     "Consumer",
+    "HistoryPage",
     "Job",
     "JobAbortedError",
     "JobResult",

@@ -1,4 +1,4 @@
-"""Finds and cancels jobs, creates tickets, and sends any other request."""
+"""Finds and cancels jobs, pages histories, creates tickets, and sends any other request."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -8,6 +8,7 @@ from typing import Any
 from ._arguments import api_path, check_finite, check_integer, to_filter, to_list
 from ._brokers import Brokers, BrokerUrls, KeySource, Request
 from ._errors import warn
+from ._history import HistoryPage, read_history_page
 from ._records import ConsumedRecord, Sent, without_none
 from ._runtime import await_write, awaitable, blocking, spawn
 
@@ -84,6 +85,22 @@ class _Admin:
                 return is_cancelled
             body["before"] = response["before"]
 
+    async def _history(
+        self,
+        topic: str,
+        *,
+        record_keys: Sequence[str] | None = None,
+        tags: Sequence[str] | None = None,
+        limit: int = 50,
+        before: str = "latest",
+    ) -> HistoryPage:
+        """Returns the last matching records before the `before` of the previous page, or a time such as "@-24h"."""
+        check_integer("limit", limit, most=9_999)
+        if not before:
+            raise ValueError(f"before is {before!r}, so the previous page was the oldest one")
+        query = {"key": to_filter("record_keys", record_keys), "tag": to_filter("tags", tags), "limit": limit}
+        return await read_history_page(self._brokers, topic, query, before, self._timeout_ms / 1000)
+
     async def _create_ticket(
         self,
         topics: str | Sequence[str],
@@ -113,6 +130,7 @@ class Admin(_Admin):
     request = blocking(_Admin._request)
     find_job = blocking(_Admin._find_job)
     cancel_job = blocking(_Admin._cancel_job)
+    history = blocking(_Admin._history)
     create_ticket = blocking(_Admin._create_ticket)
 
 
@@ -122,4 +140,5 @@ class AsyncAdmin(_Admin):
     request = awaitable(_Admin._request)
     find_job = awaitable(_Admin._find_job)
     cancel_job = awaitable(_Admin._cancel_job)
+    history = awaitable(_Admin._history)
     create_ticket = awaitable(_Admin._create_ticket)

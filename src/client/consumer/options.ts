@@ -97,7 +97,7 @@ const GROUP_RULES: OptionRules<GroupOptions> = {
   onLost: rule.callback,
 }
 
-const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = {
+export const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = {
   ...CONNECTION_RULES,
   ...VALUE_RULES,
   ticket: CREDENTIAL_RULE,

@@ -100,6 +100,10 @@ test('the chat example shows each user only the messages of their room, each wit
     expect([await page.locator('li').count(), await page.locator('p').textContent()]).toEqual([50, ''])
   }
   await expectHistory()
+  await page.getByText('Show earlier').click()
+  await page.getByText('Show earlier').waitFor({ state: 'hidden' })
+  const numbers = (await page.locator('li').allTextContents()).map((text) => Number(text.split(' ').at(-1)))
+  expect(numbers).toEqual(Array.from({ length: 60 }, (_, i) => i))
   let truncations = 1
   await page.routeWebSocket(/v1\/ws/, (socket) => {
     if (truncations-- <= 0) return void socket.connectToServer()
