@@ -348,3 +348,16 @@ def test_each_part_of_a_batch_has_its_own_deadline_and_a_send_behind_it_keeps_it
     assert behind.result(WAIT_S) == ("delivery-timeout", "none")
     proxy.fault = lambda _: None
     assert [sent.offset for sent in batch.result(WAIT_S)] == [0, 1]
+
+
+def test_a_cancellation_by_debounce_name_waits_for_the_retry_of_its_record(stage, proxy):
+    stage.create_topic()
+    producer = stage.producer(AsyncProducer, brokers=proxy.url)
+    proxy.once("/records", lambda: "refuse")
+
+    async def book_and_cancel():
+        booking = producer.schedule(stage.topic, 1, debounce="reminder", delay_ms=600_000)
+        await asyncio.gather(booking, producer.cancel(stage.topic, "~debounce-reminder"))
+
+    asyncio.run(book_and_cancel())
+    assert stage.admin.request("GET", f"/v1/topics/{stage.topic}/scheduled?count=true")["count"] == 0

@@ -162,7 +162,7 @@ class _Producer:
         }
         record = ProducerRecord(value, key=key, headers=headers, tags=tags, ttl_ms=ttl_ms)
         body = encode_record(self._add_trace(record), {"scheduleId": schedule_id, **timing})
-        names = {(topic, name) for name in (schedule_id, debounce) if name is not None}
+        names = {(topic, name) for name in (schedule_id, debounce and f"~debounce-{debounce}") if name is not None}
         try:
             produced = await self._write_in_order(names, Request("POST", api_path("topics", topic, "records"), body))
         except NaruError as error:
