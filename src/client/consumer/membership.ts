@@ -48,7 +48,10 @@ export interface GroupOptions {
    * member a contiguous range of each topic. All members must use the same value. Default: `sticky`.
    */
   assignor?: 'sticky' | 'range' | undefined
-  /** Session timeout. The broker removes a member that sends no heartbeat for this long. Default: 45 seconds. */
+  /**
+   * Session timeout. The broker removes a member that sends no heartbeat for this long. Default: 45 seconds. Without
+   * `sessionMs` and `static`, a member on a WebSocket has ten seconds to reconnect once a broker is available.
+   */
   sessionMs?: number | undefined
   /** Maximum time to process one record or batch before the broker removes the member. Default: 5 minutes. */
   pollMs?: number | undefined

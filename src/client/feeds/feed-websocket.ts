@@ -26,6 +26,11 @@ const PROTOCOL = 'naru.v1.json'
 /** Timeout for opening the connection and receiving the welcome message. The same timeout applies to a ping. */
 const RESPONSE_TIMEOUT_MS = 10_000
 /**
+ * The broker sends the heartbeats of a connected member, so its session runs only after that broker has stopped or
+ * crashed. It allows for two of the longest pauses between attempts to reconnect.
+ */
+const SOCKET_SESSION_MS = 10_000
+/**
  * Frames of at least this size are freed after decoding, so that the next frame reuses their pages. This applies only to
  * Bun, because detaching a buffer makes V8 add checks to every typed array access in the process.
  */
@@ -273,6 +278,7 @@ class WebSocketSession {
       position = {
         group: membership.group,
         member: membership.member,
+        ...(membership.settings.static === undefined && { sessionMs: SOCKET_SESSION_MS }),
         ...membership.settings,
         from: this.#context.from,
         ...(this.#asksToKeepMember && { keepMember: true }),
