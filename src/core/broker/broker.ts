@@ -321,7 +321,8 @@ export class Broker {
     if (this.isOpeningTopics) await this.#parts.startup.close()
     this.#parts.scrubber?.close()
     this.repairs.close()
-    if (!metadata.stops.lacksQuorum) await this.attempts.flush()
+    // An announced stop has done this already, while the other brokers could still commit.
+    if (!metadata.stops.hasAnnounced(this.identity.nodeId)) await this.attempts.flush()
     await maintenance.close()
     await this.archives.closeStorage()
     await this.member.close()

@@ -126,9 +126,9 @@ async function drain(parts: ShutdownParts, deadlineMs: number): Promise<void> {
   // Even without a drain, the writes that the handover has held must reach their new leaders.
   await wait(Math.max(deadlineMs, clock.monotonic() + LAST_RESPONSES_MS), listWork)
   await yieldToEventLoop(clock)
+  await wait(deadlineMs + LAST_SETTLEMENTS_MS, listSettlements)
   const isStoringAttempts = track(broker.attempts.flush())
   await wait(deadlineMs + LAST_SETTLEMENTS_MS, () => ({
-    ...listSettlements(),
     'the history of attempts': isStoringAttempts(),
   }))
 
