@@ -233,6 +233,8 @@ export class Coordinator<Command, Rec, Reply, View> {
    * their records.
    */
   #onLeadershipLost(): void {
+    // A close would otherwise wait for commits that this replica can no longer see.
+    if (this.#stopReason === 'closing') void this.#opened.then(() => this.#stateLog.endLead())
     if (this.#stopReason !== null) return
     this.#stopReason = 'lead-ended'
     if (!this.#isLoaded) this.#stateLog.endLead()
