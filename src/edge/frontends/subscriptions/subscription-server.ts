@@ -112,7 +112,6 @@ export class SubscriptionServer {
   readonly #streams = new Set<EventStreamConnection>()
   /** The Bun handler for all client WebSockets. */
   readonly websocket: Bun.WebSocketHandler<SubscriptionSocketData>
-  #isDraining = false
 
   constructor(options: SubscriptionServerOptions) {
     const { broker, coordinators, gate, clock, meter, nodeId, slowMs, heartbeatMs } = options
@@ -245,7 +244,6 @@ export class SubscriptionServer {
     const { monotonicMs, sleep } = this.#context
     const deadlineMs = monotonicMs() + afterMs
     const graceMs = Math.min(afterMs, DRAIN_GRACE_MS_MAX)
-    this.#isDraining = true
     for (const stream of this.#streams) stream.drain(afterMs)
     for (const socket of this.#sockets) socket.drain(afterMs, graceMs)
     while (!this.#isEmpty && monotonicMs() < deadlineMs + (this.#sockets.size > 0 ? graceMs : 0)) {
@@ -297,7 +295,7 @@ export class SubscriptionServer {
 
   /** Returns an error if the broker is draining or at its connection limit, or null if it can accept a connection. */
   #checkAdmission(): Problem | null {
-    if (this.#isDraining) return refusalToProblem({ kind: 'closing' })
+    if (this.#context.broker.hasBegunDrain) return refusalToProblem({ kind: 'closing' })
     const { connectionsMax } = this.#options
     if (this.connectionCount < connectionsMax) return null
     return new Problem(

@@ -127,6 +127,7 @@ test.each([
   rig.pass(300)
   using _cluster = override(rig.broker, { isStandalone })
   const startMs = clock.monotonic()
+  rig.broker.beginDrain()
   rig.listener.beginDrain()
   const late = client.send('Metadata', {}).catch(() => 'no response')
   rig.run(late)

@@ -114,7 +114,11 @@ test('a producer continues in a recreated topic once it retries its oldest batch
 
 /** Writes a batch of one record, which the leader refuses as a new leader does that is not ready yet. */
 function writeRefused(producerId: number, sequence: number) {
-  const refusal = spyOn(rig.broker, 'produceBatches').mockResolvedValue({ kind: 'not-leader', topic: 't', leader: null })
+  const refusal = spyOn(rig.broker, 'produceBatches').mockResolvedValue({
+    kind: 'not-leader',
+    topic: 't',
+    leader: null,
+  })
   const result = rig.write('t', [String(sequence)], { producerId, sequence })
   refusal.mockRestore()
   return result

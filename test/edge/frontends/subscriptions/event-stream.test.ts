@@ -210,7 +210,9 @@ test('shutdown ends event streams with a drain event, and new streams receive a 
   const rig = new SubscriptionRig()
   rig.createTopic('t')
   const stream = openAndReadStream(rig, ['t'])
-  rig.clock.run(rig.subscriptions.drain(3_000))
+  const drained = rig.subscriptions.drain(3_000)
+  rig.broker.beginDrain()
+  rig.clock.run(drained)
   rig.settle()
   expect(stream.events.at(-1)).toEqual({ event: 'drain', id: null, data: { type: 'drain', afterMs: 3_000 } })
   // No other broker could serve the client sooner.

@@ -62,8 +62,6 @@ export class KafkaConnection {
   #onProgress: (() => void) | null = null
   /** Once true, no further request starts. */
   #isEnding = false
-  /** If true, the connection stays open for `LEADER_CONNECT_MS` after its latest Metadata response. */
-  #lingers = false
   #metadataSentAtMs = -Infinity
   /** The quota in which this connection counts as a long-lived request. */
   #countedIn: PrincipalQuota | null = null
@@ -115,12 +113,6 @@ export class KafkaConnection {
   end(): void {
     this.#isEnding = true
     this.#progress()
-  }
-
-  /** Like `end`, but a client that has just learned of other leaders can reach them first. */
-  drain(): void {
-    this.#lingers = !this.#context.broker.isStandalone
-    this.end()
   }
 
   /** Closes the connection at once. */
@@ -341,9 +333,10 @@ export class KafkaConnection {
     this.#onProgress?.()
     this.#onProgress = null
     if (!this.#isEnding || this.#inFlight > 0 || this.channel.hasOutput || this.channel.hasEnded) return
-    const { clock } = this.#context
+    const { clock, broker } = this.#context
+    const lingers = broker.hasBegunDrain && !broker.isStandalone
     const closeAtMs = this.#metadataSentAtMs + LEADER_CONNECT_MS
-    if (this.#lingers && clock.monotonic() < closeAtMs) return void clock.wakeAt(closeAtMs, () => this.#progress())
+    if (lingers && clock.monotonic() < closeAtMs) return void clock.wakeAt(closeAtMs, () => this.#progress())
     this.onClosed()
     this.#transport.end()
   }

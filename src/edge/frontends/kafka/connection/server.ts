@@ -89,7 +89,7 @@ export class KafkaServer {
   beginDrain(): void {
     this.#cancelCheck?.()
     this.#cancelCheck = null
-    for (const connection of this.#connections) connection.drain()
+    for (const connection of this.#connections) connection.end()
   }
 
   #whyRefused({ addressField }: ConnectionAddresses): string | null {
