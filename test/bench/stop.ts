@@ -58,7 +58,7 @@ class Load {
   }
 
   startSocket(url: string): void {
-    let send = (_: object): void => {}
+    let send: (message: object) => void = () => {}
     this.repeat(async () => {
       const value = this.#count++
       send({ op: 'produce', id: `${value}`, topic: 'socket', records: [{ value }] })

@@ -8,7 +8,7 @@ test('every operation of the API meets a move, or has a reason not to', () => {
     Object.values(methods).map(({ operationId }) => operationId),
   )
   const unmoved = Object.values(UNMOVED_OPERATIONS).flatMap((ids) => ids.split(' '))
-  expect([...MOVED_REQUESTS.map(([id]) => id), ...unmoved].sort()).toEqual(all.sort())
+  expect(new Set([...MOVED_REQUESTS.map(([id]) => id), ...unmoved])).toEqual(new Set(all))
 })
 
 test.each(

@@ -461,13 +461,16 @@ test.each([1, 2])(
   },
 )
 
-test.each([{}, { 'idempotency-key': 'k' }])('a draining leader accepts a forwarded write with the headers %j', (more) => {
-  const cluster = start()
-  const leader = leaderOf(cluster)
-  cluster.frontOf(leader).broker.beginDrain()
-  const write = cluster.call('POST', 'topics/t/records', JOB, more, cluster.frontOf((leader % 3) + 1))
-  expect(time(cluster, write)).toBeLessThan(500)
-})
+test.each([{}, { 'idempotency-key': 'k' }])(
+  'a draining leader accepts a forwarded write with the headers %j',
+  (more) => {
+    const cluster = start()
+    const leader = leaderOf(cluster)
+    cluster.frontOf(leader).broker.beginDrain()
+    const write = cluster.call('POST', 'topics/t/records', JOB, more, cluster.frontOf((leader % 3) + 1))
+    expect(time(cluster, write)).toBeLessThan(500)
+  },
+)
 
 test('a stopping broker hands over to a drained broker if no other is in sync', () => {
   const cluster = start()
