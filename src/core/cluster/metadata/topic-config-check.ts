@@ -3,6 +3,9 @@
 
 import { TOPIC_CONFIG_KEYS, TOPIC_SETTINGS, type TopicConfigKey, type TopicConfigPatch } from './topic-config.ts'
 
+/** An error quotes only this much of an unknown name, so that it fits in a reply of the controller even if escaped. */
+const QUOTED_NAME_CHARS_MAX = 250
+
 export interface InvalidField {
   pointer: string
   code: 'unknown' | 'type' | 'bounds'
@@ -26,7 +29,7 @@ export function checkTopicConfig(
   const cleared: TopicConfigKey[] = []
   const errors: InvalidField[] = []
   for (const [key, value] of Object.entries(given)) {
-    const pointer = `${at}/${key.replaceAll('~', '~0').replaceAll('/', '~1')}`
+    const pointer = `${at}/${key.slice(0, QUOTED_NAME_CHARS_MAX).replaceAll('~', '~0').replaceAll('/', '~1')}`
     if (!isTopicConfigKey(key)) {
       errors.push({
         pointer,

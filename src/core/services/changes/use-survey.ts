@@ -25,6 +25,10 @@ const { isBoolean, isCount, isPartitionNumber, isString, listOf, objectWith, one
 const ROUND_TIMEOUT_MS = 700
 /** A broker reports the uses with the most records first. */
 const USES_PER_BROKER_MAX = 2_000
+/** In a cluster, they must also fit in the header of a message, which holds 1 MiB. */
+const USES_BYTES_MAX = 1_000_000
+
+const encoder = new TextEncoder()
 
 /** The offsets of a partition within which records are counted. */
 interface Range {
@@ -209,16 +213,17 @@ export class UseSurvey {
         uses.push({ kind: 'group', name: group, count })
       }
     })
+    let roomBytes = [...image().brokers()].length > 1 ? USES_BYTES_MAX : Infinity
+    const listed = uses
+      .sort((a, b) => (b.count ?? 1) - (a.count ?? 1))
+      .slice(0, USES_PER_BROKER_MAX)
+      .filter((use) => (roomBytes -= encoder.encode(JSON.stringify(use)).length) >= 0)
     const isComplete =
       crons !== null &&
       !loaded.includes(false) &&
-      uses.length <= USES_PER_BROKER_MAX &&
+      listed.length === uses.length &&
       (topic !== null || ranges.length === 0)
-    return {
-      kind: 'uses',
-      uses: uses.sort((a, b) => (b.count ?? 1) - (a.count ?? 1)).slice(0, USES_PER_BROKER_MAX),
-      isComplete,
-    }
+    return { kind: 'uses', uses: listed, isComplete }
   }
 }
 
