@@ -149,7 +149,7 @@ export class BrokerProcess {
     return this.#output
   }
 
-  /** The first `peer-message-refused` log line, even if `output` no longer has it. */
+  /** The first log line about an invalid message between brokers, even if `output` no longer has it. */
   get peerRefusal(): string | undefined {
     return this.#peerRefusal
   }
@@ -272,8 +272,8 @@ export class BrokerProcess {
       const text = decoder.decode(chunk, { stream: true })
       this.#saveOutput(text)
       const output = this.#output + text
-      if (output.includes('"peer-message-refused"'))
-        this.#peerRefusal ??= /^.*"peer-message-refused".*$/m.exec(output)![0]
+      if (output.includes('"peer-message-'))
+        this.#peerRefusal ??= /^.*"peer-message-(refused|withheld)".*$/m.exec(output)?.[0]
       this.#output = output.slice(-CAPTURED_OUTPUT_CHARS_MAX)
       if (this.#port === 0) this.#findPort()
     }

@@ -151,6 +151,10 @@ export class PeerTransport implements PeerNetwork, PeerSocketOwner {
     return link.channel(channel)!.send(subject, parts, this.#nowMs())
   }
 
+  reportWithheld(nodeId: number, subject: PeerMessageSubject, why: string): void {
+    this.#options.events.error('peer-message-withheld', { nodeId, subject, why })
+  }
+
   listen(subject: PeerMessageSubject, listener: PeerListener): void {
     this.#listeners.set(subject, listener)
     for (const { isUp, peer } of this.#links.values()) if (isUp) listener.onUp?.(peer)

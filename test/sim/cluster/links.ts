@@ -294,6 +294,10 @@ export class SimPeers implements PeerNetwork {
     return this.#links.send(this.#process(), to, lane, { subject, bytes: concatBytes(parts) })
   }
 
+  reportWithheld(to: number, subject: PeerMessageSubject, why: string): void {
+    this.#process().fail(new Error(`broker ${to} would refuse a message about ${subject}: ${why}`))
+  }
+
   listen(subject: PeerMessageSubject, listener: PeerListener): void {
     this.#listeners.set(subject, listener)
     for (const peer of this.#links.upOf(this.#process())) listener.onUp?.(peer)

@@ -32,8 +32,9 @@ import {
   InvalidPeerMessageError,
   type PeerNetwork,
   type Random,
+  RequestChannel,
 } from '../../foundation/ports/index.ts'
-import { forwardMessageCodec } from './forward-codec.ts'
+import { type ControllerForwardingMessage, FORWARD_FORMAT, forwardMessageCodec } from './forward-codec.ts'
 import type { MetadataService, MetadataRefusal } from './metadata.ts'
 import { replicaIdOf } from '../raft/index.ts'
 import { confirmedReadEnd } from './read-confirmation.ts'
@@ -127,6 +128,7 @@ interface PendingRequest {
 
 export class CommandForwarder implements PeerListener {
   readonly #deps: CommandForwarderDeps
+  readonly #channel: RequestChannel<ControllerForwardingMessage>
   readonly #pending: PendingRequests<PendingRequest>
   /** The brokers with an open link to this one. */
   readonly #connected = new Set<number>()
@@ -135,6 +137,7 @@ export class CommandForwarder implements PeerListener {
 
   constructor(deps: CommandForwarderDeps) {
     this.#deps = deps
+    this.#channel = new RequestChannel(deps.peers, FORWARD_FORMAT)
     this.#pending = new PendingRequests(deps.random.u32())
     deps.peers.listen('forward', this)
     deps.metadata.onController((nodeId) => this.#onControllerChanged(nodeId))
@@ -153,6 +156,7 @@ export class CommandForwarder implements PeerListener {
     const deadlineMs = timers.nowMs() + CONTROLLER_WAIT_MS
     for (;;) {
       const response = await this.#attempt(command)
+      if (response === null) return { kind: 'no-controller' }
       switch (response.kind) {
         case 'decided':
           return (await this.#waitForLocalImage(command, response.end)) ? response.reply : { kind: 'unknown-outcome' }
@@ -228,24 +232,28 @@ export class CommandForwarder implements PeerListener {
     return this.#isClosed || NEEDS_READ_YOUR_WRITES[command.kind] !== true
   }
 
-  async #attempt(command: ControllerCommand): Promise<ControllerResponse> {
+  /** Resolves to null if the command is invalid and cannot be sent. */
+  async #attempt(command: ControllerCommand): Promise<ControllerResponse | null> {
     const to = this.#deps.metadata.controller
     if (to === null) return NOT_CONTROLLER
     if (to === this.#deps.nodeId) return this.#decide(command)
-    return forwardMessageCodec.canForward(command) ? this.#sendToController(to, command) : this.#refuseHere(command)
+    const refusal = this.#channel.accepts({ id: 0, command }) ? null : this.#refuseHere(command)
+    return refusal ?? this.#sendToController(to, command)
   }
 
   /**
-   * Answers a command that exceeds the bounds of a message, such as one with an id that nothing can have. The controller
-   * would close the link instead, and so fail the requests of other clients.
+   * Answers a command that exceeds the bounds of a message, such as one with an id that nothing can have. Returns null
+   * if the controller would have accepted it.
    */
-  #refuseHere(command: ControllerCommand): ControllerResponse {
+  #refuseHere(command: ControllerCommand): ControllerResponse | null {
     if (command.kind === 'add-voter' || command.kind === 'remove-voter') {
       const why = command.kind === 'add-voter' ? 'unknown-broker' : 'not-a-voter'
       return { kind: 'decided', reply: { kind: 'voters-refused', nodeId: command.nodeId, why }, end: 0 }
     }
-    const reply = command.kind === 'upgrade-cluster' ? null : this.#deps.metadata.refusalOf(command)
-    return reply === null ? NOT_CONTROLLER : { kind: 'decided', reply, end: 0 }
+    const reply = this.#deps.metadata.refusalOf(
+      command.kind === 'upgrade-cluster' ? { kind: 'raise-feature-level', level: command.level!, able: [] } : command,
+    )
+    return reply === null ? null : { kind: 'decided', reply, end: 0 }
   }
 
   async #decide(command: ControllerCommand): Promise<ControllerResponse> {
@@ -262,14 +270,15 @@ export class CommandForwarder implements PeerListener {
     return response
   }
 
-  async #sendToController(to: number, command: ControllerCommand): Promise<ControllerResponse> {
+  async #sendToController(to: number, command: ControllerCommand): Promise<ControllerResponse | null> {
     const id = this.#pending.allocateId()
     const responded = new Promise<ControllerResponse>((resolve) =>
       this.#pending.add(id, { to, kind: command.kind, settle: resolve }),
     )
-    const isSent = this.#deps.peers.send(to, 'control', 'forward', [forwardMessageCodec.encode({ id, command })])
-    const response = isSent ? await this.#withTimeout(RESPONSE_TIMEOUT_MS, responded) : NOT_CONTROLLER
+    const sent = this.#channel.send(to, { id, command })
+    const response = sent === 'sent' ? await this.#withTimeout(RESPONSE_TIMEOUT_MS, responded) : null
     this.#pending.remove(id)
+    if (sent !== 'sent') return sent === 'unsent' ? NOT_CONTROLLER : null
     return response ?? { kind: 'unknown-outcome' }
   }
 
@@ -278,7 +287,8 @@ export class CommandForwarder implements PeerListener {
       ? { kind: 'refused', why: 'closing' }
       : (this.#confirmRead(from, command) ?? (await this.#decide(command)))
     // If this send fails, the requester reports an unknown outcome.
-    this.#deps.peers.send(from.nodeId, 'control', 'forward', [forwardMessageCodec.encode({ id, answer: response })])
+    if (this.#channel.send(from.nodeId, { id, answer: response }) === 'invalid')
+      this.#channel.send(from.nodeId, { id, answer: { kind: 'unknown-outcome' } })
   }
 
   #confirmRead({ nodeId, directoryId }: Peer, command: ControllerCommand): ControllerResponse | null {

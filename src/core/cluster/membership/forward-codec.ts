@@ -6,6 +6,7 @@
 // known kind with an invalid field is `malformed` and closes the sender's channel.
 
 import { schema, type SchemasByKind } from '../../foundation/base/index.ts'
+import { InvalidPeerMessageError, type RequestFormat } from '../../foundation/ports/index.ts'
 import { CLUSTER_REPLIES, FORWARDED_CLUSTER_COMMANDS } from '../metadata/index.ts'
 import {
   type ControllerResponse,
@@ -36,11 +37,6 @@ export const forwardMessageCodec = {
     return encoder.encode(JSON.stringify(message))
   },
 
-  /** Whether the controller can decode a command. */
-  canForward(command: ControllerCommand): boolean {
-    return this.decode(this.encode({ id: 0, command })).kind === 'message'
-  },
-
   decode(bytes: Uint8Array): ForwardingMessageDecodeResult {
     const value = parseJson(bytes)
     if (value === undefined) return malformed('invalid JSON')
@@ -55,6 +51,27 @@ export const forwardMessageCodec = {
     const answer = validateResponse(value['answer'])
     return typeof answer === 'string' ? toDecodeFailure(answer) : { kind: 'message', message: { id, answer } }
   },
+}
+
+export const FORWARD_FORMAT: RequestFormat<ControllerForwardingMessage> = {
+  subject: 'forward',
+  channel: 'control',
+  encode: (message) => [forwardMessageCodec.encode(message)],
+  validate([bytes], message) {
+    const decoded = forwardMessageCodec.decode(bytes)
+    if (decoded.kind !== 'message')
+      throw new InvalidPeerMessageError(decoded.kind === 'unknown' ? 'the kind is unknown' : decoded.why)
+    // JSON turns such a number into null, which resets a setting.
+    if ('command' in message && hasNonFiniteNumber(message.command))
+      throw new InvalidPeerMessageError('a number is not finite')
+  },
+}
+
+function hasNonFiniteNumber(command: ControllerCommand): boolean {
+  const values: unknown[] = [command]
+  for (const value of values)
+    if (typeof value === 'object' && value !== null) for (const part of Object.values(value)) values.push(part)
+  return values.some((value) => typeof value === 'number' && !Number.isFinite(value))
 }
 
 /**

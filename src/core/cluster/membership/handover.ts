@@ -5,7 +5,7 @@
 // the move goes ahead like a failover. A hold is a lease. The controller renews it until the move is committed, so a
 // slow leader gets enough time, and a failed controller holds up writes only briefly.
 
-import { PendingRequests, schema } from '../../foundation/base/index.ts'
+import { type Infer, PendingRequests, schema } from '../../foundation/base/index.ts'
 import { HANDOVER_WAIT_MS, HOLD_LEASE_MS, HOLD_MS_MAX, type PlannedMove } from '../metadata/index.ts'
 import {
   type Clock,
@@ -14,6 +14,7 @@ import {
   type Peer,
   type PeerListener,
   type PeerNetwork,
+  RequestChannel,
 } from '../../foundation/ports/index.ts'
 
 const { isCount, isPartitionNumber, isTopicIdField, listOf, objectWith, optional, parseJson } = schema
@@ -25,7 +26,7 @@ const PARTITIONS_PER_REQUEST = 1_000
 export type HeldPartition = Omit<PlannedMove, 'nodeId'>
 
 /** A request has `hold`, and the offset `end` below which the leader must have applied the metadata. A report has neither. */
-const isMessage = objectWith({
+const MESSAGE_SCHEMA = {
   id: isCount,
   end: optional(isCount),
   hold: optional(
@@ -34,7 +35,9 @@ const isMessage = objectWith({
       PARTITIONS_PER_REQUEST,
     ),
   ),
-})
+}
+const isMessage = objectWith(MESSAGE_SCHEMA)
+type HandoverMessage = Infer<typeof MESSAGE_SCHEMA>
 
 export interface LeaderHandoverDeps {
   readonly nodeId: number
@@ -61,11 +64,18 @@ const encoder = new TextEncoder()
 
 export class LeaderHandover implements PeerListener {
   readonly #deps: LeaderHandoverDeps
+  readonly #channel: RequestChannel<HandoverMessage>
   readonly #pending = new PendingRequests<HoldRequest>(0)
   #askedAtMs = -Infinity
 
   constructor(deps: LeaderHandoverDeps) {
     this.#deps = deps
+    this.#channel = new RequestChannel(deps.peers, {
+      subject: 'handover',
+      channel: 'control',
+      encode: (message) => [encoder.encode(JSON.stringify(message))],
+      validate: ([bytes]) => decodeMessage(bytes),
+    })
     deps.peers.listen('handover', this)
   }
 
@@ -126,15 +136,13 @@ export class LeaderHandover implements PeerListener {
   #deliver({ to, message }: HoldRequest): void {
     const endWait = (): void => this.#endWait(to, message.id)
     if (to === this.#deps.nodeId) void this.#hold(message.hold, message.end).then(endWait)
-    else if (!this.#send(to, message)) endWait()
+    else if (this.#channel.send(to, message) !== 'sent') endWait()
   }
 
   onMessage({ nodeId }: Peer, bytes: Uint8Array): void | Promise<void> {
-    const message = parseJson(bytes)
-    if (!isMessage(message)) throw new InvalidPeerMessageError('a handover message is malformed')
-    const { id, end = 0, hold } = message
+    const { id, end = 0, hold } = decodeMessage(bytes)
     if (hold === undefined) return this.#endWait(nodeId, id)
-    return this.#hold(hold, end).then(() => void this.#send(nodeId, { id }))
+    return this.#hold(hold, end).then(() => void this.#channel.send(nodeId, { id }))
   }
 
   onDown({ nodeId }: Peer): void {
@@ -156,10 +164,12 @@ export class LeaderHandover implements PeerListener {
     this.#askedAtMs = this.#deps.clock.monotonic()
     return this.#deps.hold(partitions, end)
   }
+}
 
-  #send(to: number, message: object): boolean {
-    return this.#deps.peers.send(to, 'control', 'handover', [encoder.encode(JSON.stringify(message))])
-  }
+function decodeMessage(bytes: Uint8Array): HandoverMessage {
+  const message = parseJson(bytes)
+  if (!isMessage(message)) throw new InvalidPeerMessageError('a handover message is malformed')
+  return message
 }
 
 function keyOf({ topicId, partition, leaderEpoch }: PlannedMove): string {

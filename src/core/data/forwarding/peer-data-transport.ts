@@ -28,6 +28,7 @@ import {
   InvalidPeerMessageError,
   type PeerNetwork,
   type Random,
+  RequestChannel,
 } from '../../foundation/ports/index.ts'
 import { peerDataCodec } from './message-codec.ts'
 import {
@@ -37,6 +38,7 @@ import {
   isRequestItem,
   type PeerDataItem,
 } from './message.ts'
+import { failureFor } from './withheld-items.ts'
 
 /** A message accepts no more items once it reaches this size or the item limit below. */
 const MESSAGE_BYTES = 512 * 1024
@@ -112,10 +114,28 @@ export class PeerDataTransport implements PeerListener {
   readonly #outboxes = new Map<number, Outbox>()
   readonly #pendingRequests: PendingRequests<PendingRequest>
   readonly #replies: Record<string, Schema> = {}
+  readonly #channel: RequestChannel<readonly PeerItemWithPayload[]>
+  /** Throws `InvalidPeerMessageError` for the payload of a malformed command. */
+  decodeCommand: ((kind: string, bytes: Uint8Array) => unknown) | null = null
   #server: PeerRequestServer | null = null
 
   constructor(context: PeerDataTransportContext) {
     this.#context = context
+    // A command can have megabytes, and is offered again for as long as the link is full.
+    const validCommands = new WeakSet<Uint8Array>()
+    this.#channel = new RequestChannel(context.peers, {
+      subject: 'place',
+      channel: 'bulk',
+      encode: (items) => peerDataCodec.encode(items),
+      validate: (parts, items) => {
+        peerDataCodec.validate(parts, this.#replies)
+        for (const { item, bytes } of items) {
+          if (item.kind !== 'command' || validCommands.has(bytes)) continue
+          this.decodeCommand?.(item.command, bytes)
+          validCommands.add(bytes)
+        }
+      },
+    })
     // The first id is below 2^30, because the runtime handles numbers from 2^31 upwards more slowly.
     this.#pendingRequests = new PendingRequests(context.random.u32() >>> 2)
     this.#outboxes.set(context.nodeId, new Outbox(context.nodeId, context.clock))
@@ -284,11 +304,11 @@ export class PeerDataTransport implements PeerListener {
       }
       return
     }
-    while (queue.count > 0) {
+    for (let itemsMax = MESSAGE_ITEMS; queue.count > 0;) {
       const items: PeerItemWithPayload[] = []
       let payloadBytes = 0
       let headerChars = 0
-      while (items.length < queue.count && items.length < MESSAGE_ITEMS && payloadBytes < MESSAGE_BYTES) {
+      while (items.length < queue.count && items.length < itemsMax && payloadBytes < MESSAGE_BYTES) {
         const carried = queue.at(items.length)
         if (items.length > 0 && payloadBytes + carried.bytes.length > 2 * MESSAGE_BYTES) break
         if (carried.item.kind === 'batches' && payloadBytes >= FETCH_MESSAGE_BYTES) break
@@ -297,7 +317,13 @@ export class PeerDataTransport implements PeerListener {
         items.push(carried)
         payloadBytes += carried.bytes.length
       }
-      if (!this.#context.peers.send(to, 'bulk', 'place', peerDataCodec.encode(items))) {
+      const sent = this.#channel.send(to, items)
+      if (sent === 'invalid' && items.length > 1) {
+        // The items leave one by one, so that only the invalid one fails.
+        itemsMax = 1
+        continue
+      }
+      if (sent === 'unsent') {
         const { timers } = this.#context
         outbox.isDue = true
         timers.at(timers.nowMs() + SEND_RETRY_INTERVAL_MS, { expire: () => this.#flush(outbox) })
@@ -305,7 +331,15 @@ export class PeerDataTransport implements PeerListener {
       }
       this.#noteMessage(to, payloadBytes)
       for (let left = items.length; left > 0; left--) queue.shift()!.memory?.release()
+      if (sent === 'invalid') this.#failRequestOf(to, items[0].item)
     }
+  }
+
+  #failRequestOf(to: number, item: PeerDataItem): void {
+    const failure = failureFor(item)
+    if (failure === null) return
+    if (isRequestItem(item)) this.#deliver(to, failure, NO_BYTES)
+    else if (this.#channel.accepts([{ item: failure, bytes: NO_BYTES }])) this.send(to, failure)
   }
 }
 

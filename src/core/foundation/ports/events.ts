@@ -245,6 +245,10 @@ export const LOG_EVENT_CATALOGUE = {
     'Another broker sent an invalid message. Check that both brokers run compatible versions.',
     'nodeId subject why refused',
   ),
+  'peer-message-withheld': error(
+    'A request has failed, because another broker would have refused its message. Include this log line in a bug report.',
+    'nodeId subject why',
+  ),
   'peers-not-kept': warn(
     'The addresses of the other brokers could not be saved to disk. The broker must rediscover them after a ' +
       'restart.',

@@ -26,3 +26,4 @@ export {
 } from './peers.ts'
 export { NO_PUSH_SENDER, type PushRequest, type PushResult, type PushSender } from './push-sender.ts'
 export type { Random } from './random.ts'
+export { RequestChannel, type RequestFormat } from './request-channel.ts'

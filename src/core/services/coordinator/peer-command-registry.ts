@@ -74,6 +74,7 @@ export class PeerCommandRegistry {
   constructor(peers: PeerDataTransport) {
     this.#peers = peers
     peers.acceptReplies(COORDINATOR_REFUSALS)
+    peers.decodeCommand = (kind, bytes) => this.decode(kind, bytes)
   }
 
   /** Routes the incoming commands of `protocol` to `handle`. Returns the function that sends them to another broker. */

@@ -13,6 +13,7 @@ import {
   type Peer,
   type PeerListener,
   type PeerNetwork,
+  RequestChannel,
 } from '../../../core/foundation/ports/index.ts'
 
 const MessageType = { call: 0, cancel: 1, replyPart: 2, replyEnd: 3, reserve: 4, reserved: 5 } as const
@@ -49,8 +50,24 @@ export interface OutgoingCoordinatorCall {
   readonly reserve?: MemoryReserver | undefined
 }
 
-/** The body of the reply, `unsent` if the call had no effect, or `lost` if its outcome is unknown. */
-export type CoordinatorCallResult = Uint8Array | 'unsent' | 'lost'
+/** The body of the reply, `unsent` or `invalid` if the call had no effect, or `lost` if its outcome is unknown. */
+export type CoordinatorCallResult = Uint8Array | 'unsent' | 'invalid' | 'lost'
+
+/** The decoders that the receivers of calls and of replies use. */
+export interface CallDecoders {
+  /** Throws `InvalidPeerMessageError` for a malformed call. */
+  decodeCall(body: Uint8Array): unknown
+  /** Returns null for a malformed reply. */
+  decodeReply(body: Uint8Array): object | null
+}
+
+interface CallMessage {
+  readonly type: number
+  readonly id: number
+  readonly body: Uint8Array
+  /** The whole reply, if `body` is its first part. */
+  readonly reply?: Uint8Array | undefined
+}
 
 interface PendingCall {
   readonly call: OutgoingCoordinatorCall
@@ -70,7 +87,7 @@ interface ServedCall {
 }
 
 export class CoordinatorCallChannel implements PeerListener {
-  readonly #peers: PeerNetwork
+  readonly #channel: RequestChannel<CallMessage>
   readonly #clock: Clock
   readonly #handle: CoordinatorCallHandler
   readonly #pending = new Map<number, PendingCall>()
@@ -81,8 +98,17 @@ export class CoordinatorCallChannel implements PeerListener {
   #nextId = 0
   #isSweeping = false
 
-  constructor(peers: PeerNetwork, clock: Clock, handle: CoordinatorCallHandler) {
-    this.#peers = peers
+  constructor(peers: PeerNetwork, clock: Clock, decoders: CallDecoders, handle: CoordinatorCallHandler) {
+    this.#channel = new RequestChannel(peers, {
+      subject: 'subscriber',
+      channel: 'bulk',
+      encode: encodeMessage,
+      validate(_, { type, body, reply }) {
+        if (type === MessageType.call) decoders.decodeCall(body)
+        if (reply !== undefined && decoders.decodeReply(reply) === null)
+          throw new InvalidPeerMessageError('the reply of a coordinator is malformed')
+      },
+    })
     this.#clock = clock
     this.#handle = handle
     peers.listen('subscriber', this)
@@ -91,7 +117,8 @@ export class CoordinatorCallChannel implements PeerListener {
   /** Sends a call. A cancelled call still receives its reply, so that the caller can release leased records. */
   call(call: OutgoingCoordinatorCall): Promise<CoordinatorCallResult> {
     const id = (this.#nextId = (this.#nextId + 1) >>> 0)
-    if (!this.#send(call.to, MessageType.call, id, call.body)) return Promise.resolve('unsent')
+    const sent = this.#channel.send(call.to, { type: MessageType.call, id, body: call.body })
+    if (sent !== 'sent') return Promise.resolve(sent)
     return new Promise((resolve) => {
       this.#pending.set(id, { call, parts: [], resolve })
       call.onPark?.(() => this.#cancel(id))
@@ -150,7 +177,15 @@ export class CoordinatorCallChannel implements PeerListener {
       for (let at = 0; at < reply.length && !served.isOrphaned;) {
         const end = at + REPLY_PART_BYTES_MAX
         const type = end >= reply.length ? MessageType.replyEnd : MessageType.replyPart
-        if (this.#send(from, type, id, reply.subarray(at, end))) at = end
+        const sent = this.#channel.send(from, {
+          type,
+          id,
+          body: reply.subarray(at, end),
+          reply: at === 0 ? reply : undefined,
+        })
+        // The caller takes an empty reply for an unknown outcome.
+        if (sent === 'invalid') return void this.#send(from, MessageType.replyEnd, id, EMPTY_BODY)
+        if (sent === 'sent') at = end
         else await new Promise<void>((resolve) => this.#after(SEND_RETRY_INTERVAL_MS, resolve))
       }
     } finally {
@@ -232,11 +267,15 @@ export class CoordinatorCallChannel implements PeerListener {
   }
 
   #send(to: number, type: number, id: number, body: Uint8Array): boolean {
-    const header = new Uint8Array(HEADER_BYTES)
-    header[0] = type
-    new DataView(header.buffer).setUint32(1, id, true)
-    return this.#peers.send(to, 'bulk', 'subscriber', [header, body])
+    return this.#channel.send(to, { type, id, body }) === 'sent'
   }
+}
+
+function encodeMessage({ type, id, body }: CallMessage): Uint8Array[] {
+  const header = new Uint8Array(HEADER_BYTES)
+  header[0] = type
+  new DataView(header.buffer).setUint32(1, id, true)
+  return [header, body]
 }
 
 function cancelServedCall(served: ServedCall | undefined): void {

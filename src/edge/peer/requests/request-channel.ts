@@ -1,7 +1,7 @@
 // Forwards client requests between brokers over the peer link. `fetch` is unsuitable, because Bun runs at most 256
 // requests at a time in a process, and long polls would use them all.
 
-import type { Peer, PeerListener } from '../../../core/foundation/ports/index.ts'
+import { type Peer, type PeerListener, RequestChannel } from '../../../core/foundation/ports/index.ts'
 import type { PeerTransport } from '../peer-transport.ts'
 import { isTlsOrLoopback } from '../trust/hello.ts'
 import { PeerHttpClient } from './http-client.ts'
@@ -19,12 +19,19 @@ const SERVER_MESSAGE_KINDS = new Set<ForwardingHeader['kind']>(['took', 'answer'
 
 export class ForwardedRequestChannel implements PeerListener, ForwardingMessageSender {
   readonly #transport: PeerTransport
+  readonly #channel: RequestChannel<{ head: ForwardingHeader; bytes: Uint8Array }>
   readonly #http: PeerHttpClient
   readonly #client = new ForwardedRequestClient(this)
   readonly #server = new ForwardedRequestServer(this)
 
   constructor(transport: PeerTransport) {
     this.#transport = transport
+    this.#channel = new RequestChannel(transport, {
+      subject: 'request',
+      channel: 'bulk',
+      encode: ({ head, bytes }) => [encodeForwardingHeader(head), bytes],
+      validate: ([header]) => decodeForwardingMessage(header),
+    })
     this.#http = new PeerHttpClient(transport.resolver)
     transport.listen('request', this)
   }
@@ -75,7 +82,9 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
   }
 
   trySend(to: number, head: ForwardingHeader, bytes: Uint8Array): boolean {
-    return this.#transport.send(to, 'bulk', 'request', [encodeForwardingHeader(head), bytes])
+    const sent = this.#channel.send(to, { head, bytes })
+    if (sent === 'invalid') throw new Error(`node ${to} would refuse the message`)
+    return sent === 'sent'
   }
 
   async send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void> {

@@ -58,7 +58,7 @@ export class ForwardedRequestClient {
     const sentHeaders = new Headers(headers)
     if (body instanceof Uint8Array) sentHeaders.set('content-length', String(body.length))
     else if (!body && method !== 'GET' && method !== 'HEAD') sentHeaders.set('content-length', '0')
-    // The other broker would treat the message as malformed and close the link.
+    // A client can cause this, so it must not be reported as an invalid message.
     if (sentHeaders.count > FORWARDED_HEADERS_MAX) return Promise.reject(new PeerUnreachableError('too many headers'))
     if (signal?.aborted === true) return Promise.reject(new PeerUnreachableError('the request was cancelled'))
     const id = this.#pending.allocateId()

@@ -58,7 +58,7 @@ export type ForwardedMethod = (typeof METHODS)[number]
 /** The part of the peer link that request forwarding needs. */
 export interface ForwardingMessageSender {
   isUp(nodeId: number): boolean
-  /** Sends a message now. Returns false if the channel's buffer is full or the link is lost. */
+  /** Sends a message now. Returns false if the channel's buffer is full or the link is lost, and throws if it is invalid. */
   trySend(to: number, head: ForwardingHeader, bytes: Uint8Array): boolean
   /** Sends a message. If the channel's buffer is full, waits for space first. Rejects if the link is lost. */
   send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void>

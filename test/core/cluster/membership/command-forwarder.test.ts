@@ -1,6 +1,6 @@
 // Tests command forwarding between stub brokers: which commands are retried and which reply the caller receives.
 
-import { describe, expect, test } from 'bun:test'
+import { describe, expect, mock, test } from 'bun:test'
 import { concatBytes } from '../../../../src/core/foundation/base/index.ts'
 import type { ClusterCommand } from '../../../../src/core/cluster/metadata/index.ts'
 import { CommandForwarder } from '../../../../src/core/cluster/membership/command-forwarder.ts'
@@ -154,9 +154,11 @@ describe('command forwarding', () => {
   test('a command that exceeds the bounds of a message is never sent, even if the controller might accept it', () => {
     const brokers = new StubCluster(2)
     brokers.elect(2)
-    const { forwarding } = Object.assign(brokers.node(1), { refusalOf: () => null })
+    const reportWithheld = mock()
+    const { forwarding } = Object.assign(brokers.node(1), { refusalOf: () => null, reportWithheld })
     const reply = brokers.clock.run(forwarding.submit({ kind: 'drain-broker', nodeId: 2_000_000, drains: 'leaders' }))
     expect([reply, brokers.node(2).decided]).toEqual([{ kind: 'no-controller' }, []])
+    expect(reportWithheld).toHaveBeenCalledTimes(1)
   })
 
   test('waits for a controller to be elected, and returns no-controller after 5 seconds', () => {

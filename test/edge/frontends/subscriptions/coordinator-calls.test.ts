@@ -41,7 +41,9 @@ function connect(handle: CoordinatorCallHandler): {
       return listeners.has(to)
     },
   })
-  const [caller, coordinator] = [1, 2].map((id) => new CoordinatorCallChannel(network(id), systemClock, handle))
+  const [caller, coordinator] = [1, 2].map(
+    (id) => new CoordinatorCallChannel(network(id), systemClock, { decodeCall() {}, decodeReply: () => ({}) }, handle),
+  )
   return { caller, coordinator }
 }
 
