@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/foundation/base/index.ts'
 import type { BrokerProcess } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { BOUNDED_OPERATIONS, type BoundedOperation, type Inputs, withField } from './parameter-bounds.ts'
+import { BOUNDED_OPERATIONS, type BoundedOperation, type Inputs, withBound, withField } from './parameter-bounds.ts'
 
 const WAIT = `wait=${limits.FETCH_WAIT_MS_MAX}ms`
 const GRANTS = [{ actions: ['read'], topics: ['t'] }]
@@ -13,7 +13,16 @@ const EXAMPLE_NAMES = /"(orders|order-status|invoices|emails|reports|billing|bil
 /** These maximums would create 1,024 partitions. */
 const COSTLY_MAXIMUMS = new Set(['createTopic body.partitions', 'resizeTopic body.count', 'addPartitions body.count'])
 /** The operations whose example needs more than `prepare` creates. Their bounds are sent all the same. */
-const UNPREPARED = new Set(['putPlan', 'rotatePushSecret', 'resendRecord', 'readBackupBatches', 'produceBatches'])
+const UNPREPARED = new Set([
+  'putPlan',
+  'rotatePushSecret',
+  'resendRecord',
+  'readBackupBatches',
+  'produceBatches',
+  'testPush',
+  'putAccess',
+  'deliverWebhook',
+])
 const POSITION = { partition: 0, offset: 0 }
 /** The inputs without which a field is rejected. The patterns match `<operation> <field>`. */
 const COMPANIONS: readonly [pattern: RegExp, field: string, value: unknown][] = [
@@ -53,12 +62,18 @@ async function prepare(broker: BrokerProcess, { id, route, example }: BoundedOpe
   }
   if (route.includes('{queue}')) await broker.setUp('PUT', `${topic}/queues/q`, { from: 'earliest' })
   if (route.includes('{webhook}')) await broker.setUp('PUT', `${topic}/webhooks/bounces`, {})
-  if (text.includes('"receipts"')) {
+  if (route.includes('{scheduled}'))
+    await broker.setUp('POST', `${topic}/records?delay=1d&scheduleId=${example.path!.scheduled}`, { value: 1 })
+  if (route.includes('{schedule}')) {
+    changes['path.schedule'] = id
+    await broker.setUp('PUT', `/v1/schedules/${id}`, { every: '1h', topic: id, record: { value: 1 } })
+  }
+  if (text.includes('"receipt')) {
     const { records } = await broker.setUp<{ records: { receipt: string }[] }>(
       'POST',
       `${topic}/queues/q/receive?limit=1&lease=1h&${WAIT}`,
     )
-    changes['body.receipts.0'] = records[0].receipt
+    changes[route.includes('{receipt}') ? 'path.receipt' : 'body.receipts.0'] = records[0].receipt
   }
   if (text.includes('"worker-1"'))
     await broker.setUp('PUT', `/v1/groups/${id}/members/worker-1`, {
@@ -92,6 +107,11 @@ async function send(
   return { status: response.status, text: '' }
 }
 
+/** The first of several equal requests can create or delete something, so the others may conflict or miss it. */
+function resultOf({ status }: { status: number }): number | 'valid' {
+  return status < 400 || [404, 409, 410, 412].includes(status) ? 'valid' : status
+}
+
 /** Sends each bound of an operation through every broker, and adds unexpected responses to `failures`. */
 async function sendBounds(cluster: ClusterProcesses, operation: BoundedOperation, failures: string[]): Promise<void> {
   const { id, method, tags, bounds } = operation
@@ -104,21 +124,31 @@ async function sendBounds(cluster: ClusterProcesses, operation: BoundedOperation
     if (status >= 400 && status <= 500) failures.push(`the example of ${id} is not prepared: ${text}`)
   }
   // Maximums go first, because a timeout of zero leaves unfinished work behind.
-  for (const { field, value, isMaximum } of bounds.toSorted((a, b) => Number(b.isMaximum) - Number(a.isMaximum))) {
-    if (isMaximum ? COSTLY_MAXIMUMS.has(`${id} ${field}`) : changesCluster) continue
+  for (const bound of bounds.toSorted((a, b) => Number(b.isMaximum) - Number(a.isMaximum))) {
+    const { field, value, isMaximum, length } = bound
+    if (typeof value === 'number' && isMaximum && COSTLY_MAXIMUMS.has(`${id} ${field}`)) continue
+    if (changesCluster && !isMaximum) continue
     const companions = COMPANIONS.filter(([pattern]) => pattern.test(`${id} ${field}`))
     const inputs = companions.reduce((all, [, ...change]) => withField(all, ...change), example)
-    const sent = Promise.all(
-      cluster.up.map(async (nodeId) => {
-        const { status, text } = await send(cluster.broker(nodeId), operation, withField(inputs, field, value))
-        if (status === 500) failures.push(`${id} with ${field}=${value} on broker ${nodeId}: ${text}`)
-      }),
-    )
+    const sendTo = (nodeId: number) => send(cluster.broker(nodeId), operation, withBound(inputs, bound))
+    const check = async (): Promise<void> => {
+      let responses = await Promise.all(cluster.up.map(sendTo))
+      // Concurrent requests can refuse each other. With a timeout of zero, only a local leader can succeed.
+      const differ = (): boolean => isMaximum && new Set(responses.map(resultOf)).size > 1
+      const hasCrashed = (): boolean => responses.some(({ status }) => status === 500)
+      if (differ() && !hasCrashed()) responses = await Array.fromAsync(cluster.up, sendTo)
+      if (!differ() && !hasCrashed()) return
+      const input = `${field.slice(0, 50)}=${length === undefined ? JSON.stringify(value).slice(0, 30) : `${length} items`}`
+      failures.push(
+        `${id} with ${input}: ${responses.map(({ status, text }) => `${status} ${text.slice(0, 250)}`).join(' | ')}`,
+      )
+    }
+    const sent = check()
     await (field === 'query.wait' ? Promise.race([sent, Bun.sleep(LONG_POLL_MS)]) : sent)
   }
 }
 
-test('every broker passes on the minimum and maximum of each number and duration in the API', () =>
+test('each extreme input of the API gets the same result through every broker', () =>
   ClusterProcesses.run(3, async (cluster) => {
     const failures: string[] = []
     const operations = BOUNDED_OPERATIONS.values()
@@ -127,6 +157,8 @@ test('every broker passes on the minimum and maximum of each number and duration
         for (const operation of operations) await sendBounds(cluster, operation, failures)
       }),
     )
+    // An invalid message fails the cluster, whose error would hide the requests that have caused it.
+    for (const failure of failures) console.error(failure)
     expect(failures).toEqual([])
   }))
 

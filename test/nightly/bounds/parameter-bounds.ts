@@ -1,4 +1,5 @@
-// Derives from the API description the requests that set one number or duration to its minimum or maximum.
+// Derives from the API description the requests that set one input to an extreme: the minimum or maximum of a number or
+// duration, a number that JSON cannot represent, a long string, a long list, or a long name of a field.
 
 import { readFileSync } from 'node:fs'
 
@@ -7,6 +8,9 @@ interface JsonSchema {
   readonly type?: string | readonly string[]
   readonly minimum?: number
   readonly maximum?: number
+  readonly maxLength?: number
+  readonly maxItems?: number
+  readonly enum?: readonly unknown[]
   readonly pattern?: string
   readonly example?: string | number
   readonly properties?: Readonly<Record<string, JsonSchema>>
@@ -31,8 +35,10 @@ export interface Inputs extends Partial<Record<'path' | 'query' | 'header', Reco
 export interface Bound {
   /** The location in `Inputs`, such as `body.records.0.ttlMs`. */
   readonly field: string
-  readonly value: number | string
+  readonly value: unknown
   readonly isMaximum: boolean
+  /** Set for a list, which repeats the first item of the example this often. */
+  readonly length?: number
 }
 
 const description = JSON.parse(readFileSync(`${import.meta.dir}/../../../openapi/openapi.json`, 'utf8')) as {
@@ -65,12 +71,34 @@ function findRanges({ type, minimum, maximum, pattern }: JsonSchema): (number | 
   })
 }
 
+/** These exceed the usual limits of messages between brokers: 512 and 1,024 characters, and 64 and 1,000 items. */
+const LONG_STRING_LENGTHS = [600, 5_000]
+const LONG_LIST_LENGTHS = [100, 2_000]
+/** A parser reads the first two as infinite, and rounds the third. */
+const UNREPRESENTABLE_NUMBERS = ['1e999', '-1e999', '9007199254740993']
+
+function findOversized({ type, maxLength, maxItems, enum: choices }: JsonSchema, field: string): Bound[] {
+  const bound = (value: unknown, more = {}): Bound => ({ field, value, isMaximum: true, ...more })
+  const is = (pattern: RegExp): boolean => pattern.test(String(type))
+  const withLimit = (lengths: number[], limit?: number): number[] =>
+    limit === undefined ? lengths : [limit, limit + 1]
+  if (is(/integer|number/))
+    return UNREPRESENTABLE_NUMBERS.map((text) => bound(field.startsWith('body') ? JSON.rawJSON(text) : text))
+  if (is(/string/) && choices === undefined)
+    return withLimit(LONG_STRING_LENGTHS, maxLength).map((length) => bound('a'.repeat(length)))
+  if (is(/array/)) return withLimit(LONG_LIST_LENGTHS, maxItems).map((length) => bound(null, { length }))
+  return is(/object/)
+    ? LONG_STRING_LENGTHS.map((length) => bound('a', { field: `${field}.${'a'.repeat(length)}` }))
+    : []
+}
+
 function findBounds(schema: JsonSchema | undefined, field: string): Bound[] {
   if (schema === undefined) return []
   const { $ref, properties = {}, items, anyOf = [], oneOf = [], allOf = [] } = schema
   if ($ref !== undefined) return findBounds(description.components.schemas[$ref.split('/').at(-1)!], field)
   return [
     ...findRanges(schema).flatMap((range) => range.map((value, i) => ({ field, value, isMaximum: i === 1 }))),
+    ...findOversized(schema, field),
     ...Object.entries(properties).flatMap(([name, property]) => findBounds(property, `${field}.${name}`)),
     ...findBounds(items, `${field}.0`),
     ...[...anyOf, ...oneOf, ...allOf].flatMap((variant) => findBounds(variant, field)),
@@ -88,7 +116,19 @@ export function withField(inputs: Inputs, field: string, value: unknown): Inputs
   return replaceAt(inputs, field.split('.'), value) as Inputs
 }
 
-/** The operations that take a number or a duration, each with the inputs of its example. */
+/** Returns a copy of `inputs` with one extreme. The strings of a long list differ, so that none is merged. */
+export function withBound(inputs: Inputs, { field, value, length }: Bound): Inputs {
+  if (length === undefined) return withField(inputs, field, value)
+  const item = `${field}.0`.split('.').reduce((parent, name) => parent?.[name], inputs) ?? 'a'
+  const isName = typeof item === 'string' && !field.endsWith('receipts')
+  return withField(
+    inputs,
+    field,
+    Array.from({ length }, (_, n) => (isName && n > 0 ? `${item}${n}` : item)),
+  )
+}
+
+/** The operations that take an input, each with the inputs of its example. */
 export const BOUNDED_OPERATIONS = Object.entries(description.paths)
   .flatMap(([route, methods]) =>
     Object.entries(methods).map(([method, { operationId: id, tags, parameters = [], requestBody }]) => {
@@ -100,7 +140,7 @@ export const BOUNDED_OPERATIONS = Object.entries(description.paths)
         found.push(...findBounds(parameter.schema, field))
         if (parameter.required) example = withField(example, field, parameter.example ?? parameter.schema.example)
       }
-      const bounds = [...new Map(found.map((bound) => [`${bound.field}=${bound.value}`, bound])).values()]
+      const bounds = [...new Map(found.map((bound) => [JSON.stringify(bound), bound])).values()]
       return { id, method: method.toUpperCase(), route, tags, example, bounds }
     }),
   )

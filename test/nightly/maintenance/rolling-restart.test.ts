@@ -68,7 +68,7 @@ const nodePosts: Application = async (stage, name) => {
   )
 }
 
-testRequiring('haproxy')(
+testRequiring('haproxy', 'node')(
   'no application notices a rolling restart behind a TCP balancer (local)',
   async () => {
     await using stage = new Stage()
