@@ -126,7 +126,9 @@ function expectGroupLag(rig: CountRig): void {
 
 function expectQueueCounts(rig: CountRig): void {
   const { places, oldestAt } = rig.queue()
-  const dead = rig.run(rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 }))
+  const dead = rig.run(
+    rig.broker.queues.jobs.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 }),
+  )
   if ('kind' in dead) throw new Error(dead.kind)
   expect(sum(places.map(({ held }) => held.dead))).toBe(sum(dead.parts.map(({ held }) => held.size)))
   let received = 0

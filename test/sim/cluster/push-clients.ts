@@ -135,7 +135,7 @@ export class PushClients {
     assertGuarantee(this.#violation === null, this.#violation ?? '')
     if (!this.#hasQueue) return true
     if (await this.hasPending(broker)) return false
-    const dead = await broker.queues.peek({ ...QUEUE, state: 'dead', recordsMax: 10_000, bytesMax: 1 << 20 })
+    const dead = await broker.queues.jobs.peek({ ...QUEUE, state: 'dead', recordsMax: 10_000, bytesMax: 1 << 20 })
     if (!('parts' in dead)) return false
     const session = await broker.openFetch(buildFetchRequest(TOPIC))
     if (!(session instanceof FetchSession)) return false

@@ -374,7 +374,7 @@ export class QueueClients {
   }
 
   async #check(broker: Broker): Promise<void> {
-    const seen = await broker.queues.peek({ ...JOB_QUEUE, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 })
+    const seen = await broker.queues.jobs.peek({ ...JOB_QUEUE, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 })
     assertGuarantee('parts' in seen, 'the dead records cannot be listed')
     const dead = new Set(
       seen.parts.flatMap(({ partition, held }) => [...held.keys()].map((at) => `${partition}/${at}`)),

@@ -9,7 +9,7 @@ import type { TopicId } from '../../foundation/base/index.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView, SettleReceiptsCommand } from './machine/commands.ts'
 import { queueKey, QueueMachine, type QueueMachineOptions } from './machine/queue-machine.ts'
-import { type QueueRecord, queueRecordCodec, type UnacknowledgedRecord } from './machine/records.ts'
+import { type QueueRecord, queueRecordCodec } from './machine/records.ts'
 import {
   Coordinator,
   type CoordinatorRefusal,
@@ -19,27 +19,12 @@ import {
   type MinRequiredOffsets,
   type StateBatchEncoder,
 } from '../coordinator/index.ts'
-import type { Replica, TopicRoutingTable } from '../../data/replicas/index.ts'
-import type {
-  JobFindRequest,
-  JobListRequest,
-  JobPage,
-  JobSearchResult,
-  JobStatus,
-  QueueCoordinatorReply,
-  QueueDelivery,
-  UnacknowledgedPartitionRecords,
-  UnacknowledgedRecordStatus,
-  QueuePeekRequest,
-  QualifiedQueueName,
-  QueueServiceRefusal,
-  QueueReceiveRequest,
-} from './requests.ts'
+import type { Replica } from '../../data/replicas/index.ts'
+import type { QueueCoordinatorReply, QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from './requests.ts'
 import { AcknowledgementRetrier } from './results/acknowledgement-retrier.ts'
 import { BulkOperationRunner } from './dead-letters/bulk-operation-runner.ts'
 import { type BusyKey, findBusiestKeys } from './inspection/busiest-keys.ts'
-import { JobFinder, type JobFinderContext } from './inspection/job-finder.ts'
-import { JobLister } from './inspection/job-lister.ts'
+import type { JobFinderContext } from './inspection/job-finder.ts'
 import { JobResultWriter, type JobResultWriterContext } from './results/job-result-writer.ts'
 import { type ReceiverId, ReceiverTracker } from './receiver-tracker.ts'
 import { type FailureRecordingContext, recordFailedDeliveries } from './delivery/failed-deliveries.ts'
@@ -47,13 +32,11 @@ import { DeadLetterWriter, type DeadLetterWriterContext } from './dead-letters/d
 import type { AcknowledgedRecordTrimmer } from './cleanup/acknowledged-record-trimmer.ts'
 import type { QueuePushService } from './push/push-service.ts'
 import { TrimmedRecordSweeper } from './cleanup/trimmed-record-sweeper.ts'
-import { readRecordsAtOffsets } from '../redelivery/index.ts'
 import { QueueDispatcher, type QueueDispatcherContext } from './delivery/queue-dispatcher.ts'
 import type { QueueOperations } from './queue-operations.ts'
 import { QueueTurns } from './scheduling/queue-turns.ts'
 import { measureQueueProgress } from './cleanup/queue-progress.ts'
 import { countUnpassedSpans } from './machine/cancelling.ts'
-import { jobStateOf, skipReasonOf } from './machine/job-state.ts'
 import type { Removal } from './machine/removals.ts'
 import { JobCanceller } from './cleanup/job-canceller.ts'
 import { KeyScanner } from './delivery/key-scanner.ts'
@@ -351,128 +334,12 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     )
   }
 
-  /** Returns one page of the jobs in one state. */
-  async listJobs(
-    route: TopicRoutingTable,
-    name: QueueId,
-    request: JobListRequest,
-  ): Promise<JobPage | QueueServiceRefusal> {
-    const queue = this.queue(name)
-    if (queue === null) return { kind: 'coordinator-loading' }
-    const listed = await new JobLister(this.#context.fetchPath, route, queue, request).list()
-    if ('kind' in listed) return listed
-    const statusOf = await this.#jobStatusLookup(name)
-    const parts = listed.parts.map(({ jobs, ...part }) => ({
-      ...part,
-      jobs: new Map(Array.from(jobs, ([offset, { id, tracked }]) => [offset, statusOf(id, tracked)])),
-    }))
-    return { parts, next: listed.next }
-  }
-
-  async findJob(
-    route: TopicRoutingTable,
-    view: QueueView,
-    request: JobFindRequest,
-  ): Promise<JobSearchResult | QueueServiceRefusal> {
-    const { settings } = view
-    const finder = new JobFinder(this.#context, route, settings, request, this.queue(view))
-    const earlier = await finder.readResult()
-    if (earlier !== null && 'kind' in earlier) return earlier
-    const delayed = await finder.findDelayed()
-    const pending = delayed?.at(0)
-    const record = await finder.findRecord(earlier?.run ?? null, view.places)
-    const known = this.queue(view)
-    if (record !== null && known !== null) await this.rewindIfTruncated(known, record.partition)
-    const statusOf = await this.#jobStatusLookup(view)
-    const queue = this.queue(view)
-    if (queue === null) return { kind: 'coordinator-loading' }
-    const tracked = record === null ? undefined : queue.partitions.get(record.partition)?.at(record.offset)
-    const state = record === null || record.isCancelled ? 'finished' : jobStateOf(queue, record, record.keyHash)
-    // The job may have finished during the search.
-    const stored = earlier?.isFailure === false ? earlier : await finder.readResult()
-    if (stored !== null && 'kind' in stored) return stored
-    const isDropped = state === 'waiting' && record?.isExpired === true && !settings.deadLetterExpired
-    const attempts = tracked?.attempts ?? (state === 'waiting' ? 0 : (stored?.run?.attempts ?? 0))
-    const isCompleted =
-      stored?.isFailure === false &&
-      stored.run?.offset === record?.offset &&
-      stored.run?.partition === record?.partition
-    const ending =
-      record !== null && state === 'finished'
-        ? ((record.isCancelled ? 'cancelled' : skipReasonOf(queue, record)) ?? (isCompleted ? 'completed' : undefined))
-        : undefined
-    return {
-      job: record && {
-        ...record,
-        ...statusOf(request.id, tracked),
-        attempts,
-        state: isDropped ? 'finished' : state,
-        outcome: isDropped ? 'expired' : ending,
-      },
-      position: record ?? stored?.run ?? null,
-      result: stored && { topic: settings.results!, text: stored.text },
-      ...(pending && { delayed: { deliverAt: pending.deliverAt, isCancelled: pending.isCancelled } }),
-      isComplete:
-        (record ?? pending) !== undefined || (finder.isComplete && delayed !== null && finder.hidden.length === 0),
-    }
-  }
-
-  async #jobStatusLookup(name: QueueId): Promise<(id: string, job: UnacknowledgedRecord | undefined) => JobStatus> {
-    const endOf = await this.#timerExpiryLookup(name)
-    const tracker = this.receiversOf(name)
-    return (id, job) => {
-      const { attempts = 0, reason = null, timer = null, dueAt = null } = job ?? {}
-      const receiver = job?.state === 'leased' ? (tracker?.holderOf(job.lease!) ?? null) : null
-      return { id, attempts, reason, until: endOf(timer), failedAt: job?.state === 'dead' ? dueAt : null, receiver }
-    }
-  }
-
-  /**
-   * Reads unacknowledged records without changing their state, lowest offsets first within each partition. Returns null
-   * if there are such records but none can be read now. Corrupt records are left out.
-   */
-  async peek(
-    route: TopicRoutingTable,
-    name: QueueId,
-    request: Omit<QueuePeekRequest, keyof QualifiedQueueName>,
-  ): Promise<UnacknowledgedPartitionRecords[] | null> {
-    const { fetchPath } = this.#context
-    let hasUnreadable = false
-    const parts: UnacknowledgedPartitionRecords[] = []
-    let { recordsMax } = request
-    // Always allow at least one record.
-    let bytesMax = Math.max(1, request.bytesMax)
-    const endOf = await this.#timerExpiryLookup(name)
-    for (const at of [...(this.queue(name)?.partitions.values() ?? [])]) {
-      const { partition } = at
-      if ((request.partition ?? partition) !== partition) continue
-      const offsets = at.offsetsIn(request.state, recordsMax, { from: request.firstOffset ?? 0 })
-      while (offsets.length > 0 && recordsMax > 0 && bytesMax > 0) {
-        const bounds = { recordsMax, bytesMax, takesExpired: true, skipsCorrupt: true }
-        const slicer = await readRecordsAtOffsets(fetchPath, route, partition, offsets, bounds)
-        hasUnreadable ||= slicer === null
-        if (slicer === null) break
-        recordsMax -= slicer.offsets.length
-        bytesMax -= slicer.bytes
-        const behind = offsets.findIndex((offset) => offset >= slicer.nextOffset)
-        offsets.splice(0, behind < 0 ? offsets.length : behind)
-        const unacknowledged = new Map<number, UnacknowledgedRecordStatus>()
-        for (const offset of slicer.offsets) {
-          const known = at.at(offset)
-          if (known?.state === request.state) unacknowledged.set(offset, { ...known, until: endOf(known.timer) })
-        }
-        parts.push({ partition, held: unacknowledged, batches: slicer.batches })
-      }
-    }
-    return hasUnreadable && recordsMax === request.recordsMax ? null : parts
-  }
-
   /**
    * Returns the wall-clock time at which the earliest lease or backoff in these partitions ends, or null if there is
    * none.
    */
   async earliestTimerExpiry(name: QueueId, partitions: readonly number[]): Promise<number | null> {
-    const endOf = await this.#timerExpiryLookup(name)
+    const endOf = await this.timerExpiryLookup(name)
     let first = Infinity
     for (const [timer, { blocks }] of this.queue(name)?.timers ?? []) {
       if (blocks.keys().some(({ partition }) => partitions.includes(partition))) {
@@ -482,7 +349,8 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     return first === Infinity ? null : first
   }
 
-  async #timerExpiryLookup(name: QueueId): Promise<(timer: string | null) => number | null> {
+  /** Returns a function that maps a timer of the queue to the wall-clock time at which it fires. */
+  async timerExpiryLookup(name: QueueId): Promise<(timer: string | null) => number | null> {
     const times = await this.#coordinator.timerTimes()
     const queue = this.queue(name)
     return (timer) => (timer === null || queue === null ? null : times(queue.timerName(timer)))

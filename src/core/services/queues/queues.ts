@@ -51,16 +51,10 @@ import {
   type DeadRecordSelection,
   type JobCancelRequest,
   type JobCancelResult,
-  type JobFindRequest,
-  type JobListRequest,
-  type JobPage,
-  type JobSearchResult,
   type RecordLocation,
   type QueueCoordinatorReply,
   type QueueDelivery,
   type DescribedQueue,
-  type UnacknowledgedPartitionRecords,
-  type QueuePeekRequest,
   type PutQueueRequest,
   type PutQueueResult,
   type QualifiedQueueName,
@@ -78,7 +72,7 @@ import { BULK_WAIT_MS, DEAD_LETTER_POLL_INTERVAL_MS } from './dead-letters/bulk-
 import type { BusyKey } from './inspection/busiest-keys.ts'
 import { stateSelectedBy } from './machine/bulk-steps.ts'
 import type { BulkOperation } from './machine/totals.ts'
-import { countDeadReasons, type DeadReasonCounts } from './inspection/dead-reasons.ts'
+import { JobInspector, type LocatedQueue } from './inspection/job-inspector.ts'
 import { countUnreadGaps } from './inspection/unread-gaps.ts'
 import { generateLeaseId } from './lease-name.ts'
 import { QueueAttemptService } from './inspection/queue-attempts.ts'
@@ -141,6 +135,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
   readonly push: QueuePushService
   readonly forwarder: SettlementForwarder
   readonly attempts: QueueAttemptService
+  readonly jobs: JobInspector
   readonly results: ResultsMonitor
   readonly #routes: TopicRouter
   readonly #fetchPath: QueueServiceOptions['fetchPath']
@@ -203,6 +198,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       manualPush: this.push.manual,
       stateOf: (address) => this.#stateOf(address),
     })
+    this.jobs = new JobInspector({ ...options, locate: (address) => this.#locate(address) })
     this.results = new ResultsMonitor(routes, options.timers)
     const has = (feature: Feature): boolean => hasFeature(routes.image, feature)
     const context = {
@@ -599,28 +595,6 @@ export class QueueService implements CoordinatorServiceLifecycle {
     return settled
   }
 
-  /** Reads unacknowledged records without leasing them. */
-  async peek(
-    request: QueuePeekRequest,
-  ): Promise<{ readonly parts: readonly UnacknowledgedPartitionRecords[] } | QueueServiceRefusal> {
-    const found = await this.#locate(request)
-    if ('kind' in found) return found
-    const parts = await found.coordinator.peek(found.route, found.view, request)
-    return parts === null ? { kind: 'unreadable', refusal: { kind: 'loading' } } : { parts }
-  }
-
-  /** Lists or searches the jobs in one state, without leasing them. */
-  async listJobs(request: JobListRequest): Promise<JobPage | QueueServiceRefusal> {
-    const found = await this.#locate(request)
-    return 'kind' in found ? found : found.coordinator.listJobs(found.route, found.view, request)
-  }
-
-  /** Finds a job and its result by the id of the job. */
-  async findJob(request: JobFindRequest): Promise<JobSearchResult | QueueServiceRefusal> {
-    const found = await this.#locate(request)
-    return 'kind' in found ? found : found.coordinator.findJob(found.route, found.view, request)
-  }
-
   /** Cancels a job in any state. A dead job is first copied to the dead-letter topic. */
   async cancel(request: JobCancelRequest): Promise<JobCancelResult | QueueServiceRefusal> {
     const { image } = this.#routes
@@ -636,12 +610,6 @@ export class QueueService implements CoordinatorServiceLifecycle {
   /** Returns the applied state of a queue that this broker coordinates, or else null. */
   localQueue(name: QueueId): QueueState | null {
     return this.coordinators.localCoordinator(queueKey(name))?.queue(name) ?? null
-  }
-
-  /** Counts the dead records by reason, and returns the `limit` most frequent reasons. */
-  async countDeadReasons(address: QualifiedQueueName, limit: number): Promise<DeadReasonCounts | QueueServiceRefusal> {
-    const queue = await this.#stateOf(address)
-    return 'kind' in queue ? queue : countDeadReasons(queue, limit, () => this.#fetchPath.waiting.yieldToEventLoop())
   }
 
   #checkFeatureLevel({ settings, isPausedIfNew, push }: PutQueueRequest): QueueServiceRefusal | null {
@@ -711,7 +679,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
   /** Waits until the queue is loaded and its earlier changes are committed, and returns what is needed to read it. */
   async #locate(
     address: QualifiedQueueName,
-  ): Promise<{ view: QueueView; coordinator: QueueCoordinator; route: TopicRoutingTable } | QueueServiceRefusal> {
+  ): Promise<(LocatedQueue & { readonly coordinator: QueueCoordinator }) | QueueServiceRefusal> {
     const described = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
     if (described.kind !== 'described') return described
     const { view } = described

@@ -84,7 +84,7 @@ test('a queue with deadLetterExpired copies expired records to the dead-letter t
   rig.receive()
   rig.pass(5_000)
   expect(rig.values('jobs.q.dead')).toEqual(['b', 'a'])
-  const seen = rig.run(rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 10, bytesMax: 1_000 }))
+  const seen = rig.run(rig.broker.queues.jobs.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 10, bytesMax: 1_000 }))
   const reasons =
     'parts' in seen ? seen.parts.flatMap(({ held }) => [...held.values()].map(({ reason }) => reason)) : []
   expect(reasons).toEqual(['the ttl of the record expired', 'the ttl of the record expired'])

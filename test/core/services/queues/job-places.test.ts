@@ -77,7 +77,7 @@ class JobRig extends QueueRig {
   }
 
   find() {
-    return succeed(this.run(this.broker.queues.findJob({ ...JOBS_QUEUE, id: ID })))
+    return succeed(this.run(this.broker.queues.jobs.find({ ...JOBS_QUEUE, id: ID })))
   }
 
   cancel(all = false) {
@@ -296,7 +296,7 @@ for (const settings of [{}, { order: 'none', fair: true, inFlightPerKeyMax: 1 }]
       expect(rig.run(rig.restart().broker.queues.settle(extension))).toEqual({ lost: [0], cancelled: [0] })
       expect(rig.receive()).toEqual([])
       const listing = { ...JOBS_QUEUE, state: 'in-flight', from: { partition: 0, offset: 0 }, limit: 9 } as const
-      const { parts } = succeed(rig.run(rig.broker.queues.listJobs(listing)))
+      const { parts } = succeed(rig.run(rig.broker.queues.jobs.list(listing)))
       expect(parts.flatMap(({ jobs }) => [...jobs.values()])).toMatchObject([{ id: ID, reason: 'cancelled' }])
       if (kind === 'expiry') rig.pass(WAIT_MS + 1_000)
       else expect(rig.settle(receipts, { kind })).toEqual([0])

@@ -81,7 +81,7 @@ test('a delivery asks for its results and counts the backlog, at whatever moment
 })
 
 function find(rig: QueueRig, id: string) {
-  const found = rig.run(rig.broker.queues.findJob({ ...JOBS_QUEUE, id }))
+  const found = rig.run(rig.broker.queues.jobs.find({ ...JOBS_QUEUE, id }))
   if ('kind' in found) throw new Error(found.kind)
   const { job, result } = found
   return [job?.state, job?.attempts, result && JSON.parse(result.text)]
@@ -214,7 +214,7 @@ test('lists dead jobs by the time of their failure across pages, also after a re
   const { queues } = rig.restart().broker
   const ids: string[] = []
   for (let from: { partition: number; offset: number } | null = { partition: 0, offset: 0 }; from !== null;) {
-    const page = rig.run(queues.listJobs({ ...JOBS_QUEUE, state: 'dead', isNewestFirst: true, from, limit: 1_000 }))
+    const page = rig.run(queues.jobs.list({ ...JOBS_QUEUE, state: 'dead', isNewestFirst: true, from, limit: 1_000 }))
     if ('kind' in page) throw new Error(page.kind)
     for (const part of page.parts) for (const { id } of part.jobs.values()) ids.push(id)
     from = page.next

@@ -38,7 +38,7 @@ test('push retries have jitter and keep the message id, and the last failure mar
   expect(ratios.filter((ratio) => ratio < 1 || ratio > 1.21)).toEqual([])
   expect(Math.max(...ratios) - Math.min(...ratios)).toBeGreaterThan(0.05)
   const { rig } = push
-  const dead = rig.run(rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 1, bytesMax: 100 }))
+  const dead = rig.run(rig.broker.queues.jobs.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 1, bytesMax: 100 }))
   expect('parts' in dead && dead.parts[0].held.get(0)?.reason).toBe('HTTP 500')
   expect(rig.values('jobs.q.dead')).toEqual(['v0'])
 })

@@ -142,7 +142,7 @@ test.each([1, 2, 3, 4])(
       const jobs: string[] = []
       for (let from: { partition: number; offset: number } | null = { partition: 0, offset: 0 }; from !== null;) {
         const limit = random.int(1, 200)
-        const page = rig.run(rig.broker.queues.listJobs({ ...JOBS_QUEUE, state, from, limit, ...(text && { text }) }))
+        const page = rig.run(rig.broker.queues.jobs.list({ ...JOBS_QUEUE, state, from, limit, ...(text && { text }) }))
         if ('kind' in page) throw new Error(page.kind)
         const found = page.parts.flatMap(({ partition, jobs }) =>
           Array.from(jobs.keys(), (offset) => stored[partition][offset].value),

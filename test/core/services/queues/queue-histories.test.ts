@@ -63,7 +63,7 @@ class RandomQueueHistory {
     this.#rig.pass(2 * LEASE_MS)
     for (let got = this.#receive(100); got.length > 0; got = this.#receive(100)) this.#settle(got, { kind: 'ack' })
     const seen = this.#rig.run(
-      this.#rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 }),
+      this.#rig.broker.queues.jobs.peek({ ...JOBS_QUEUE, state: 'dead', recordsMax: 1_000, bytesMax: 1 << 20 }),
     )
     const dead = 'parts' in seen ? seen.parts.flatMap(({ held }) => [...held.keys()]) : []
     for (let offset = 0; offset < this.#count; offset++) {

@@ -112,7 +112,7 @@ test('a long reason selects the jobs whose reason the broker or a worker has cut
   const reason = 'x'.repeat(300)
   for (const job of rig.receive()) rig.settle([job], { ...NACK, reason: reason.slice(0, 300 - 100 * job.offset) })
   const listing = { ...JOBS_QUEUE, state: 'retrying', reason, from: { partition: 0, offset: 0 }, limit: 9 } as const
-  expect(rig.run(rig.broker.queues.listJobs(listing))).toHaveProperty('parts.0.jobs.size', 2)
+  expect(rig.run(rig.broker.queues.jobs.list(listing))).toHaveProperty('parts.0.jobs.size', 2)
   expect(rig.run(rig.broker.queues.retryNow(JOBS_QUEUE, { reason }))).toMatchObject({ count: 2 })
 })
 

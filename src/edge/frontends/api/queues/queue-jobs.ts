@@ -233,7 +233,7 @@ async function listJobs(
     offset: Number(offset),
     ...(failedAt !== undefined && { failedAt: Number(failedAt) }),
   }
-  const page = await broker.queues.listJobs({
+  const page = await broker.queues.jobs.list({
     topic,
     queue,
     state,
@@ -264,7 +264,7 @@ async function findJob(
     const detail = `The id exceeds the limit of ${limits.JOB_ID_CHARS_MAX} UTF-16 code units`
     return problemResponse(new Problem('malformed', detail, { parameter: 'id' }))
   }
-  const found = await broker.queues.findJob({ topic, queue, id })
+  const found = await broker.queues.jobs.find({ topic, queue, id })
   if ('kind' in found) return problemResponse(queueRefusalToProblem(found, topic))
   const { job, position, result } = found
   const wanted = position && {
@@ -323,6 +323,6 @@ async function listDeadReasons(
   { broker }: ControlPathDeps,
   { address, query }: ControlRequestContext<QueryValues<typeof DEAD_REASONS_QUERY>>,
 ): Promise<Response> {
-  const counted = await broker.queues.countDeadReasons(address, query.limit)
+  const counted = await broker.queues.jobs.countDeadReasons(address, query.limit)
   return 'kind' in counted ? problemResponse(queueRefusalToProblem(counted, address.topic)) : jsonResponse(counted)
 }

@@ -80,7 +80,7 @@ test.each([1, 60_000])(
   'a job with the delay %d has its result once it is cancelled, and one that has run keeps its own',
   (delayMs) => {
     const rig = send(GuardRig.with().create('results', 1, { keyIndex: 'on' }).put({ results: 'results' }), delayMs)
-    const find = () => rig.run(rig.broker.queues.findJob({ ...JOBS_QUEUE, id: 'j' }))
+    const find = () => rig.run(rig.broker.queues.jobs.find({ ...JOBS_QUEUE, id: 'j' }))
     expect([cancel(rig, { id: 'j' }), find()]).toMatchObject([
       { isCancelled: true },
       { result: { text: expect.stringContaining('cancelled') } },

@@ -338,7 +338,8 @@ describe('sweeping', () => {
 test('a peek reports jobs that cannot be read, instead of listing none', () => {
   const rig = GuardRig.with().add(1)
   rig.receive()
-  const peek = () => rig.run(rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'leased', recordsMax: 9, bytesMax: 999 }))
+  const peek = () =>
+    rig.run(rig.broker.queues.jobs.peek({ ...JOBS_QUEUE, state: 'leased', recordsMax: 9, bytesMax: 999 }))
   expect(peek()).toMatchObject({ parts: [{ partition: 0 }] })
   FAIL_READS(rig)
   expect(peek()).toMatchObject({ kind: 'unreadable' })
@@ -348,7 +349,8 @@ test('a peek leaves out the jobs of a corrupt batch, and lists the later ones', 
   const rig = GuardRig.with().add(1).add(1)
   rig.receive()
   const open = spyOn(BatchRecordFilter.prototype, 'open')
-  const peek = () => rig.run(rig.broker.queues.peek({ ...JOBS_QUEUE, state: 'leased', recordsMax: 9, bytesMax: 999 }))
+  const peek = () =>
+    rig.run(rig.broker.queues.jobs.peek({ ...JOBS_QUEUE, state: 'leased', recordsMax: 9, bytesMax: 999 }))
   const offsets = () => peek().parts.flatMap(({ held }) => [...held.keys()])
   open.mockReturnValueOnce(false)
   expect(offsets()).toEqual([1])
