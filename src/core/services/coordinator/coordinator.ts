@@ -149,6 +149,7 @@ export class Coordinator<Command, Rec, Reply, View> {
     if (handover !== null) await handover
     const refusal = this.#refusal
     if (refusal !== null || runtime === null) return refusal ?? { kind: 'coordinator-loading' }
+    const { failedWrites } = this.#stateLog
     const submitted = await this.#options.timers.within(COMMIT_TIMEOUT_MS, runtime.submit(command, onApplied))
     if (submitted === null) return { kind: 'unknown-outcome' }
     switch (submitted.kind) {
@@ -160,7 +161,10 @@ export class Coordinator<Command, Rec, Reply, View> {
         return this.#refusal ?? { kind: submitted.reason === 'closed' ? 'closing' : 'coordinator-loading' }
       case 'lost':
         if (submitted.outcome === 'unknown') return { kind: 'unknown-outcome' }
-        return this.#refusal ?? (this.#options.hasLease() ? { kind: 'no-space' } : UNKNOWN_COORDINATOR)
+        // Otherwise the lease had expired, although it may have been renewed since.
+        return (
+          this.#refusal ?? (this.#stateLog.failedWrites > failedWrites ? { kind: 'no-space' } : UNKNOWN_COORDINATOR)
+        )
     }
   }
 

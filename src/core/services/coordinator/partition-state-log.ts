@@ -26,6 +26,8 @@ import type { StateBatchEncoder } from './state-batch-encoder.ts'
 import type { StateSnapshotStore } from './state-snapshot-store.ts'
 
 export class PartitionStateLog implements StateLog {
+  /** The number of times that records did not fit on the disk. Nothing else shortens the log of a leader. */
+  failedWrites = 0
   /** False once leadership is lost. The same replica object never leads again. */
   #isLeading = true
   readonly #hasLease: () => boolean
@@ -94,12 +96,15 @@ export class PartitionStateLog implements StateLog {
         this.#endOffset = appended.lastOffset + 1
         return { kind: 'appended', baseOffset: appended.baseOffset }
       case 'loading':
-        if (this.#replica.damage !== null) return { kind: 'not-leading' }
-        // The partition is reloading its state, because an earlier batch did not fit on the disk.
-        return { kind: 'disk-full' }
+        // The partition also reloads its state after a batch did not fit on the disk.
+        return { kind: this.#hasFailedWrite && this.#replica.damage === null ? 'disk-full' : 'not-leading' }
       default:
         return { kind: 'not-leading' }
     }
+  }
+
+  get #hasFailedWrite(): boolean {
+    return this.failedWrites > 0 || this.#replica.endOffset < this.#endOffset
   }
 
   async readSnapshot(visit: (record: StoredRecord) => void): Promise<number> {
@@ -143,6 +148,7 @@ export class PartitionStateLog implements StateLog {
     }
     if (endOffset < this.#endOffset) {
       this.#endOffset = endOffset
+      this.failedWrites++
       this.#listener?.onLost(endOffset, 'none')
     }
   }

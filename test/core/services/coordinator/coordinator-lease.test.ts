@@ -65,6 +65,15 @@ test('a coordinator serves read-only commands only while its leadership lease is
   await coordinator.close()
 })
 
+test('a read that finds the lease expired does not blame the disk if the lease returns before the reply', async () => {
+  const leases = [true]
+  const coordinator = createCoordinator(new FakeReplica(), new SimClock(), () => leases.shift() ?? true)
+  await coordinator.submit('tell')
+  leases.push(false)
+  expect(await coordinator.submit('tell')).toEqual({ kind: 'not-coordinator', leader: null })
+  await coordinator.close()
+})
+
 test('closing a coordinator without followers fails its uncommitted command with unknown-outcome', async () => {
   const replica = new FakeReplica()
   const clock = new SimClock()
