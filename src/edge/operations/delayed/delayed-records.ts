@@ -246,21 +246,20 @@ class DelayedRecordSink implements RecordSink {
         return
       }
       if (id !== null) this.#ids.add(id)
-      const debounce = this.#readDebounce(own, index, deliverAt === null ? delayMs : null)
+      const debounce = this.#readDebounce(own, index, deliverAt === null ? delayMs! : dueMs - this.#session.nowMs)
       if (debounce instanceof Problem) this.problem = debounce
       else this.#session.add(record, id, dueMs, deliverAt === null ? delayMs! : undefined, debounce)
     }
   }
 
-  /** Returns the debounce settings of a record, if any. `delayMs` is null if the record has an absolute time. */
-  #readDebounce(own: RecordDelayFields | null, index: number, delayMs: number | null): Debounce | Problem | undefined {
+  /** Returns the debounce settings of a record, if any. The record is due after `delayMs`. */
+  #readDebounce(own: RecordDelayFields | null, index: number, delayMs: number): Debounce | Problem | undefined {
     const all = this.#defaults
     const id = own?.debounce ?? all?.debounce
     const delayMaxMs = own?.delayMaxMs ?? all?.delayMaxMs
     if (id === undefined && delayMaxMs === undefined) return undefined
     const invalid = (detail: string): Problem => Problem.at(`/records/${index}`, detail)
     if (id === undefined) return invalid('a maximum delay requires a debounce id')
-    if (delayMs === null) return invalid('a debounced record requires a delay instead of a delivery time')
     if (delayMaxMs !== undefined && delayMaxMs < delayMs)
       return invalid(`the maximum delay must not be shorter than the delay (${delayMaxMs} ms and ${delayMs} ms)`)
     if (all?.debounce !== undefined && index > 0) {

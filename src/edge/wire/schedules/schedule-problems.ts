@@ -5,6 +5,8 @@ import type { ProduceRefusal } from '../../../core/data/contracts/index.ts'
 import { Problem } from '../problems/problem.ts'
 import { refusalToProblem } from '../refusal.ts'
 
+const REUSABLE_NAME_ADVICE = 'For a name that is free again at once, use debounce instead of scheduleId.'
+
 /** Converts a schedule refusal to an API error. `topic` is the topic name from the request. */
 export function scheduleRefusalToProblem(
   refusal: ScheduleServiceRefusal | CronScheduleRefusal | ProduceRefusal,
@@ -29,7 +31,8 @@ export function scheduleRefusalToProblem(
       if (ended?.isCancelled === true) {
         return new Problem(
           'already-cancelled',
-          'The scheduled record was already cancelled. Its id becomes available for reuse within one day.',
+          'The scheduled record was already cancelled. Its id becomes available for reuse within one day. ' +
+            REUSABLE_NAME_ADVICE,
           {
             topic,
             ...named,
@@ -40,7 +43,8 @@ export function scheduleRefusalToProblem(
         ended === null || ended.offset === null ? null : { partition: ended.partition, offset: ended.offset }
       return new Problem(
         'already-delivered',
-        'The scheduled record has already been delivered or is being delivered. Its id becomes available for reuse within one day.',
+        'The scheduled record has already been delivered or is being delivered. Its id becomes available for reuse within one day. ' +
+          REUSABLE_NAME_ADVICE,
         {
           topic,
           ...named,
