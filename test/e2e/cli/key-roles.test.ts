@@ -75,6 +75,15 @@ const PROGRAMS: Record<KeyRoleName, (call: ReturnType<typeof callerWith>, name: 
     expect(await call('PUT', queue, { attemptsMax: 1 }).catch(String)).toStartWith('Error: 403')
     expect(await call('PUT', `/groups/${name}/members/m`, { topics: [name] }).catch(String)).toStartWith('Error: 403')
   },
+  async viewer(call, name) {
+    const admin = callerWith(brokers.adminKey)
+    await admin('PUT', `/topics/${name}/queues/${name}`, {})
+    await admin('PUT', `/groups/${name}/members/m`, { topics: [name] })
+    for (const path of [`/topics/${name}/queues/${name}/jobs`, `/groups/${name}`, '/health']) await call('GET', path)
+    for (const path of ['/keys', '/changes', '/settings', '/events'])
+      expect(await call('GET', path).catch(String)).toStartWith('Error: 403')
+    expect(await call('POST', `/topics/${name}/queues/${name}/receive`).catch(String)).toStartWith('Error: 403')
+  },
   async deployer(call, name) {
     await call('PUT', `/topics/${name}`, {})
     await call('PUT', `/topics/${name}/webhooks/w`, {})

@@ -16,7 +16,7 @@ interface KeyRole {
 }
 
 export type KeyRoleName =
-  'producer' | 'consumer' | 'worker' | 'transform' | 'reader' | 'requester' | 'handler' | 'deployer'
+  'producer' | 'consumer' | 'worker' | 'transform' | 'reader' | 'requester' | 'handler' | 'deployer' | 'viewer'
 
 export const KEY_ROLES: Readonly<Record<KeyRoleName, KeyRole>> = {
   producer: {
@@ -64,6 +64,15 @@ export const KEY_ROLES: Readonly<Record<KeyRoleName, KeyRole>> = {
       { actions: ['read', 'write', 'create', 'alter', 'push'], topics: resources.topics },
       { actions: ['consume'], groups: resources.groups },
       ...deadLetterGrants(resources),
+    ],
+  },
+  viewer: {
+    about: 'see topics, records, queues, groups and health, and change nothing',
+    needs: ['topics'],
+    grants: ({ topics }) => [
+      { actions: ['read'], topics },
+      { actions: ['describe'], groups: ['*'] },
+      { actions: ['monitor'], cluster: true },
     ],
   },
 }

@@ -12,9 +12,9 @@ import { FormDialog } from '../parts/form-dialog.tsx'
 type Role = 'produce' | 'consume' | 'both' | 'sqs' | 'monitor' | 'everything'
 
 const ROLE_LABELS: Readonly<Record<Role, string>> = {
-  consume: 'Consumer: read topics and join consumer groups',
-  produce: 'Producer: create and write to topics',
-  both: 'Producer and consumer',
+  consume: 'Read topics in any consumer group or queue',
+  produce: 'Create topics and write to them',
+  both: 'Create, write and read topics, in any group',
   sqs: 'SQS client: create queues, and send and receive messages',
   monitor: 'Monitoring: view health and metrics, but no records',
   everything: 'Admin: full access, including key management',
@@ -75,7 +75,7 @@ export function NewKeyDialog({ onClose, onCreated }: NewKeyDialogProps) {
       <label>
         Role
         <select value={purpose} onChange={({ currentTarget }) => setPurpose(currentTarget.value as Role | KeyRoleName)}>
-          <optgroup label="One service">
+          <optgroup label="One service or person">
             {Object.entries(KEY_ROLES).map(([role, { about }]) => (
               <option key={role} value={role}>
                 {role}: {about}
