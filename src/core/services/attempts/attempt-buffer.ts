@@ -7,7 +7,7 @@ import type { Counter } from '../../foundation/ports/index.ts'
 import type { TimerHandle, TimerListener, Timers } from '../../foundation/timers/index.ts'
 import type { AddAttemptsCommand, AttemptsAdded } from './machine/commands.ts'
 import { type AttemptEntry, EntryBatchBuilder } from './machine/entry-batch.ts'
-import { kindOfStream, STREAM_KINDS, type StreamKind } from './machine/stream.ts'
+import { kindOfStream, STREAM_KINDS, STREAM_POOLS, type StreamKind, type StreamPool } from './machine/stream.ts'
 
 export interface AttemptBufferContext {
   readonly timers: Timers
@@ -22,6 +22,7 @@ export interface AttemptBufferContext {
 interface BufferedStream {
   readonly name: string
   readonly kind: StreamKind
+  readonly pool: (typeof STREAM_POOLS)[StreamPool]
   /** The batches that are not being sent, oldest first. */
   batches: UnsentBatch[]
   /** The size of `batches` and of the batches that are being sent. */
@@ -38,8 +39,6 @@ interface UnsentBatch {
 }
 
 const FLUSH_INTERVAL_MS = 250
-/** How long a batch waits for a coordinator. It outlasts a failover. */
-const UNSENT_MS_MAX = 60_000
 const UNSENT_BYTES_MAX = 16 << 20
 /** A stream with more unsent bytes than this may use only the first half of `UNSENT_BYTES_MAX`. */
 const SMALL_BACKLOG_BYTES = 32 << 10
@@ -68,7 +67,7 @@ export class AttemptBuffer implements TimerListener {
     const stream = this.#streams.get(name) ?? this.#open(name)
     for (let index = 0; index < count; index++) {
       const unsentBytesMax = stream.unsentBytes < SMALL_BACKLOG_BYTES ? UNSENT_BYTES_MAX : UNSENT_BYTES_MAX / 2
-      if (stream.allowanceBytes <= 0 || this.#unsentBytes >= unsentBytesMax)
+      if (stream.allowanceBytes <= 0 || this.#unsentBytes >= stream.pool.unsentShare * unsentBytesMax)
         return droppedCounters[stream.kind].add(count - index)
       if (stream.batches.at(-1)?.builder.isFull ?? true)
         stream.batches.push({ stream, builder: new EntryBatchBuilder(), startedAtMs: timers.nowMs() })
@@ -84,7 +83,15 @@ export class AttemptBuffer implements TimerListener {
     const kind = kindOfStream(name)
     const nowMs = timers.nowMs()
     const allowanceBytes = STREAM_KINDS[kind].bytesMax
-    const stream = { name, kind, batches: [], unsentBytes: 0, allowanceBytes, refilledAtMs: nowMs }
+    const stream = {
+      name,
+      kind,
+      pool: STREAM_POOLS[STREAM_KINDS[kind].pool],
+      batches: [],
+      unsentBytes: 0,
+      allowanceBytes,
+      refilledAtMs: nowMs,
+    }
     this.#streams.set(name, stream)
     this.#timer ??= timers.at(nowMs + FLUSH_INTERVAL_MS, this)
     return stream
@@ -99,12 +106,14 @@ export class AttemptBuffer implements TimerListener {
       const refillBytes = (bytesPerS * (nowMs - stream.refilledAtMs)) / 1_000
       stream.allowanceBytes = Math.min(bytesMax, stream.allowanceBytes + refillBytes)
       stream.refilledAtMs = nowMs
-      while (stream.batches.length > 0 && nowMs - stream.batches[0].startedAtMs > UNSENT_MS_MAX)
+      while (stream.batches.length > 0 && nowMs - stream.batches[0].startedAtMs > stream.pool.unsentMsMax)
         this.#finish(stream.batches.shift()!, false)
       if (stream.unsentBytes === 0 && stream.allowanceBytes === bytesMax) this.#streams.delete(stream.name)
     }
     this.#timer = this.#streams.size === 0 ? null : timers.at(nowMs + FLUSH_INTERVAL_MS, this)
-    void this.#startTransfers([...this.#streams.values()])
+    const isDue = ({ batches, pool }: BufferedStream): boolean =>
+      batches.length > 1 || nowMs - (batches.at(0)?.startedAtMs ?? nowMs) >= pool.lingerMs
+    void this.#startTransfers(this.#streams.values().filter(isDue).toArray())
   }
 
   /** Tries to send the entries that the named streams, or all streams, have now. */

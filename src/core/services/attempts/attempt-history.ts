@@ -1,5 +1,7 @@
-// Implements `broker.attempts`, the best-effort history of failed deliveries, push requests and rejected webhook
-// deliveries. The history has its own internal topic, so it adds nothing to the logs that settlements wait for and that
+// Implements `broker.attempts`, the best-effort history of failed deliveries, push requests, rejected webhook
+// deliveries, completed jobs and administrative changes.
+//
+// The history has its own internal topic, so it adds nothing to the logs that settlements wait for and that
 // a queue's failover replays. Any broker can record and read entries. Below feature level 7, the history is empty.
 
 import { schema } from '../../foundation/base/index.ts'
@@ -20,7 +22,7 @@ import { AttemptMachine } from './machine/attempt-machine.ts'
 import type { AttemptCommand, AttemptReply, ListAttemptsCommand } from './machine/commands.ts'
 import { type AttemptEntry, expandEntry } from './machine/entry-batch.ts'
 import { type AttemptRecord, attemptRecordCodec } from './machine/records.ts'
-import { routingKeyOfStream, type StreamKind, streamName, type StreamOwner } from './machine/stream.ts'
+import { routingKeyOfStream, STREAM_KINDS, type StreamKind, streamName, type StreamOwner } from './machine/stream.ts'
 import type { AttemptCommandSender, AttemptPeerCommand, AttemptPeerReplies } from './peer-commands.ts'
 
 export interface AttemptHistoryOptions extends CoordinatorRegistryContext {
@@ -69,6 +71,10 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
         attempts: counter('attempts'),
         successes: counter('successes'),
         rejections: counter('rejections'),
+        completions: counter('completions'),
+        recoveries: counter('recoveries'),
+        deletions: counter('deletions'),
+        changes: counter('changes'),
       },
       ensureTopic: () => this.#coordinators.ensureTopic(),
       partitionOf: (stream) => this.#coordinators.partitionOf(routingKeyOfStream(stream)) ?? 0,
@@ -98,7 +104,8 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
         (machine = new AttemptMachine({
           bytesMax: this.#options.partitionBytesMax,
           isTopicDeleted: (topicId) => routes.image.isDeleted(topicId),
-          logBytes: () => (isDiskLow() ? Infinity : replica.bytes),
+          logBytes: () => replica.bytes,
+          isDiskLow,
         })),
       records: attemptRecordCodec,
       onView: () => void this.#machines.set(coordinator, machine),
@@ -127,13 +134,16 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
     return this.#coordinators.close()
   }
 
-  get #isEnabled(): boolean {
-    return hasFeature(this.#options.routes.image, 'attemptHistory')
+  #isEnabled(kind: StreamKind): boolean {
+    return hasFeature(
+      this.#options.routes.image,
+      STREAM_KINDS[kind].pool === 'failures' ? 'attemptHistory' : 'activityHistory',
+    )
   }
 
   /** Records `count` entries in the background. `build` is called at once for each entry that is not dropped. */
   record(kind: StreamKind, owner: StreamOwner, build: (index: number) => AttemptEntry, count = 1): void {
-    if (this.#isEnabled) this.#buffer.add(streamName(kind, owner), build, count)
+    if (this.#isEnabled(kind)) this.#buffer.add(streamName(kind, owner), build, count)
   }
 
   /** Reads a page from the owner's streams of the given kinds. It includes the entries that this broker has recorded. */
@@ -145,6 +155,7 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
     const { routes, timers } = this.#options
     const streams = kinds.map((kind) => streamName(kind, owner))
     const entries: AttemptEntry[] = []
+    if (!this.#isEnabled(kinds[0])) return { entries, next: null }
     // No such partition can exist, and a remote coordinator would refuse the command.
     if ((query.partition ?? 0) > schema.PARTITION_NUMBER_MAX) return { entries, next: null }
     await timers.within(FLUSH_WAIT_MS, this.#buffer.flush(streams))

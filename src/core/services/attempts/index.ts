@@ -2,3 +2,4 @@ export { AttemptHistory, type AttemptPage, type AttemptQuery } from './attempt-h
 export { ATTEMPT_OUTCOMES, type AttemptEntry, PUSH_TRIGGERS } from './machine/entry-batch.ts'
 export { ATTEMPT_PROTOCOL } from './peer-commands.ts'
 export { truncateText } from './truncate-text.ts'
+export { CLUSTER_OWNER } from './machine/stream.ts'

@@ -1,5 +1,5 @@
 // The state machine for the attempt history in one partition of `__attempts`. It keeps all its entries in memory. When
-// the partition is full, the largest stream loses its oldest batch, so a flood evicts only its own entries until it is
+// a pool is full, its largest stream loses its oldest batch, so a flood evicts only its own entries until it is
 // no larger than the other streams.
 
 import { limits, type TopicId } from '../../../foundation/base/index.ts'
@@ -13,14 +13,15 @@ import type { AddAttemptsCommand, AttemptCommand, AttemptReply } from './command
 import { entryBatchBytes } from './entry-batch.ts'
 import { listEntries } from './listing.ts'
 import type { AttemptRecord, StoredBatch } from './records.ts'
-import { kindOfStream, STREAM_KINDS, topicIdOfStream } from './stream.ts'
+import { kindOfStream, poolOfStream, STREAM_KINDS, STREAM_POOLS, type StreamPool, topicIdOfStream } from './stream.ts'
 
 export interface AttemptMachineOptions {
-  /** The maximum total size of the batches. Defaults to `ATTEMPT_HISTORY_BYTES_MAX`. */
+  /** The maximum total size of the failures. Defaults to `ATTEMPT_HISTORY_BYTES_MAX`. */
   readonly bytesMax?: number
   readonly isTopicDeleted: (topicId: TopicId) => boolean
-  /** Returns the size of the partition's log, or infinity if the disk is too full to let it grow. */
+  /** Returns the size of the partition's log. */
   readonly logBytes: () => number
+  readonly isDiskLow?: () => boolean
 }
 
 type AttemptDecision = StateMachineDecision<AttemptRecord, AttemptReply, AttemptCommand>
@@ -38,6 +39,7 @@ interface Stream {
 
 /** A stream as it will be after a decision. */
 interface StreamDraft extends Stream {
+  readonly pool: StreamPool
   evictedCount: number
 }
 
@@ -51,7 +53,7 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
   readonly #options: AttemptMachineOptions
   readonly #streams = new Map<string, Stream>()
   readonly #slots = new Map<number, KeptBatch>()
-  #bytes = 0
+  readonly #poolBytes: Record<StreamPool, number> = { failures: 0, completions: 0, changes: 0 }
 
   constructor(options: AttemptMachineOptions) {
     this.#options = options
@@ -59,7 +61,7 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
 
   /** The total size of the stored batches. */
   get bytes(): number {
-    return this.#bytes
+    return Object.values(this.#poolBytes).reduce((sum, bytes) => sum + bytes)
   }
 
   decide(command: AttemptCommand, now: number, nextOffset: number): AttemptDecision {
@@ -73,35 +75,45 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
     const drafts = new Map<string, StreamDraft>()
     const draftOf = (name: string): StreamDraft =>
       drafts.get(name) ??
-      drafts.set(name, { batches: [], bytes: 0, ...this.#streams.get(name), evictedCount: 0 }).get(name)!
+      drafts
+        .set(name, { batches: [], bytes: 0, ...this.#streams.get(name), pool: poolOfStream(name), evictedCount: 0 })
+        .get(name)!
     const freedSlots: number[] = []
-    let totalBytes = this.#bytes
+    const poolBytes = { ...this.#poolBytes }
     const evictOldest = (draft: StreamDraft): void => {
       const { slot, bytes } = draft.batches[draft.evictedCount++]
       freedSlots.push(slot)
       draft.bytes -= bytes
-      totalBytes -= bytes
+      poolBytes[draft.pool] -= bytes
     }
 
     const dropped: number[] = []
     const added = batches.filter((batch, i) => {
       const draft = draftOf(batch.stream)
-      const logBytesMax = draft.bytes < SMALL_STREAM_BYTES ? limits.ATTEMPT_LOG_BYTES_MAX : LONG_LOG_BYTES
-      if (logBytes >= logBytesMax) return void dropped.push(i)
+      const isLargeFlood = draft.pool === 'failures' && draft.bytes >= SMALL_STREAM_BYTES
+      const logBytesMax = isLargeFlood
+        ? LONG_LOG_BYTES
+        : STREAM_POOLS[draft.pool].logShare * limits.ATTEMPT_LOG_BYTES_MAX
+      // A low disk is when operators delete things.
+      const lacksSpace = draft.pool !== 'changes' && this.#options.isDiskLow?.() === true
+      if (logBytes >= logBytesMax || lacksSpace) return void dropped.push(i)
       const bytes = entryBatchBytes(batch)
       draft.bytes += bytes
-      totalBytes += bytes
+      poolBytes[draft.pool] += bytes
       const { bytesMax } = STREAM_KINDS[kindOfStream(batch.stream)]
       while (draft.bytes > bytesMax && canEvict(draft)) evictOldest(draft)
       return true
     })
-    const totalBytesMax = this.#options.bytesMax ?? limits.ATTEMPT_HISTORY_BYTES_MAX
-    const all = totalBytes > totalBytesMax ? Array.from(this.#streams.keys(), draftOf) : []
-    while (totalBytes > totalBytesMax) {
-      let largest: StreamDraft | null = null
-      for (const draft of all) if (draft.bytes > (largest?.bytes ?? 0) && canEvict(draft)) largest = draft
-      if (largest === null) break
-      evictOldest(largest)
+    for (const pool of new Set(added.map(({ stream }) => poolOfStream(stream)))) {
+      const bytesMax = STREAM_POOLS[pool].share * (this.#options.bytesMax ?? limits.ATTEMPT_HISTORY_BYTES_MAX)
+      const all =
+        poolBytes[pool] > bytesMax ? Array.from(this.#streams.keys(), draftOf).filter((one) => one.pool === pool) : []
+      while (poolBytes[pool] > bytesMax) {
+        let largest: StreamDraft | null = null
+        for (const draft of all) if (draft.bytes > (largest?.bytes ?? 0) && canEvict(draft)) largest = draft
+        if (largest === null) break
+        evictOldest(largest)
+      }
     }
 
     const unusedSlots = this.#unusedSlots()
@@ -122,7 +134,7 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
     for (const [name, { batches }] of this.#streams) {
       const isDeleted = this.#options.isTopicDeleted(topicIdOfStream(name))
       for (const { slot, entries } of batches) {
-        if (isDeleted || now - (entries.at(-1)?.at ?? 0) >= limits.ATTEMPT_HISTORY_MS_MAX)
+        if (isDeleted || now - (entries.at(-1)?.at ?? 0) >= STREAM_POOLS[poolOfStream(name)].keptMs)
           expired.push({ slot, batch: null })
       }
     }
@@ -141,7 +153,7 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
     stream.batches.splice(stream.batches.findLastIndex(({ id }) => id < batch.id) + 1, 0, kept)
     stream.bytes += kept.bytes
     this.#slots.set(slot, kept)
-    this.#bytes += kept.bytes
+    this.#poolBytes[poolOfStream(kept.stream)] += kept.bytes
     return wasEmpty ? [EXPIRY_TIMER] : NO_TIMERS
   }
 
@@ -151,7 +163,7 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
     stream.bytes -= kept.bytes
     if (stream.batches.length === 0) this.#streams.delete(kept.stream)
     this.#slots.delete(kept.slot)
-    this.#bytes -= kept.bytes
+    this.#poolBytes[poolOfStream(kept.stream)] -= kept.bytes
   }
 
   view(): null {

@@ -19,6 +19,8 @@ export const ATTEMPT_COMMAND_SCHEMAS = {
     partition: optional(isPartitionNumber),
     offset: optional(isCount),
     isDelivered: optional(isBoolean),
+    /** Needs feature level 13. */
+    subject: optional(schema.isString),
   },
 }
 

@@ -15,6 +15,8 @@ const VALUE_SCHEMA = {
   outcome: oneOf(...ATTEMPT_OUTCOMES),
   partition: optional(isPartitionNumber),
   offset: optional(isCount),
+  /** The number of consecutive jobs from `offset` on that a completion covers. */
+  count: optional(isCount),
   /** The epoch of the partition's latest data loss before the record was read. */
   lossEpoch: optional(isCount),
   attempt: optional(isCount),
@@ -36,11 +38,13 @@ const TEXT_SCHEMA = {
   code: optional(isCount),
   userAgent: optional(isCount),
   deliveryId: optional(isCount),
+  /** The topic that an administrative change concerns. `detail` has the change as JSON. */
+  subject: optional(isCount),
 }
 type TextField = keyof typeof TEXT_SCHEMA
 const TEXT_FIELDS = Object.keys(TEXT_SCHEMA) as TextField[]
 
-/** A delivery of a queue's record, a push request or a rejected webhook delivery. */
+/** A delivery of a queue's record, a push request, a rejected webhook delivery or an administrative change. */
 export type AttemptEntry = Infer<typeof VALUE_SCHEMA> & { readonly [Field in TextField]?: string | undefined }
 
 /** Maximum number of entries in a batch. */

@@ -1,9 +1,9 @@
 // Reads one page of entries. A page scans at most the streams of one owner, whose sizes are limited.
 
-import { limits } from '../../../foundation/base/index.ts'
 import type { AttemptsListed, ListAttemptsCommand } from './commands.ts'
 import { BATCH_ENTRIES_MAX, type BatchedEntry, EntryBatchBuilder, expandEntry } from './entry-batch.ts'
 import type { StoredBatch } from './records.ts'
+import { poolOfStream, STREAM_POOLS } from './stream.ts'
 
 interface FoundEntry {
   readonly entry: BatchedEntry
@@ -37,20 +37,26 @@ export function listEntries(
 function* findEntries(
   batches: readonly StoredBatch[],
   before: number,
-  { partition, offset, isDelivered }: ListAttemptsCommand,
+  { partition, offset, isDelivered, subject }: ListAttemptsCommand,
   now: number,
 ): Generator<FoundEntry, undefined> {
   for (let b = batches.length - 1; b >= 0; b--) {
-    const { id, entries, texts } = batches[b]
+    const { id, entries, texts, stream } = batches[b]
+    const { keptMs } = STREAM_POOLS[poolOfStream(stream)]
     const first = id * BATCH_ENTRIES_MAX
     for (let i = Math.min(entries.length, before - first) - 1; i >= 0; i--) {
       const entry = entries[i]
       const isWanted =
-        (offset === undefined || entry.offset === offset) &&
+        (offset === undefined || coversOffset(entry, offset)) &&
+        (subject === undefined || texts[entry.subject ?? -1] === subject) &&
         (partition === undefined || entry.partition === partition) &&
         (isDelivered === undefined || (entry.outcome === 'delivered') === isDelivered) &&
-        now - entry.at < limits.ATTEMPT_HISTORY_MS_MAX
+        now - entry.at < keptMs
       if (isWanted) yield { entry, texts, position: first + i }
     }
   }
+}
+
+function coversOffset({ offset = Infinity, count = 1 }: BatchedEntry, wanted: number): boolean {
+  return offset <= wanted && wanted < offset + count
 }
