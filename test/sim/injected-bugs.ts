@@ -30,6 +30,7 @@ const SIMULATION_BY_BUG = {
   'release-deferred': 'ledger',
   'hold-without-keep': 'ledger',
   'forget-dead-losses': 'ledger',
+  'forget-expired-jobs': 'ledger',
   'lease-cancelled': 'ledger',
   'free-cancelled-key': 'queue',
   'reorder-without-keys': 'ledger',

@@ -16,6 +16,7 @@ const SMALL_VALUES = {
   QUEUE_DEFERRED_KEYS_MAX: [1, 2, 4],
   QUEUE_AHEAD_BYTES_MAX: [500, 10_000],
   QUEUE_RECEIVERS_MAX: [1, 3],
+  QUEUE_ENDINGS_MAX: [2, 8],
 }
 
 /** Byte budgets that an ordinary record exceeds, as a record of 10 MiB exceeds the real ones. */

@@ -57,6 +57,9 @@ export class DisasterClients {
   readonly #cluster: ClusterSimulation
   readonly #random: SimRandom
   readonly #order: 'key' | 'none'
+  /** The jobs that a worker has tried to acknowledge. */
+  #finished = new Set<string>()
+  #lookups = 0
 
   constructor(cluster: ClusterSimulation, random: SimRandom) {
     this.#cluster = cluster
@@ -69,6 +72,7 @@ export class DisasterClients {
     const { era } = source
     this.era = era
     this.#count = source.#count
+    this.#finished = new Set(source.#finished)
     for (const name of kept) this.acknowledged.set(name, { ...source.acknowledged.get(name)!, era })
     for (const name of source.abandoned) this.abandoned.add(name)
     for (const [name, retriedIn] of source.retried) this.retried.set(name, retriedIn)
@@ -86,6 +90,12 @@ export class DisasterClients {
     for (const step of writes) void this.#repeat(() => this.isWriting, 150, step)
     for (const topic of DISASTER_TOPICS) {
       const coordinates = ({ queues }: Broker): boolean => queues.remoteCoordinator({ topic, queue: QUEUE }) === null
+      void this.#repeat(
+        () => this.isReading,
+        400,
+        (broker, isDead) => this.#checkOutcome(broker, isDead, topic),
+        coordinates,
+      )
       void this.#repeat(
         () => this.isReading,
         200,
@@ -236,6 +246,7 @@ export class DisasterClients {
     )
     const fate = this.isWriting ? this.#random.int(0, 19) : -1
     if (receipts.length === 0 || fate === 0) return
+    if (fate !== 1 && fate !== 2) for (const value of Object.values(values)) this.#finished.add(value)
     const detail = JSON.stringify(values)
     const failure = { kind: 'nack', delayMs: null, isDead: fate === 1, reason: null, detail } as const
     await queues.settle({ ...address, receipts, settlement: fate === 1 || fate === 2 ? failure : { kind: 'ack' } })
@@ -248,6 +259,19 @@ export class DisasterClients {
       const current = values[place] ?? failed
       assertGuarantee(failed === undefined || failed === current, `${current} at ${place} has an attempt of ${failed}`)
     }
+  }
+
+  /** Looks up one of the latest jobs that the queue has read. After a loss, another record may have its offset. */
+  async #checkOutcome({ queues, image }: Broker, isDead: () => boolean, topic: DisasterTopic): Promise<void> {
+    const topicId = image.topicNamed(topic)?.id
+    const places = (topicId && queues.localQueue({ topicId, queue: QUEUE })?.view.places) ?? []
+    if (places.length === 0) return
+    const { partition, nextOffset } = places[++this.#lookups % places.length]
+    const offset = Math.max(0, nextOffset - 1 - (this.#lookups % 7))
+    const found = await queues.jobs.findAt({ topic, queue: QUEUE }, { partition, offset })
+    if (isDead() || !('job' in found) || found.job?.outcome !== 'completed') return
+    const name = decodeBatchRecords(found.job.batch)[0].value.trimEnd()
+    assertGuarantee(this.#finished.has(name), `${name} reads as completed, but no worker has finished it`)
   }
 
   async #poll(broker: Broker, isDead: () => boolean, group: 'cursors' | 'offsets'): Promise<void> {

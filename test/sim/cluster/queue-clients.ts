@@ -10,6 +10,7 @@
 //   Q6  A receipt cannot settle a record that has since been redelivered.
 //   Q7  In a key-ordered queue, a record is delivered only if all earlier ones with its key are acknowledged or dead.
 //   Q8  The attempt history shows a `nack` at most once for each record, and only for the deliveries that it named.
+//   Q9  At the end, a lookup reports every record that is not dead as completed.
 
 import { limits } from '../../../src/core/foundation/base/index.ts'
 import type { AttemptEntry } from '../../../src/core/services/attempts/index.ts'
@@ -388,6 +389,14 @@ export class QueueClients {
       for (let offset = 0; offset < nextOffset; offset++) {
         const isOver = this.#deliveries.mayBeDone(partition, offset) || dead.has(`${partition}/${offset}`)
         assertGuarantee(isOver, `Q4: ${partition}/${offset} left the queue without being processed`)
+        const found = await broker.queues.jobs.findAt(JOB_QUEUE, { partition, offset })
+        const { state, ending } = ('job' in found && found.job) || {}
+        // Some runs begin below the feature level that stores endings, and corruption can hide records.
+        if (state === undefined || ending?.why === 'upgrade') continue
+        assertGuarantee(
+          (ending?.cause ?? state) === (dead.has(`${partition}/${offset}`) ? 'dead' : 'completed'),
+          `Q9: ${partition}/${offset} reads ${JSON.stringify(ending ?? state)}`,
+        )
       }
     }
   }

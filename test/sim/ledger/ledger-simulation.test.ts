@@ -4,6 +4,9 @@ import { expect, test } from 'bun:test'
 import { runBackupSim } from '../cluster/backup/run.ts'
 import { runClusterSim } from '../cluster/cluster.ts'
 import { repetitions } from '../../support/repetitions.ts'
+import { ENDING_CAUSES } from '../../../src/core/services/queues/index.ts'
+import { withInjectedBug } from '../injected-bugs.ts'
+import { simulateEndings } from './endings.ts'
 import { runLedgerSim } from './run.ts'
 
 const TIMEOUT_MS = 120_000
@@ -41,3 +44,16 @@ test.each([
   (bug, invariant, seed) => expect(runLedgerSim(seed, { bug }).failure).toContain(`${invariant}:`),
   TIMEOUT_MS,
 )
+
+const ENDING_SEEDS = [1, 2, 3, 4, 5, 6, 7, 8]
+
+test('a lookup gives the true ending of a job or none, however the job has left', () => {
+  const answers = ENDING_SEEDS.flatMap((seed) => [...simulateEndings(seed)])
+  expect(ENDING_CAUSES.filter((cause) => !answers.includes(cause))).toEqual(['unknown'])
+})
+
+test('the lookups detect a queue that forgets its expired jobs', () => {
+  expect(() => withInjectedBug('forget-expired-jobs', () => ENDING_SEEDS.map(simulateEndings))).toThrow(
+    'but reads completed',
+  )
+})

@@ -9,7 +9,7 @@
 //   L6  Without `keep`, no queue delays retention.
 //   L7  A job that has an outcome is never leased again, and key order holds as soon as it is set.
 //
-// Each seed then runs `deletions.ts`, which checks L8 to L11.
+// Each seed then runs `deletions.ts`, which checks L8 to L11, and `endings.ts`. Both this file and that one check L12.
 
 import type { InjectedBug } from '../../../src/core/foundation/base/index.ts'
 import { TOPIC_SETTINGS } from '../../../src/core/cluster/metadata/index.ts'
@@ -20,6 +20,7 @@ import { withInjectedBug } from '../injected-bugs.ts'
 import { SimRandom } from '../random.ts'
 import { withLimits } from '../small-limits.ts'
 import { simulateDeletions } from './deletions.ts'
+import { checkEnding, simulateEndings } from './endings.ts'
 
 const DAY_MS = 86_400_000
 const RETENTION_MS = TOPIC_SETTINGS.retentionMs.default
@@ -33,6 +34,8 @@ interface Job {
   readonly addedAt: number
   readonly expiresAt: number
   state: 'pending' | 'dead' | 'completed' | 'cancelled' | 'deadMoved' | 'expired' | 'lost' | 'deadLost'
+  /** What a lookup must answer. */
+  ending: string
   /** The time of a retry that the broker has accepted without a warning. */
   promisedAt: number
 }
@@ -54,6 +57,7 @@ export function runLedgerSim(
   try {
     withLimits({ QUEUE_RECORDS_PER_KEY_MAX: 2 }, () => withInjectedBug(options.bug, () => simulation.run()))
     withInjectedBug(options.bug, () => simulateDeletions(seed))
+    withInjectedBug(options.bug, () => simulateEndings(seed))
   } catch (error) {
     failure = (error as Error).stack ?? String(error)
   }
@@ -117,6 +121,7 @@ class LedgerSimulation {
         addedAt,
         expiresAt: addedAt + (ttlMs || Infinity),
         state: 'pending',
+        ending: 'pending',
         promisedAt: 0,
       })
   }
@@ -172,7 +177,7 @@ class LedgerSimulation {
     if (random.chance(0.02) && this.jobs.every(({ state }) => state !== 'expired')) {
       this.#count('purge')
       rig.run(queues.purge(JOBS_QUEUE))
-      for (const job of this.#unfinished) this.#set(job, 'cancelled')
+      for (const job of this.#unfinished) this.#set(job, 'cancelled', 'purged')
     }
   }
 
@@ -190,7 +195,8 @@ class LedgerSimulation {
   #settleDead(action: 'redrive' | 'discard-dead'): void {
     this.rig.run(this.rig.broker.queues.settleDead(JOBS_QUEUE, action, Infinity))
     for (const job of this.jobs)
-      if (job.state === 'dead') this.#set(job, action === 'redrive' ? 'pending' : 'cancelled')
+      if (job.state === 'dead')
+        this.#set(job, action === 'redrive' ? 'pending' : 'cancelled', action === 'redrive' ? 'pending' : 'discarded')
   }
 
   #readAsGroup(): void {
@@ -239,6 +245,7 @@ class LedgerSimulation {
       if (job.expiresAt <= now) {
         if (isUnfinished) this.#set(job, 'expired')
       } else if (stored.has(offset)) {
+        checkEnding(rig, { partition: 0, offset }, [job.ending], this.#mayReorder ? ['key-backlog'] : [])
         assertGuarantee(
           this.#keep !== 'recent' || now < job.addedAt + RETENTION_MS + 2 * DAY_MS,
           `L6: job ${offset} outlives its retention`,
@@ -319,7 +326,8 @@ class LedgerSimulation {
     return this.jobs.filter(({ state }) => state === 'pending' || state === 'dead')
   }
 
-  #set(job: Job, state: Job['state']): void {
+  #set(job: Job, state: Job['state'], ending: string = state === 'deadMoved' ? 'dead-lettered' : state): void {
+    job.ending = ending
     this.#print(`  job ${job.offset} (${job.key}) is ${state}`)
     job.state = state
   }

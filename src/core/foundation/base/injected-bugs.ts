@@ -129,6 +129,8 @@ type BrokerBug =
   | 'hold-without-keep'
   /** A dead job that retention deletes is not counted. */
   | 'forget-dead-losses'
+  /** A queue does not store which of its jobs have expired. */
+  | 'forget-expired-jobs'
   /** A job that was cancelled before the queue read it is delivered. */
   | 'lease-cancelled'
   /** Cancelling a running job lets the next job of its key start. */

@@ -2,7 +2,7 @@ export { needsIsolation } from './machine/failure-reasons.ts'
 export type {
   BulkResult,
   DeadRecordSelection,
-  JobStatus,
+  FoundJobStatus,
   LeasedPartitionRecords,
   PutQueueResult,
   QueueDelivery,
@@ -31,7 +31,7 @@ export {
   pushOrigin,
 } from './machine/push-settings.ts'
 export { QueueMachine } from './machine/queue-machine.ts'
-export { queueRecordCodec } from './machine/records.ts'
+export { queueRecordCodec, type QueueSettingsRecord } from './machine/records.ts'
 export {
   gatedSettingsInUse,
   type QueueSetting,
@@ -57,3 +57,5 @@ export { keepsRunning } from './machine/settling.ts'
 export { countCancelled } from './cleanup/job-canceller.ts'
 export { allDeleteDone } from './cleanup/release-rules.ts'
 export { JOB_COPIES } from './delivery/delivery-memory.ts'
+export { ENDING_CAUSES, type JobEnding, UNKNOWN_ENDING_REASONS } from './inspection/job-ending.ts'
+export { QUEUE_LIMITS, type QueueLimit } from './inspection/queue-limit.ts'

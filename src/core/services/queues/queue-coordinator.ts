@@ -5,7 +5,7 @@
 import { QUEUES_TOPIC, type TopicImage } from '../../cluster/metadata/index.ts'
 import type { TimerListener, TimerHandle } from '../../foundation/timers/index.ts'
 import type { EventLogger } from '../../foundation/ports/index.ts'
-import type { TopicId } from '../../foundation/base/index.ts'
+import { lossEpochOf, type TopicId } from '../../foundation/base/index.ts'
 import type { QueueState } from './machine/queue.ts'
 import type { QueueCommand, QueueId, QueueReply, QueueView, SettleReceiptsCommand } from './machine/commands.ts'
 import { queueKey, QueueMachine, type QueueMachineOptions } from './machine/queue-machine.ts'
@@ -39,6 +39,7 @@ import { measureQueueProgress } from './cleanup/queue-progress.ts'
 import { countUnpassedSpans } from './machine/cancelling.ts'
 import type { Removal } from './machine/removals.ts'
 import { JobCanceller } from './cleanup/job-canceller.ts'
+import { observeWaits, recordCompletions } from './delivery/job-timing.ts'
 import { KeyScanner } from './delivery/key-scanner.ts'
 import { fetchTruncation } from './delivery/truncation-detector.ts'
 
@@ -112,7 +113,11 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       hasLease,
       loadsLatestOnly: true,
       create: () =>
-        (this.#machine = new QueueMachine({ ...context, onLoss: (name, loss) => this.#logLoss(name, loss) })),
+        (this.#machine = new QueueMachine({
+          ...context,
+          stateLossEpoch: () => lossEpochOf(context.topics.losses(replica.topicId, replica.partition)),
+          onLoss: (name, loss) => this.#logLoss(name, loss),
+        })),
       records: { ...queueRecordCodec, encode: (record) => queueRecordCodec.encode(record, context.has('queueBlocks')) },
       isVerified: ({ kind }) => kind === 'queue',
       onView: () => this.#wakeReady(),
@@ -142,9 +147,15 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     const submitted = this.#coordinator.submit(command, onApplied)
     if (command.kind === 'settle' && command.settlement.kind !== 'ack')
       return submitted.then((reply) => this.#recordFailures(command, reply))
-    if (command.kind === 'settle')
-      return submitted.then((reply) => (reply.kind === 'results-due' ? this.#acknowledge(command, reply.topic) : reply))
-    return submitted
+    if (command.kind !== 'settle') return submitted
+    const atMs = this.#context.timers.nowMs()
+    return submitted.then<QueueReply | CoordinatorRefusal>((reply) => {
+      if (reply.kind === 'results-due') return this.#acknowledge(command, reply.topic)
+      if (reply.kind !== 'settled' || reply.completed === undefined) return reply
+      const queue = this.#machine?.queue(command) ?? null
+      if (queue !== null) recordCompletions(this.#context, queue, this.#trackerOf(queue), reply.completed, atMs)
+      return reply
+    })
   }
 
   async #acknowledge(command: SettleReceiptsCommand, topic: string): Promise<QueueCoordinatorReply<'settle'>> {
@@ -279,13 +290,17 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
     const delivery = await this.#dispatch(name, request)
     const leases = delivery.kind === 'delivery' && !request.isDone ? delivery.parts : []
     tracker?.endRequest(receiver!, leases, timers.nowMs())
+    if (tracker !== null && delivery.kind === 'delivery') observeWaits(this.#context.clock, tracker, delivery.parts)
     return delivery
   }
 
   /** Returns the tracker of a queue's receivers, or null if the queue does not exist. */
   receiversOf(name: QueueId): ReceiverTracker | null {
     const queue = this.queue(name)
-    if (queue === null) return null
+    return queue && this.#trackerOf(queue)
+  }
+
+  #trackerOf(queue: QueueState): ReceiverTracker {
     let tracker = this.#trackers.get(queue)
     if (tracker === undefined)
       this.#trackers.set(queue, (tracker = new ReceiverTracker(queue, this.#context.timers.nowMs())))

@@ -78,6 +78,7 @@ import { generateLeaseId } from './lease-name.ts'
 import { QueueAttemptService } from './inspection/queue-attempts.ts'
 import { QueueCoordinator } from './queue-coordinator.ts'
 import { lacksReceivers, QueueDescriber } from './inspection/queue-describer.ts'
+import type { DeliveryConditions } from './inspection/queue-limit.ts'
 import type { ReceiverTracker } from './receiver-tracker.ts'
 import { ResultsMonitor } from './results/results-monitor.ts'
 import { QueuePushService, type QueuePushServiceOptions } from './push/push-service.ts'
@@ -161,6 +162,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     this.#exposedJobs = new ExposedJobFinder(fetchPath)
     this.#describer = new QueueDescriber({
       ...options,
+      conditionsOf: (name) => this.#conditionsOf(name),
       receiversOf: (name) =>
         this.#receiversOf(name)?.status(this.#timers.nowMs(), clock.now()) ?? { active: [], silentMs: 0 },
     })
@@ -505,6 +507,24 @@ export class QueueService implements CoordinatorServiceLifecycle {
   resultsObstacleOf(name: QueueId): string | null {
     const queue = this.localQueue(name)
     return queue === null ? null : this.results.obstacleOf(queue)
+  }
+
+  /** Returns how long the jobs of a local queue have waited and run. */
+  durationsOf(name: QueueId): Pick<ReceiverTracker, 'waits' | 'runs'> | null {
+    return this.#receiversOf(name)
+  }
+
+  #conditionsOf(name: QueueId): DeliveryConditions | null {
+    const queue = this.localQueue(name)
+    if (queue === null) return null
+    const { downSince = null, retryAfterUntil = null } = this.push.status(name) ?? {}
+    return {
+      queue,
+      turns: this.coordinators.localCoordinator(queueKey(name))!.turnsOf(queue),
+      areResultsBlocked: this.results.holdsDeliveries(queue),
+      isEndpointHeld: (downSince ?? retryAfterUntil) !== null,
+      nowMs: this.#timers.nowMs(),
+    }
   }
 
   #receiversOf(name: QueueId): ReceiverTracker | null {

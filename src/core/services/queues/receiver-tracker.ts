@@ -2,6 +2,7 @@
 // was last active. The state is in memory only, so it starts empty after a failover and fills as receivers reconnect.
 
 import { limits } from '../../foundation/base/index.ts'
+import { JobDurations } from './job-durations.ts'
 import type { QueueState } from './machine/queue.ts'
 import { pushOrigin } from './machine/push-settings.ts'
 
@@ -23,6 +24,11 @@ export interface QueueReceivers {
   readonly active: readonly ReceiverStatus[]
   /** How long no receiver has been active. It is at most the time for which this coordinator has known the queue. */
   readonly silentMs: number
+  /** The recent means of `ReceiverTracker.waits` and `runs`. */
+  readonly waitMs?: number | undefined
+  readonly runMs?: number | undefined
+  /** The wall-clock time of the oldest current lease. Absent if there is none, or if an earlier coordinator granted one. */
+  readonly oldestLeasedAt?: number | undefined
 }
 
 export interface TrackedReceiver extends ReceiverId {
@@ -42,9 +48,14 @@ interface LeaseHolder {
 const LEASES_PER_SWEEP_MIN = 256
 
 export class ReceiverTracker {
+  /** The times from the append of a job to its first lease, and from a lease to its acknowledgement. */
+  readonly waits = new JobDurations()
+  readonly runs = new JobDurations()
   readonly #queue: QueueState
   readonly #receivers = new Map<string, TrackedReceiver>()
   readonly #holders = new Map<string, LeaseHolder>()
+  /** The leases of earlier coordinators. */
+  #inherited: Set<string>
   #sweepAtSize = LEASES_PER_SWEEP_MIN
   /** Number of receive requests in progress, including those of receivers that are not listed. */
   #requestCount = 0
@@ -52,6 +63,7 @@ export class ReceiverTracker {
 
   constructor(queue: QueueState, nowMs: number) {
     this.#queue = queue
+    this.#inherited = new Set(this.#leasedCounts().keys())
     this.#activeAtMs = nowMs
   }
 
@@ -98,8 +110,11 @@ export class ReceiverTracker {
   /** `nowMs` is the monotonic time, and `wallMs` is the same moment on the wall clock. */
   status(nowMs: number, wallMs: number): QueueReceivers {
     const inFlight = new Map<TrackedReceiver, number>()
+    let oldestMs = Infinity
     for (const [lease, count] of this.#leasedCounts()) {
-      const receiver = this.#holders.get(lease)?.receiver
+      const { receiver, leasedAtMs } = this.#holders.get(lease) ?? {}
+      // Any other lease without a holder is about to be delivered.
+      oldestMs = Math.min(oldestMs, leasedAtMs ?? (this.#inherited.has(lease) ? -Infinity : nowMs))
       if (receiver !== undefined) inFlight.set(receiver, (inFlight.get(receiver) ?? 0) + count)
     }
     const push = this.#queue.record?.settings.push ?? null
@@ -114,7 +129,13 @@ export class ReceiverTracker {
         active.push({ name, transport, inFlight: inFlight.get(receiver) ?? 0, lastActiveAt: wallMs - idleMs })
     }
     active.sort((a, b) => Number(a.name > b.name) - Number(a.name < b.name))
-    return { active, silentMs: this.silentMs(nowMs) }
+    return {
+      active,
+      silentMs: this.silentMs(nowMs),
+      waitMs: this.waits.recentMeanMs(nowMs),
+      runMs: this.runs.recentMeanMs(nowMs),
+      oldestLeasedAt: Number.isFinite(oldestMs) ? Math.round(wallMs - nowMs + oldestMs) : undefined,
+    }
   }
 
   /** See `QueueReceivers.silentMs`. */
@@ -132,6 +153,7 @@ export class ReceiverTracker {
 
   #sweepHolders(): void {
     const leased = this.#leasedCounts()
+    this.#inherited = this.#inherited.intersection(leased)
     for (const [lease, holder] of this.#holders) {
       const hasEnded = !leased.has(lease)
       if (hasEnded && holder.hasEnded) this.#holders.delete(lease)

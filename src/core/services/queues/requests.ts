@@ -14,6 +14,8 @@ import type {
   DeliveryReceipt,
   QueueSettlement,
 } from './machine/commands.ts'
+import type { JobFate } from './inspection/job-ending.ts'
+import type { QueueLimit } from './inspection/queue-limit.ts'
 import type { QueueReceivers, ReceiverId } from './receiver-tracker.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../../data/contracts/index.ts'
@@ -214,7 +216,7 @@ export interface JobFindRequest extends QualifiedQueueName {
   readonly id: string
 }
 
-export type JobOutcome = 'completed' | 'cancelled' | 'expired'
+export type FoundJobStatus = JobStatus & JobFate
 
 export interface SettledReceipts {
   /** The indexes of the receipts whose leases were lost. All other records were settled. */
@@ -251,15 +253,9 @@ export interface JobCancelResult {
 }
 
 export interface JobSearchResult {
-  /** A job is `finished` if the queue no longer tracks it. Its batch may include other records. */
-  readonly job:
-    | (RecordLocation &
-        JobStatus & {
-          readonly state: JobState | 'finished'
-          readonly batch: Uint8Array
-          readonly outcome?: JobOutcome | undefined
-        })
-    | null
+  readonly settings: QueueView['settings']
+  /** The batch may include other records. */
+  readonly job: (RecordLocation & FoundJobStatus & { readonly batch: Uint8Array }) | null
   /** The newest job with the id that is not due yet. */
   readonly delayed?: { readonly deliverAt: number; readonly isCancelled: boolean }
   /** The position of the job, which its result still names after its record is deleted. */
@@ -279,6 +275,8 @@ export interface JobStatus {
   readonly until: number | null
   /** The receiver of a job in flight, if it is known. */
   readonly receiver: ReceiverId | null
+  /** The wall-clock time at which that receiver got the job. */
+  readonly leasedAt?: number | undefined
 }
 
 export interface JobPage {
@@ -330,4 +328,6 @@ export interface DescribedQueue extends QueueView {
   readonly receivers: QueueReceivers
   /** Whether old records are waiting although the queue could deliver them, because it has no receiver. */
   readonly isUnattended: boolean
+  /** What keeps the queue from delivering faster, or null if nothing does. */
+  readonly limitedBy: QueueLimit | null
 }

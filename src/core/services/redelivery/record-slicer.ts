@@ -9,6 +9,7 @@ import {
   baseOffsetOf,
   batchBytesOf,
   recordCountOf,
+  cleanedRangesOf,
   BatchRecordFilter,
   findMetaEntry,
   hashOfKey,
@@ -67,6 +68,8 @@ export interface RecordGap {
 export class RecordSlicer {
   /** If the caller sets a list, the gaps are added to it. */
   gaps: RecordGap[] | null = null
+  /** The skipped batches that lack some of their records, if `gaps` is set. Their gaps may lie at any offset. */
+  readonly sparseBatches: Pick<RecordGap, 'from' | 'until'>[] = []
   /** The offset after the last record or gap that was seen. */
   #seenEnd: number
   readonly fromOffset: number
@@ -82,6 +85,7 @@ export class RecordSlicer {
   /** Byte position of the current batch. `#isOpen` is true while only some of that batch's records have been read. */
   #at = 0
   #isOpen = false
+  #isCleaned: boolean | null = null
   readonly #sieve = new BatchRecordFilter()
 
   /** Takes ownership of `batches`, which must be complete and in order, as a partition read returns them. */
@@ -96,6 +100,13 @@ export class RecordSlicer {
 
   get sizeBytes(): number {
     return this.#batches.length
+  }
+
+  /** Whether cleanup has removed finished jobs from any of the batches. */
+  get isCleaned(): boolean {
+    for (let at = 0; this.#isCleaned === null && at < this.#batches.length; at += batchBytesOf(this.#batches, at))
+      if (cleanedRangesOf(this.#batches, at) !== null) this.#isCleaned = true
+    return (this.#isCleaned ??= false)
   }
 
   get firstAppendedAt(): number {
@@ -150,6 +161,8 @@ export class RecordSlicer {
       if (isSkipped || (tags !== null && tagged === null)) {
         // The records of a skipped batch are not decoded, so its missing offsets are taken to be the last ones.
         const recordsEnd = baseOffsetOf(batches, at) + recordCountOf(batches, at)
+        if (this.gaps !== null && recordCountOf(batches, at) > 0 && recordsEnd <= lastOffsetOf(batches, at))
+          this.sparseBatches.push({ from: this.nextOffset, until: lastOffsetOf(batches, at) + 1 })
         if (isExpired && (tags === null || tagged !== null)) this.#noteGap(recordsEnd, true)
         this.#seenEnd = Math.max(this.#seenEnd, recordsEnd)
         this.#leaveBatch()

@@ -15,6 +15,7 @@ import { fetchOffsetBounds } from '../../groups/index.ts'
 import { readRecordsAtOffsets, readRecordsFrom } from '../../redelivery/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { findReusedOffset, type RewindingQueueOperations } from '../delivery/truncation-detector.ts'
+import { listMissed } from '../delivery/absence.ts'
 import { GapClassifier, type StatusSource } from '../delivery/gap-classifier.ts'
 import { findStart, listUnknownStarts } from '../delivery/unknown-starts.ts'
 import { cancellationTest } from '../../schedules/index.ts'
@@ -164,6 +165,7 @@ export class TrimmedRecordSweeper implements TimerListener {
       await this.#coordinator.rewindIfTruncated(queue, partition)
     if (queue.record === null) return false
     const state = queue.partitions.get(partition)
+    if (state !== undefined) state.logStartHint = logStartOffset
     const gone = state === undefined ? [] : await this.#findGone(queue, state, route, logStartOffset)
     // A record that retention deleted during the reads would count as expired instead of lost, so start again.
     if (gone.some((offset) => offset >= logStartOffset)) {
@@ -293,6 +295,7 @@ export class TrimmedRecordSweeper implements TimerListener {
       keyHashes: slice.keyHashes.slice(0, offsets.length),
       expired: passable === 0 ? [] : slice.expired,
       gaps: gaps.take(partition),
+      scan: { tags, missed: listMissed(fetchPath, queue.name.topicId, slice.slicer) },
       epoch: slice.slicer.epochAt(nextOffset - 1),
     }
   }

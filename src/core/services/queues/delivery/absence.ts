@@ -3,10 +3,23 @@
 import type { TopicId } from '../../../foundation/base/index.ts'
 import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
+import type { RecordSlicer } from '../../redelivery/index.ts'
+import type { RecordScan } from '../machine/commands.ts'
 import type { Absence } from '../machine/removals.ts'
 
 export function isTopicCompacted(host: FetchSessionDependencies, topicId: TopicId): boolean {
   return (host.route(topicId)?.config.cleanup ?? 'delete') !== 'delete'
+}
+
+/** Lists the gaps of a read that may have had jobs. Any other gap is a transaction marker or an aborted record. */
+export function listMissed(
+  host: FetchSessionDependencies,
+  topicId: TopicId,
+  slicer: RecordSlicer,
+): RecordScan['missed'] {
+  const holes = (slicer.gaps ?? []).filter(({ isExpired, isCancelled }) => !isExpired && isCancelled !== true)
+  const mayBeJobs = holes.length > 0 && (isTopicCompacted(host, topicId) || slicer.isCleaned)
+  return [...slicer.sparseBatches.splice(0), ...(mayBeJobs ? holes : [])]
 }
 
 /** Call it after the read that missed the record. If the leader does not respond, the record counts as deleted. */

@@ -3,6 +3,7 @@
 import type { QueueState } from '../machine/queue.ts'
 import { ALL_KEYS_HASH } from '../machine/served-times.ts'
 import type { ResultsMonitor } from '../results/results-monitor.ts'
+import type { DeliveryHold } from '../scheduling/queue-turns.ts'
 import type { RateLimiter } from '../scheduling/rate-limiter.ts'
 import { classLackingKeys } from './key-reading.ts'
 
@@ -17,7 +18,7 @@ type Admission =
   | { readonly kind: 'serve'; readonly allowance: number }
   /** The next round starts at once, and reads more keys. */
   | { readonly kind: 'repeat' }
-  | { readonly kind: 'wait'; readonly untilMs: number }
+  | { readonly kind: 'wait'; readonly untilMs: number; readonly hold?: DeliveryHold }
 
 export function decideAdmission(
   queue: QueueState,
@@ -32,7 +33,7 @@ export function decideAdmission(
     return keys === 'advanced' ? { kind: 'repeat' } : retry
   if (results.holdsDeliveries(queue)) return retry
   const tokens = rate.available(ALL_KEYS_HASH, nowMs)
-  if (tokens === 0) return { kind: 'wait', untilMs: rate.nextTokenAtMs(ALL_KEYS_HASH, nowMs) }
+  if (tokens === 0) return { kind: 'wait', untilMs: rate.nextTokenAtMs(ALL_KEYS_HASH, nowMs), hold: 'rate' }
   const allowance = Math.min(queue.leasableCount, tokens)
-  return allowance > 0 ? { kind: 'serve', allowance } : { kind: 'wait', untilMs: Infinity }
+  return allowance > 0 ? { kind: 'serve', allowance } : { kind: 'wait', untilMs: Infinity, hold: 'in-flight' }
 }

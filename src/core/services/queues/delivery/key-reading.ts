@@ -9,7 +9,7 @@ import type { ResumeKeysCommand, SetKeysCommand } from '../machine/commands.ts'
 import type { QueuePartition } from '../machine/queue-partition.ts'
 import type { QueueState } from '../machine/queue.ts'
 import { needsResuming } from '../machine/deferring.ts'
-import { fetchAbsence } from './absence.ts'
+import { fetchAbsence, listMissed } from './absence.ts'
 
 /** Maximum number of records that one read for deferred keys examines. */
 const SCAN_RECORDS_MAX = 2_000
@@ -58,8 +58,26 @@ async function readDeferredKeys(
   const slice = await readRecordsFrom(host, route, partition, from, wanted)
   const absence = await fetchAbsence(host, name.topicId, partition)
   if (slice === null || absence.logStartOffset === Infinity || queue.rewinds !== rewinds) return null
-  const { nextOffset, offsets, keyHashes } = slice
-  return { kind: 'resume-key', ...name, partition, from, nextOffset, offsets, keyHashes, ...absence }
+  const { nextOffset, offsets, keyHashes, slicer } = slice
+  const missed = [
+    { from, until: slicer?.fromOffset ?? nextOffset },
+    ...(slicer ? listMissed(host, name.topicId, slicer) : []),
+  ]
+  const gaps = (slicer?.gaps ?? [])
+    .filter(({ isExpired }) => isExpired)
+    .map((gap) => ({ ...gap, cause: 'ttl' as const }))
+  return {
+    kind: 'resume-key',
+    ...name,
+    partition,
+    from,
+    nextOffset,
+    offsets,
+    keyHashes,
+    gaps,
+    scan: { tags, missed },
+    ...absence,
+  }
 }
 
 /** Returns the class of records in a partition whose keys a fair queue must learn next, or null if there is none. */

@@ -27,7 +27,7 @@ import {
 } from './queue-record-prefetcher.ts'
 import type { ResultsMonitor } from '../results/results-monitor.ts'
 import type { RewindingQueueOperations } from './truncation-detector.ts'
-import type { QueueTurns } from '../scheduling/queue-turns.ts'
+import type { DeliveryHold, QueueTurns } from '../scheduling/queue-turns.ts'
 import { ALL_KEYS_HASH } from '../machine/served-times.ts'
 import { decideAdmission, type KeyProgress, READ_RETRY_INTERVAL_MS } from './admission.ts'
 import { lacksKeys, readLackingKeys } from './key-reading.ts'
@@ -175,7 +175,7 @@ export class QueueDispatcher {
     const nowMs = this.#context.timers.nowMs()
     const admission = decideAdmission(queue, keys, this.#context.results, this.#coordinator.turnsOf(queue).rate, nowMs)
     if (admission.kind === 'repeat') return null
-    if (admission.kind === 'wait') return this.#park(admission.untilMs)
+    if (admission.kind === 'wait') return this.#noteHold(queue, admission.hold, this.#park(admission.untilMs))
     return this.#serve(this.#select(source, keys, admission.allowance, nowMs), admission.allowance)
   }
 
@@ -282,7 +282,19 @@ export class QueueDispatcher {
     if (wasWoken || source.queue.rewinds !== source.rewinds) return null
     skipping?.onNoOthers()
     if (this.#source !== source) return this.#park(this.#context.timers.nowMs() + REOPEN_DELAY_MS)
-    return this.#closeOn(source.session.problemOfAll) ?? this.#park(this.#nextRoundAtMs(round), source)
+    const hold = source.queue.hasReady && !source.hasUnreadable ? 'keys' : undefined
+    return (
+      this.#closeOn(source.session.problemOfAll) ??
+      this.#noteHold(source.queue, hold, this.#park(this.#nextRoundAtMs(round), source))
+    )
+  }
+
+  /** Remembers for the queue's description which limit has caused a wait. */
+  #noteHold<Result>(queue: QueueState, hold: DeliveryHold | undefined, waiting: Promise<Result>): Promise<Result> {
+    if (hold === undefined) return waiting
+    const { heldUntilMs } = this.#coordinator.turnsOf(queue)
+    heldUntilMs[hold] = Infinity
+    return waiting.finally(() => (heldUntilMs[hold] = this.#context.timers.nowMs()))
   }
 
   /** Moves the queue's positions past the skipped records, so that those records count as processed. */

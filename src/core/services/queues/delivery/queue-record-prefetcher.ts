@@ -5,7 +5,7 @@
 // Records that were read but not delivered stay buffered for later receivers, within a budget that all queues share.
 
 import { type WeightedSemaphore, setStartOf } from '../../../foundation/base/index.ts'
-import type { LeaseRecordsCommand } from '../machine/commands.ts'
+import type { LeaseRecordsCommand, RecordScan } from '../machine/commands.ts'
 import { needsIsolation } from '../machine/failure-reasons.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { RecordLocation } from '../requests.ts'
@@ -25,6 +25,8 @@ import {
   fetchRequestAtOffset,
 } from '../../redelivery/index.ts'
 import { cancellationTest } from '../../schedules/index.ts'
+import { haveSameTags } from '../machine/endings.ts'
+import { listMissed } from './absence.ts'
 import { GapClassifier, type StatusSource } from './gap-classifier.ts'
 import { findStart, listUnknownStarts } from './unknown-starts.ts'
 import { findReusedOffset } from './truncation-detector.ts'
@@ -93,6 +95,11 @@ export class QueueRecordPrefetcher {
   readonly #unknownStarts: Set<number>
   #startsLookupAtMs = -Infinity
   #tags: ReadonlySet<string> | null = null
+  #tagList: readonly string[] | null = null
+  /** The offset that each partition had reached when the tags last changed. */
+  readonly #retaggedUntil = new Map<number, number>()
+  /** The missed offsets that have not been proposed yet, by partition. */
+  readonly #missed = new Map<number, RecordScan['missed']>()
   /** Minimum number of records per scan in a key-ordered queue. */
   #width = 1
 
@@ -157,6 +164,9 @@ export class QueueRecordPrefetcher {
     this.session.keepsSetOrder = order === 'key'
     this.#tags = tags.length === 0 ? null : new Set(tags)
     this.session.dispatch(this.#tags && { keys: null, tags: this.#tags, storesPosition: true })
+    if (!haveSameTags(tags, this.#tagList ?? tags))
+      for (const { reader, offset } of this.session.positions) this.#retaggedUntil.set(reader.partition, offset)
+    this.#tagList = tags
     this.full.clear()
     for (const position of this.session.positions) {
       const isFull = this.queue.isFull(position.reader.partition)
@@ -293,6 +303,11 @@ export class QueueRecordPrefetcher {
       })
       session.advance(position, slicer)
       if (slicer.isExhausted || this.#readAhead.isFull) this.#releaseBuffer(position)
+      if (slicer.gaps.length + slicer.sparseBatches.length > 0)
+        this.#missed.set(
+          partition,
+          (this.#missed.get(partition) ?? []).concat(listMissed(session.host, queue.name.topicId, slicer)),
+        )
       if (slicer.gaps.length > 0) await this.#gaps.add(partition, slicer.gaps.splice(0))
       this.readsAhead ||= fair && slice.keyHashes.some((keyHash) => keyHash !== null)
       if (slice.offsets.length > 0 || position.offset >= this.#expectedAt(position) + SKIPPED_OFFSETS_MAX)
@@ -307,12 +322,35 @@ export class QueueRecordPrefetcher {
     const { partition, startOffset } = position.reader
     const { offsets, keyHashes } = slice
     const [epoch, gaps] = [lastReadEpoch(position) ?? undefined, this.#gaps.take(partition)]
-    const next = { from: this.#expectedAt(position), nextOffset: position.offset, offsets, keyHashes, epoch, gaps }
+    const next = {
+      from: this.#expectedAt(position),
+      nextOffset: position.offset,
+      offsets,
+      keyHashes,
+      epoch,
+      gaps,
+      scan: this.#takeScan(position),
+    }
     this.#expectedOffsets.set(partition, position.offset)
     // A queue with tags stores its position late. The records that it has skipped may have been deleted, but are not lost.
     const logStartOffset = this.#tags !== null && position.jump === null ? 0 : startOffset
     position.jump = null
     return { take: { partition, recordsMax, redeliveries: [], gone: [], next, logStartOffset }, slice, isAlone: false }
+  }
+
+  #takeScan(position: FetchPosition): RecordScan {
+    const {
+      reader: { partition },
+      jump,
+    } = position
+    const missed = this.#missed.get(partition) ?? []
+    this.#missed.delete(partition)
+    return {
+      tags: this.#tagList ?? [],
+      retaggedUntil: this.#retaggedUntil.get(partition),
+      missed:
+        jump === null ? missed : [...missed, { from: this.#expectedAt(position), until: jump.to ?? position.offset }],
+    }
   }
 
   /** Returns the buffered remainder of the last read, or performs a new read. */

@@ -5,11 +5,14 @@ import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { readRecordsAtOffsets } from '../../redelivery/index.ts'
 import type { RewindingQueueOperations } from '../delivery/truncation-detector.ts'
 import type { QueueId, QueueView } from '../machine/commands.ts'
-import { jobStateOf, skipReasonOf } from '../machine/job-state.ts'
+import { hasReadLostRecords } from '../machine/rewinding.ts'
+import type { StoredJobResult } from '../results/job-result-record.ts'
 import type { UnacknowledgedRecord } from '../machine/records.ts'
 import type { ReceiverTracker } from '../receiver-tracker.ts'
 import type {
+  FoundJobStatus,
   JobFindRequest,
+  RecordLocation,
   JobListRequest,
   JobPage,
   JobSearchResult,
@@ -21,7 +24,9 @@ import type {
   UnacknowledgedRecordStatus,
 } from '../requests.ts'
 import { countDeadReasons, type DeadReasonCounts } from './dead-reasons.ts'
-import { JobFinder, type JobFinderContext } from './job-finder.ts'
+import { type CompletedJob, type CompletionReaderContext, findCompletion, listCompletedJobs } from './completed-jobs.ts'
+import { classifyJob } from './job-ending.ts'
+import { JobFinder, type JobFinderContext, type JobRecord, readJobAt } from './job-finder.ts'
 import { JobLister } from './job-lister.ts'
 
 /** A loaded queue whose earlier changes are committed. */
@@ -34,10 +39,13 @@ export interface LocatedQueue {
   }
 }
 
-interface JobInspectorContext extends JobFinderContext {
+interface JobInspectorContext extends JobFinderContext, CompletionReaderContext {
   locate(address: QualifiedQueueName): Promise<LocatedQueue | QueueServiceRefusal>
 }
 
+type IdentifiedRecord = JobRecord & { readonly id: string }
+
+const LOADING: QueueServiceRefusal = { kind: 'coordinator-loading' }
 const UNREADABLE: QueueServiceRefusal = { kind: 'unreadable', refusal: { kind: 'loading' } }
 
 export class JobInspector {
@@ -53,7 +61,7 @@ export class JobInspector {
     if ('kind' in located) return located
     const { coordinator, route, view } = located
     const queue = coordinator.queue(view)
-    if (queue === null) return { kind: 'coordinator-loading' }
+    if (queue === null) return LOADING
     const listed = await new JobLister(this.#context.fetchPath, route, queue, request).list()
     if ('kind' in listed) return listed
     const statusOf = await this.#jobStatusLookup(located)
@@ -76,40 +84,83 @@ export class JobInspector {
     const delayed = await finder.findDelayed()
     const pending = delayed?.at(0)
     const record = await finder.findRecord(earlier?.run ?? null, view.places)
-    const known = coordinator.queue(view)
-    if (record !== null && known !== null) await coordinator.rewindIfTruncated(known, record.partition)
-    const statusOf = await this.#jobStatusLookup(located)
-    const queue = coordinator.queue(view)
-    if (queue === null) return { kind: 'coordinator-loading' }
-    const tracked = record === null ? undefined : queue.partitions.get(record.partition)?.at(record.offset)
-    const state = record === null || record.isCancelled ? 'finished' : jobStateOf(queue, record, record.keyHash)
-    // The job may have finished during the search.
-    const stored = earlier?.isFailure === false ? earlier : await finder.readResult()
-    if (stored !== null && 'kind' in stored) return stored
-    const isDropped = state === 'waiting' && record?.isExpired === true && !settings.deadLetterExpired
-    const attempts = tracked?.attempts ?? (state === 'waiting' ? 0 : (stored?.run?.attempts ?? 0))
-    const isCompleted =
-      stored?.isFailure === false &&
-      stored.run?.offset === record?.offset &&
-      stored.run?.partition === record?.partition
-    const ending =
-      record !== null && state === 'finished'
-        ? ((record.isCancelled ? 'cancelled' : skipReasonOf(queue, record)) ?? (isCompleted ? 'completed' : undefined))
-        : undefined
+    const found = await this.#describe(located, finder, record && { ...record, id: request.id }, earlier)
+    if ('kind' in found) return found
     return {
-      job: record && {
-        ...record,
-        ...statusOf(request.id, tracked),
-        attempts,
-        state: isDropped ? 'finished' : state,
-        outcome: isDropped ? 'expired' : ending,
-      },
-      position: record ?? stored?.run ?? null,
-      result: stored && { topic: settings.results!, text: stored.text },
+      ...found,
       ...(pending && { delayed: { deliverAt: pending.deliverAt, isCancelled: pending.isCancelled } }),
       isComplete:
         (record ?? pending) !== undefined || (finder.isComplete && delayed !== null && finder.hidden.length === 0),
     }
+  }
+
+  /** Finds what has become of the record at a position, even if the queue's tags exclude it. */
+  async findAt(address: QualifiedQueueName, location: RecordLocation): Promise<JobSearchResult | QueueServiceRefusal> {
+    const located = await this.#context.locate(address)
+    if ('kind' in located) return located
+    const { route, view } = located
+    const record = await readJobAt(this.#context.fetchPath, route, view, location)
+    if (record === 'unreadable') return UNREADABLE
+    if (record === null)
+      return { settings: view.settings, job: null, position: location, result: null, isComplete: true }
+    const finder = new JobFinder(this.#context, route, view.settings, { ...address, id: record.id }, null)
+    return this.#describe(located, finder, record, null)
+  }
+
+  /** Completes a search. `earlier` is the result that was read before it. */
+  async #describe(
+    located: LocatedQueue,
+    finder: JobFinder,
+    record: IdentifiedRecord | null,
+    earlier: StoredJobResult | null,
+  ): Promise<JobSearchResult | QueueServiceRefusal> {
+    const { view } = located
+    const status = record && (await this.#readStatus(located, record))
+    if (status !== null && 'kind' in status) return status
+    // The job may have finished during the search.
+    const stored = earlier?.isFailure === false ? earlier : await finder.readResult()
+    if (stored !== null && 'kind' in stored) return stored
+    const result = stored && { topic: view.settings.results!, text: stored.text }
+    const found = { settings: view.settings, position: record ?? stored?.run ?? null, result, isComplete: true }
+    if (record === null || status === null) return { ...found, job: null }
+    const hasResult =
+      stored?.isFailure === false && stored.run?.offset === record.offset && stored.run.partition === record.partition
+    const isProven = hasResult && status.ending?.cause === 'unknown' && status.outcome === undefined
+    const attempts = status.attempts || (status.state === 'waiting' ? 0 : (stored?.run?.attempts ?? 0))
+    const job = { ...record, ...status, attempts }
+    if (!isProven && status.ending?.cause !== 'completed') return { ...found, job }
+    const details = await findCompletion(this.#context, view, record)
+    return { ...found, job: { ...job, outcome: 'completed', ending: { cause: 'completed' }, ...details } }
+  }
+
+  /** Reads the state of a job, and waits until that state is committed. */
+  async #readStatus(located: LocatedQueue, record: IdentifiedRecord): Promise<FoundJobStatus | QueueServiceRefusal> {
+    const { coordinator, view } = located
+    const { partition, offset } = record
+    const { fetchPath, routes } = this.#context
+    const queue = coordinator.queue(view)
+    if (queue === null) return LOADING
+    let log = await coordinator.rewindIfTruncated(queue, partition)
+    if (log === 'rewound') log = await coordinator.rewindIfTruncated(queue, partition)
+    const statusOf = await this.#jobStatusLookup(located)
+    if (queue.record === null) return LOADING
+    // Until the queue has moved back, its state describes the lost records that had these offsets.
+    const isCurrent =
+      log === 'intact' && !hasReadLostRecords(queue, partition, routes.image.losses(view.topicId, partition))
+    const status = {
+      ...statusOf(record.id, queue.partitions.get(partition)?.at(offset)),
+      ...classifyJob(fetchPath.codec, queue, record, isCurrent),
+    }
+    const confirmed = await coordinator.submit({ kind: 'describe', ...queue.name })
+    if (confirmed.kind !== 'described') return confirmed
+    // A failed write replaces the state.
+    return coordinator.queue(view) === queue ? status : LOADING
+  }
+
+  /** Lists the recently completed jobs, newest first. */
+  async listCompleted(address: QualifiedQueueName, limit: number): Promise<CompletedJob[] | QueueServiceRefusal> {
+    const located = await this.#context.locate(address)
+    return 'kind' in located ? located : listCompletedJobs(this.#context, located.route, located.view, limit)
   }
 
   async #jobStatusLookup({
@@ -118,10 +169,21 @@ export class JobInspector {
   }: LocatedQueue): Promise<(id: string, job: UnacknowledgedRecord | undefined) => JobStatus> {
     const endOf = await coordinator.timerExpiryLookup(view)
     const tracker = coordinator.receiversOf(view)
+    const wallShiftMs = this.#context.fetchPath.nowMs() - this.#context.timers.nowMs()
     return (id, job) => {
       const { attempts = 0, reason = null, timer = null, dueAt = null } = job ?? {}
       const receiver = job?.state === 'leased' ? (tracker?.holderOf(job.lease!) ?? null) : null
-      return { id, attempts, reason, until: endOf(timer), failedAt: job?.state === 'dead' ? dueAt : null, receiver }
+      const leasedAtMs = receiver && tracker!.leasedAtMs(job!.lease!)
+      const leasedAt = leasedAtMs === null ? undefined : Math.round(leasedAtMs + wallShiftMs)
+      return {
+        id,
+        attempts,
+        reason,
+        leasedAt,
+        until: endOf(timer),
+        failedAt: job?.state === 'dead' ? dueAt : null,
+        receiver,
+      }
     }
   }
 
@@ -171,7 +233,7 @@ export class JobInspector {
     const located = await this.#context.locate(address)
     if ('kind' in located) return located
     const queue = located.coordinator.queue(located.view)
-    if (queue === null) return { kind: 'coordinator-loading' }
+    if (queue === null) return LOADING
     return countDeadReasons(queue, limit, () => this.#context.fetchPath.waiting.yieldToEventLoop())
   }
 }

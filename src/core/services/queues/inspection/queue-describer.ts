@@ -9,6 +9,7 @@ import type { ScheduleService } from '../../schedules/index.ts'
 import type { QueueId, QueueView } from '../machine/commands.ts'
 import type { QueueReceivers } from '../receiver-tracker.ts'
 import type { DescribedQueue, QueuePartitionDescription } from '../requests.ts'
+import { type DeliveryConditions, findQueueLimit } from './queue-limit.ts'
 
 interface CountedPartition extends QueuePartitionDescription {
   /**
@@ -36,6 +37,8 @@ export interface QueueDescriberContext {
   readonly fetchPath: FetchSessionDependencies
   readonly schedules: Pick<ScheduleService, 'estimatePending'>
   readonly receiversOf: (name: QueueId) => QueueReceivers
+  /** Returns null if the queue is no longer coordinated here. */
+  readonly conditionsOf: (name: QueueId) => DeliveryConditions | null
 }
 
 /** Whether a queue that could deliver records has had no receiver for long enough to count as unattended. */
@@ -91,6 +94,7 @@ export class QueueDescriber {
       delayedCount: null,
       receivers: this.#context.receiversOf(view),
       isUnattended: false,
+      limitedBy: null,
     }
   }
 
@@ -117,14 +121,16 @@ export class QueueDescriber {
   async #withActivity<Timed extends CountedQueue & Pick<DescribedQueue, 'oldestAt'>>(
     queues: readonly Timed[],
   ): Promise<(Timed & DescribedQueue)[]> {
-    const { schedules, receiversOf, fetchPath } = this.#context
+    const { schedules, receiversOf, conditionsOf, fetchPath } = this.#context
     const delayed = await schedules.estimatePending(queues.map(({ topicId }) => topicId))
     return queues.map((queue) => {
       const receivers = receiversOf(queue)
       const isOld = queue.oldestAt !== null && fetchPath.nowMs() - queue.oldestAt >= limits.QUEUE_RECEIVER_IDLE_MS
       const hasWaiting = queue.places.some(({ backlog, held }) => (backlog ?? 0) + held.ready > 0)
       const isUnattended = isOld && hasWaiting && lacksReceivers(queue, receivers.silentMs)
-      return { ...queue, delayedCount: delayed.get(queue.topicId) ?? null, receivers, isUnattended }
+      const conditions = conditionsOf(queue)
+      const limitedBy = conditions && findQueueLimit(conditions, queue.places, receivers)
+      return { ...queue, limitedBy, delayedCount: delayed.get(queue.topicId) ?? null, receivers, isUnattended }
     })
   }
 

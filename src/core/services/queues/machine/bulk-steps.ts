@@ -3,6 +3,7 @@
 
 import type { BulkStepCommand } from './commands.ts'
 import type { DecisionContext, QueueDecision } from './decision.ts'
+import { exitAt, exitsOfRemovals } from './endings.ts'
 import { isAwaitingDeadLetterCopy, type QueueState } from './queue.ts'
 import { type BulkOperation, ZERO_QUEUE_TOTALS } from './totals.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
@@ -95,13 +96,16 @@ export function decideBulkStep(
     totals = { ...totals, operations }
   }
   if (totals !== totalsBefore) records.push({ kind: 'totals', ...queue.name, totals })
+  const discarded = action === 'discard-dead' ? changed.map((offset) => exitAt(partition, offset, 'discarded')) : []
+  const removals = gone.map((offset) =>
+    removalAt(partition, offset, step.absence ? causeOfAbsence(offset, step.absence) : 'deletion', true),
+  )
   return {
     records,
     reply: { kind: 'bulk-stepped', operation, uncopied },
-    counts: { cancelled: action === 'discard-dead' ? changed.length : 0 },
-    removals: gone.map((offset) =>
-      removalAt(partition, offset, step.absence ? causeOfAbsence(offset, step.absence) : 'deletion', true),
-    ),
+    counts: { cancelled: discarded.length },
+    removals,
+    exits: [...discarded, ...exitsOfRemovals(removals)],
   }
 }
 

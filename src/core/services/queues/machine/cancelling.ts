@@ -3,7 +3,7 @@
 
 import { isBugInjected, limits } from '../../../foundation/base/index.ts'
 import type { CancelJobCommand, QueueRefusal } from './commands.ts'
-import { type DecisionContext, type QueueDecision, rejectQueueCommand } from './decision.ts'
+import { type DecisionContext, type QueueDecision, type QueueExit, rejectQueueCommand } from './decision.ts'
 import { jobStateOf, skipReasonOf } from './job-state.ts'
 import { NO_KEY_HASH } from './key-index.ts'
 import { bitmapPageOf } from './offset-bitmap.ts'
@@ -36,8 +36,13 @@ export function decideCancelJob(
   else if (state === 'dead') draft.setBit('evicted', partition, offset, false)
   draft.setBit('cancelled', partition, offset, true)
   const records = [...draft.records(), ...orderRecords(queue, job, context)]
-  if (known !== undefined && !hasRoomToCancel(known, offset))
-    records.push({ kind: 'cancelled', ...queue.name, partition, page: findPassedPage(known)!, bits: null })
+  const exits: QueueExit[] = []
+  if (known !== undefined && !hasRoomToCancel(known, offset)) {
+    const page = findPassedPage(known)!
+    const forgotten = known.cancelled.offsetsOf(page)
+    records.push({ kind: 'cancelled', ...queue.name, partition, page, bits: null })
+    exits.push({ partition, from: forgotten[0], until: forgotten.at(-1)! + 1, cause: 'overflow', erases: true })
+  }
   if (offset >= (known?.nextOffset ?? 0)) {
     const position = queuePositionRecord(
       queue.name,
@@ -53,7 +58,12 @@ export function decideCancelJob(
     )
     records.push(queuePositionRecord(queue.name, partition, known.nextOffset!, deferred, known.epoch))
   }
-  return { records, reply: { kind: 'cancelled', state, isCancelled: true }, counts: { cancelled: staysLeased ? 0 : 1 } }
+  return {
+    records,
+    exits,
+    reply: { kind: 'cancelled', state, isCancelled: true },
+    counts: { cancelled: staysLeased ? 0 : 1 },
+  }
 }
 
 function orderRecords(

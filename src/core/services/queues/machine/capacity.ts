@@ -5,7 +5,16 @@
 import { limits } from '../../../foundation/base/index.ts'
 
 /** Estimated memory of each part of a queue's state, in bytes. A string also takes a byte per character. */
-export const STATE_BYTES = { record: 125, block: 250, key: 500, timer: 700, string: 80, reason: 120, bitmapPage: 350 }
+export const STATE_BYTES = {
+  record: 125,
+  block: 250,
+  key: 500,
+  timer: 700,
+  string: 80,
+  reason: 120,
+  bitmapPage: 350,
+  endingRange: 100,
+}
 
 /**
  * The multiple of the free memory up to which a queue grows for each purpose. The only queue of a broker thus reads ahead

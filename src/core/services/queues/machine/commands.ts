@@ -142,6 +142,18 @@ export interface NextDeliverableRecords {
   readonly epoch?: number | undefined
   /** The skipped offsets whose jobs have expired, were compacted, or were cancelled before they were due. */
   readonly gaps?: readonly Pick<Removal, 'from' | 'until' | 'cause'>[]
+  /** Absent if the offsets were passed without a read, so that any of them may have had a job. */
+  readonly scan?: RecordScan
+}
+
+/** What a read knows about the offsets for which it has returned no job. */
+export interface RecordScan {
+  /** The tags by which the records were selected. */
+  readonly tags: readonly string[]
+  /** Earlier tags have selected the records below this offset. */
+  readonly retaggedUntil?: number | undefined
+  /** The offsets whose records were deleted or unreadable. Another replica or a backup may still have them. */
+  readonly missed: readonly Pick<Removal, 'from' | 'until'>[]
 }
 
 /** Passes the queue records that were read again from `from`, which is the offset at which a deferred key resumes. */
@@ -195,6 +207,12 @@ export interface SettleReceiptsCommand extends QueueId {
   readonly isInHistory?: true
   /** Set if the results of the acknowledged jobs are committed. A queue with a results topic requires it. */
   readonly areResultsStored?: true
+}
+
+/** Consecutive jobs of one lease that a decision has acknowledged. */
+export interface CompletedRun extends DeliveryReceipt {
+  count: number
+  readonly attempt: number
 }
 
 export interface FailedDelivery extends DeliveryReceipt {
@@ -408,6 +426,7 @@ export type QueueReply =
       readonly kind: 'settled'
       readonly count: number
       readonly lost: readonly number[]
+      readonly completed?: readonly CompletedRun[] | undefined
       readonly failed?: FailedDeliveries
     }
   /** Nothing was settled, because the results must first be stored in this topic. */

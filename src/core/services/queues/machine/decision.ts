@@ -2,9 +2,17 @@
 
 import type { StateMachineDecision } from '../../../foundation/machine/index.ts'
 import type { QueueCommand, QueueCommandKind, QueueRefusal, QueueReplyTo } from './commands.ts'
+import type { RangeCause } from './ending-ranges.ts'
 import type { QueueRecord } from './records.ts'
 import type { QueueTotals } from './totals.ts'
 import type { Removal } from './removals.ts'
+
+/** Offsets whose jobs have left a queue, or may have left it, without an acknowledgement. */
+export interface QueueExit extends Pick<Removal, 'partition' | 'from' | 'until'> {
+  readonly cause: RangeCause
+  /** Set if a vague cause replaces the exact ones of these offsets, because their cancellations are forgotten. */
+  readonly erases?: true
+}
 
 export type QueueDecision<Kind extends QueueCommandKind = QueueCommandKind> = StateMachineDecision<
   QueueRecord,
@@ -14,6 +22,10 @@ export type QueueDecision<Kind extends QueueCommandKind = QueueCommandKind> = St
   /** The amounts to add to the queue's totals, apart from those that follow from `removals`. */
   readonly counts?: Partial<Pick<QueueTotals, 'completed' | 'failed' | 'cancelled' | 'deadMoved' | 'lastRemovalAt'>>
   readonly removals?: readonly Removal[]
+  /** All exits of the decision (see endings.ts). By default, they follow from `removals`. */
+  readonly exits?: readonly QueueExit[]
+  /** The offsets below which records may have been selected by other tags than the queue's. */
+  readonly retagged?: readonly Pick<Removal, 'partition' | 'until'>[] | undefined
   /** The number of purged offsets in `removals` that had no job. */
   readonly purgedGaps?: number
 }
@@ -35,6 +47,7 @@ export type QueueFeature =
   | 'storedFairness'
   | 'cancellationOrder'
   | 'cancelledIds'
+  | 'jobEndings'
 
 /** The circumstances under which a command is decided. */
 export interface DecisionContext {

@@ -3,7 +3,7 @@
 
 import { limits } from '../../../foundation/base/index.ts'
 import type { ResumeKeysCommand } from './commands.ts'
-import type { QueueDecision } from './decision.ts'
+import type { QueueDecision, QueueExit } from './decision.ts'
 import { NO_KEY_HASH } from './key-index.ts'
 import type { QueueState } from './queue.ts'
 import { type DeferredKey, queuePositionRecord } from './records.ts'
@@ -94,7 +94,22 @@ export function decideResumeKeys(queue: QueueState, resume: ResumeKeysCommand): 
     reply: { kind: 'taken', records: [], nextOffset: position },
     isLazy: true,
     removals,
+    exits: listPassedOffsets(resume, [...resumed.values()]),
   }
+}
+
+/** Lists the offsets that may have had a job of a resumed key, but that the read has not returned. */
+function listPassedOffsets(
+  { partition, from, scan, gaps = [] }: ResumeKeysCommand,
+  keys: readonly ResumedKey[],
+): QueueExit[] {
+  const firstOffset = Math.min(...keys.map((key) => key.start))
+  const end = Math.max(...keys.map((key) => key.end))
+  const missed = [{ from: firstOffset, until: scan === undefined ? end : from }, ...(scan?.missed ?? [])].map(
+    (range) => ({ ...range, cause: 'unreadable' as const }),
+  )
+  const expired = gaps.map((gap) => ({ ...gap, cause: 'key-backlog' as const }))
+  return [...missed, ...expired].map((range) => ({ ...range, partition, until: Math.min(range.until, end) }))
 }
 
 /**

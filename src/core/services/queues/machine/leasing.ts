@@ -13,6 +13,7 @@ import { deadLetterGroupLeaseId, isAwaitingDeadLetterCopy, type QueueState } fro
 import { type DeferredKey, queuePositionRecord, type UnacknowledgedRecord } from './records.ts'
 import { roomForKey } from './deferring.ts'
 import { NO_KEY_HASH } from './key-index.ts'
+import { findRetagged, listLeaseExits } from './lease-exits.ts'
 import { readyState } from './unacknowledged-record.ts'
 import { earlierSetTest, mayReadPartition } from './set-order.ts'
 import { beginServedTimes, servedTimeRecords } from './served-times.ts'
@@ -80,6 +81,8 @@ export function decideLeaseRecords(
     isLazy: onlyReadsAhead(take) ? 'always' : !take.isDone && times.length === 0,
     counts: { completed: take.isDone ? taking.taken.length : 0 },
     removals,
+    exits: listLeaseExits(queue, take, taking, nextOffset),
+    retagged: findRetagged(queue, take, nextOffset),
   }
 }
 
@@ -107,6 +110,7 @@ class LeaseBuilder {
   /** The partition's deferred keys after this decision, by key hash. */
   readonly deferred = new Map<number, DeferredKey>()
   readonly removals: Removal[] = []
+  readonly forgotten: number[] = []
   readonly #context: DecisionContext
   readonly #queue: QueueState
   readonly #take: LeaseRecordsCommand
@@ -146,8 +150,10 @@ class LeaseBuilder {
       if (this.draft.isFull) return
       const unacknowledged = this.draft.get(partition, offset)
       const cause = causeOfAbsence(offset, this.#take)
-      if (offset < logStartOffset && known?.cancelled.has(offset) === true)
+      if (offset < logStartOffset && known?.cancelled.has(offset) === true) {
         this.draft.setBit('cancelled', partition, offset, false)
+        this.forgotten.push(offset)
+      }
       if (known?.evicted.has(offset) === true) {
         this.draft.setBit('evicted', partition, offset, false)
         this.removals.push(removalAt(partition, offset, cause, true))

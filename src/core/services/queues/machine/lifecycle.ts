@@ -4,6 +4,7 @@ import { isValidResourceName, limits, retainRotatedSecrets } from '../../../foun
 import type { TimerChange } from '../../../foundation/machine/index.ts'
 import type { PutQueueCommand, QueueCommand, QueueView, RotatePushSecretCommand, SetPausedCommand } from './commands.ts'
 import { type DecisionContext, type QueueDecision, rejectQueueCommand } from './decision.ts'
+import { constantTagsAfter, haveSameTags } from './endings.ts'
 import { DEFAULT_PUSH_RETRIES, mergePushUpdate, rotatedSecrets } from './push-settings.ts'
 import type { QueueState } from './queue.ts'
 import { type QueueSettingsRecord, type QueueRecord } from './records.ts'
@@ -49,13 +50,21 @@ export function decidePutQueue(
     const { order } = record.settings
     if ((settings.order ?? order) !== order)
       return rejectQueueCommand({ kind: 'queue-differs', queue: name, setting: 'order' })
-    const changed = { ...update(record), ...(selectsMore(merged.tags, record.settings.tags) && skipped) }
+    const isRetagged = !haveSameTags(merged.tags, record.settings.tags) && queue.storesEndings
+    const changed = {
+      ...update(record),
+      ...(selectsMore(merged.tags, record.settings.tags) && skipped),
+      ...(isRetagged && { constantTags: constantTagsAfter(queue, merged.tags) }),
+    }
     const isSame = serializeConfiguration(changed) === serializeConfiguration(record)
     // Every setting affects which records are pushed, or when.
     const isPushChanged = !isSame && record.settings.push !== null
     if (isPushChanged && put.mayChangePushQueue === false) return rejectQueueCommand({ kind: 'push-queue-protected' })
     return {
       records: isSame ? [] : [changed],
+      retagged: isRetagged
+        ? queue.view.places.map(({ partition, nextOffset }) => ({ partition, until: nextOffset }))
+        : undefined,
       reply: {
         kind: 'put',
         isNew: false,
@@ -106,7 +115,13 @@ export function decidePutQueue(
   }
   const records: QueueRecord[] = [created, ...positions]
   if (totals !== null) records.push({ kind: 'totals', ...queue.name, totals })
-  return { records, reply: { kind: 'put', isNew: true, isPushNew, isPushChanged: false, view } }
+  const exits = starts.map(({ partition, nextOffset }) => ({
+    partition,
+    from: 0,
+    until: nextOffset,
+    cause: 'skipped' as const,
+  }))
+  return { records, exits, reply: { kind: 'put', isNew: true, isPushNew, isPushChanged: false, view } }
 }
 
 /** Whether a queue with `tags` delivers any record that one with `others` skips. */
@@ -213,6 +228,8 @@ export function queuePartitionTombstones(
   for (const known of queue.partitions.values()) {
     const { partition, nextOffset } = known
     if (!isDeleted(partition)) continue
+    if (records.length > recordsMax) return records
+    if (known.endings !== null) records.push({ kind: 'endings', ...queue.name, partition, endings: null })
     if (nextOffset !== null) records.push({ kind: 'place-removed', ...queue.name, partition })
     for (const tombstone of queue.recordTombstones(known)) {
       if (records.length > recordsMax) return records

@@ -3,15 +3,19 @@
 
 import type { TimerChange } from '../../../foundation/machine/index.ts'
 import type { PurgeQueueCommand, QueueCommand } from './commands.ts'
-import { type QueueDecision, rejectQueueCommand } from './decision.ts'
+import { type QueueDecision, type QueueExit, rejectQueueCommand } from './decision.ts'
 import type { QueueState } from './queue.ts'
-import { queuePositionRecord, type QueueRecord } from './records.ts'
+import { queuePositionRecord, type QueueRecord, type UnacknowledgedOffsetRange } from './records.ts'
 import { removalOfUnread } from './outcomes.ts'
 import type { Removal } from './removals.ts'
 import { assert } from '../../../foundation/base/index.ts'
 import type { QueuePartition } from './queue-partition.ts'
 
+type Run = Pick<UnacknowledgedOffsetRange, 'offset' | 'count'>
+
 const BLOCKS_PER_DECISION = 1_000
+/** Beyond this many ranges in one decision, the jobs of a partly finished block are not told apart. */
+const EXACT_EXITS_MAX = 8_000
 /** The delay after which a purge continues by itself, in case its request has ended. */
 const CONTINUE_AFTER_MS = 100
 
@@ -20,6 +24,7 @@ export function decidePurge(queue: QueueState, { ends, gaps }: PurgeQueueCommand
   if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: queue.name.queue, uncopied, count: 0 })
   const positions: QueueRecord[] = []
   const removals: Removal[] = []
+  const exits: QueueExit[] = []
   let cancelled = 0
   let purgedGaps = 0
   for (const partition of new Set([...ends.keys(), ...queue.partitions.keys()])) {
@@ -29,13 +34,24 @@ export function decidePurge(queue: QueueState, { ends, gaps }: PurgeQueueCommand
     cancelled += known?.deferredCount ?? 0
     const unread = removalOfUnread(queue, partition, known?.nextOffset ?? 0, nextOffset, 'purge')
     removals.push(unread)
+    const deferred = queue.partitions.get(partition)?.deferred ?? []
+    exits.push(
+      { partition, from: Math.min(...deferred.map(({ offset }) => offset)), until: unread.from, cause: 'key-backlog' },
+      { ...unread, cause: 'purged' },
+    )
     // Any offset that the queue has read since the count may have been one of the gaps.
     const { from = 0, count = 0 } = gaps?.get(partition) ?? {}
     purgedGaps += Math.max(0, Math.min(unread.count, count - Math.max(0, unread.from - from)))
     positions.push(queuePositionRecord(queue.name, partition, nextOffset, []))
   }
   const decision = removeBlocks(queue, positions)
-  return { ...decision, counts: { cancelled }, purgedGaps, removals: [...decision.removals!, ...removals] }
+  return {
+    ...decision,
+    counts: { cancelled },
+    purgedGaps,
+    removals: [...decision.removals!, ...removals],
+    exits: [...decision.exits!, ...exits],
+  }
 }
 
 export function decideContinuePurge(queue: QueueState): QueueDecision<'continue-purge'> {
@@ -52,32 +68,48 @@ export function continuePurgeTimer(queue: QueueState): TimerChange<QueueCommand>
 function removeBlocks(queue: QueueState, records: QueueRecord[]): QueueDecision<'continue-purge'> {
   const { isPurging = false, ...settled } = queue.record!
   const removals: Removal[] = []
+  const exits: QueueExit[] = []
   let left = BLOCKS_PER_DECISION
   for (const known of queue.partitions.values()) {
     for (const tombstone of queue.recordTombstones(known)) {
       if (left-- === 0) {
         if (!isPurging) records.unshift({ ...settled, isPurging: true })
-        return { records, removals, reply: { kind: 'purged', isMore: true }, timers: [continuePurgeTimer(queue)] }
+        return {
+          records,
+          removals,
+          exits,
+          reply: { kind: 'purged', isMore: true },
+          timers: [continuePurgeTimer(queue)],
+        }
       }
       records.push(tombstone)
-      removals.push(describePurged(known, tombstone))
+      const runs = listPurgedRuns(known, tombstone)
+      const removal = describePurged(known.partition, runs)
+      removals.push(removal)
+      if (removal.count === removal.until - removal.from) exits.push({ ...removal, cause: 'purged' })
+      else if (exits.length > EXACT_EXITS_MAX) exits.push({ ...removal, cause: 'overflow' })
+      else
+        for (const { offset, count } of runs)
+          exits.push({ partition: known.partition, from: offset, until: offset + count, cause: 'purged' })
     }
   }
   if (isPurging) records.push(settled)
-  return { records, removals, reply: { kind: 'purged', isMore: false } }
+  return { records, removals, exits, reply: { kind: 'purged', isMore: false } }
 }
 
-function describePurged(known: QueuePartition, tombstone: QueueRecord): Removal {
-  const purged = { cause: 'purge', isDead: false, partition: known.partition } as const
-  if (tombstone.kind === 'evicted') {
-    const offsets = known.evicted.offsetsOf(tombstone.page)
-    return { ...purged, from: offsets[0], until: offsets.at(-1)! + 1, count: offsets.length }
-  }
+function listPurgedRuns(known: QueuePartition, tombstone: QueueRecord): readonly Run[] {
+  if (tombstone.kind === 'evicted')
+    return known.evicted.offsetsOf(tombstone.page).map((offset) => ({ offset, count: 1 }))
   assert(tombstone.kind === 'block-removed', 'a purge removes blocks and evicted pages')
-  const runs = known.runsOf(tombstone.block)
+  return known.runsOf(tombstone.block)
+}
+
+function describePurged(partition: number, runs: readonly Run[]): Removal {
   const last = runs.at(-1)!
   return {
-    ...purged,
+    cause: 'purge',
+    isDead: false,
+    partition,
     from: runs[0].offset,
     until: last.offset + last.count,
     count: runs.reduce((sum, { count }) => sum + count, 0),

@@ -36,6 +36,7 @@ import { decideResumeKeys } from './deferring.ts'
 import { decideLeaseRecords } from './leasing.ts'
 import { countRemovedRecords, countUntouchedRecords } from './removed-partitions.ts'
 import { beginServedTimes, servedTimeTombstones } from './served-times.ts'
+import { withEndings } from './endings.ts'
 import { decideSetKeys } from './late-keys.ts'
 import { listUnfinished } from './unfinished.ts'
 import { summarizeLosses, withOutcomes } from './outcomes.ts'
@@ -278,7 +279,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   #withOutcomes(queue: QueueState, decision: QueueDecision, now: number): QueueDecision {
     const { has, onLoss } = this.#options
     if (decision.removals?.length) for (const loss of summarizeLosses(decision.removals)) onLoss?.(queue.name, loss)
-    return withOutcomes(queue, decision, { now, has })
+    return withEndings(queue, withOutcomes(queue, decision, { now, has }), now)
   }
 
   apply(record: QueueRecord): readonly TimerChange<QueueCommand>[] {
@@ -357,6 +358,11 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         queue.putBitmapPage(record)
         this.bytes += queue.bytes
         return NO_TIMERS
+      case 'endings':
+        this.bytes -= queue.bytes
+        queue.putEndings(record.partition, record.endings)
+        this.bytes += queue.bytes
+        return NO_TIMERS
       case 'block-removed':
         return this.#putBlock(queue, { ...record, runs: [] })
       default:
@@ -409,6 +415,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         blocks,
         evicted,
         cancelled,
+        endings,
       } of partitions.values()) {
         if (nextOffset !== null)
           records.push({
@@ -416,6 +423,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
             ...lossEpochField(lossEpoch),
             cancelledEpoch,
           })
+        if (endings !== null) records.push({ kind: 'endings', ...name, partition, endings })
         for (const { block, runs, patched: mask } of blocks.values()) {
           const key = { ...name, partition, block }
           records.push({ kind: 'block', ...key, runs })
@@ -471,7 +479,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         const removals = [...countRemovedRecords(queue, tombstones), ...(untouched?.removals ?? [])]
         const counts = { lastRemovalAt: untouched?.lastRemovalAt }
         records.push(
-          ...this.#withOutcomes(queue, { records: [], reply: { kind: 'moved' }, counts, removals }, now).records,
+          ...this.#withOutcomes(queue, { records: [], reply: { kind: 'moved' }, counts, removals, exits: [] }, now)
+            .records,
         )
       }
       if (records.length > TOMBSTONES_PER_REFRESH_MAX) break

@@ -8,6 +8,7 @@ import type { UnacknowledgedOffsetBlock } from './offset-block.ts'
 import {
   type DeferredKey,
   OFFSETS_PER_QUEUE_BLOCK,
+  type PartitionEndings,
   type UnacknowledgedOffsetRange,
   type UnacknowledgedRecord,
 } from './records.ts'
@@ -74,6 +75,10 @@ export class QueuePartition {
    * epoch has reused an offset, so no cancellation applies to it.
    */
   cancelledEpoch: number | undefined
+  /** Read them with `endingsOf`. */
+  endings: PartitionEndings | null = null
+  /** A recent start offset of the log. It is not replicated, and only decides which endings merge first. */
+  logStartHint = 0
   uncopiedCount = 0
   /** The number of dead records without a copy in the dead-letter topic, by lease name. */
   readonly uncopiedByLease = new Map<string, number>()
@@ -94,7 +99,12 @@ export class QueuePartition {
   }
 
   get hasNoState(): boolean {
-    return this.nextOffset === null && this.blocks.size === 0 && this.evicted.count + this.cancelled.count === 0
+    return (
+      this.nextOffset === null &&
+      this.endings === null &&
+      this.blocks.size === 0 &&
+      this.evicted.count + this.cancelled.count === 0
+    )
   }
 
   /** The offset after the last record that the queue has read or cancelled. */

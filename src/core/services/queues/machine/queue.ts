@@ -9,7 +9,13 @@ import type { QueueCommand, QueueId, QueueView } from './commands.ts'
 import { KeyIndex, NO_KEY_HASH } from './key-index.ts'
 import { UnacknowledgedOffsetBlock } from './offset-block.ts'
 import { QueuePartition } from './queue-partition.ts'
-import type { BitmapPageRecord, QueueBlockRecord, QueueRecord, QueueSettingsRecord } from './records.ts'
+import type {
+  BitmapPageRecord,
+  PartitionEndings,
+  QueueBlockRecord,
+  QueueRecord,
+  QueueSettingsRecord,
+} from './records.ts'
 import {
   isSameState,
   rangeOf,
@@ -42,6 +48,7 @@ export interface QueueStateHost {
   /** Returns the wall-clock time. It affects only timers. */
   readonly now: () => number
   readonly has: (feature: QueueFeature) => boolean
+  readonly stateLossEpoch?: () => number
 }
 
 interface QueueTimer {
@@ -94,6 +101,16 @@ export class QueueState {
 
   get ordersCancellations(): boolean {
     return this.#host.has('cancellationOrder')
+  }
+
+  /** Endings that have begun must continue, even if this broker's metadata still has an older feature level. */
+  get storesEndings(): boolean {
+    return this.#host.has('jobEndings') || this.partitions.values().some(({ endings }) => endings !== null)
+  }
+
+  /** The epoch of the latest accepted data loss in the queue's partition of `__queues`, or 0 if there has been none. */
+  get stateLossEpoch(): number {
+    return this.#host.stateLossEpoch?.() ?? 0
   }
 
   get hasNoState(): boolean {
@@ -252,6 +269,14 @@ export class QueueState {
     const pagesBefore = partition[kind].pages.size
     partition[kind].put(page, bits)
     this.#blockBytes += (partition[kind].pages.size - pagesBefore) * STATE_BYTES.bitmapPage
+    if (partition.hasNoState) this.partitions.delete(number)
+  }
+
+  putEndings(number: number, endings: PartitionEndings | null): void {
+    const partition = this.partition(number)
+    this.#blockBytes +=
+      ((endings?.ranges.length ?? 0) - (partition.endings?.ranges.length ?? 0)) * STATE_BYTES.endingRange
+    partition.endings = endings
     if (partition.hasNoState) this.partitions.delete(number)
   }
 

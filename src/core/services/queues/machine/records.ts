@@ -8,6 +8,7 @@
 //   patch/<topic id>/<queue>/<partition>/<n>     the changes to that block since it was stored (see block-patches.ts)
 //   evicted/<topic id>/<queue>/<partition>/<n>   the evicted dead records among the 1,024 offsets from n × 1,024
 //   cancelled/<topic id>/<queue>/<partition>/<n> the cancelled records among the same offsets
+//   endings/<topic id>/<queue>/<partition>       the jobs that have left without an acknowledgement
 //   removals/<topic id>/<queue>                  the latest losses, expiries and purges
 //   reserved/<topic id>/<queue>                  the jobs that are held for the successor of the queue
 //   seen/<topic id>/<queue>/<partition>/<offset> the newest delayed job that the cancellation of a job has seen
@@ -19,6 +20,7 @@
 import { type Infer, isTopicId, isValidResourceName, schema } from '../../../foundation/base/index.ts'
 import { type StoredRecord, parseStoredJson, UnreadableRecordError } from '../../../foundation/machine/index.ts'
 import type { PutQueueCommand, QueueId } from './commands.ts'
+import { isEndingRange } from './ending-ranges.ts'
 import { isBitmapPage, type BitmapKind } from './offset-bitmap.ts'
 import { PUSH_SETTINGS, type PushCredentials } from './push-settings.ts'
 import { storedSettings, storedSettingsSchema, withDefaults } from './setting-table.ts'
@@ -64,6 +66,7 @@ const QUEUE_SCHEMA = {
   unknownStarts: optional(listOf(isCount)),
   skippedBefore: optional(isCount),
   ratesSince: optional(isCount),
+  constantTags: optional(listOf(isString)),
   pushCredentials: optional(strictObject(PUSH_CREDENTIALS_SCHEMA)),
 }
 
@@ -83,6 +86,8 @@ export interface QueueSettingsRecord extends QueueId {
   readonly skippedBefore?: number
   /** Deliveries under a low rate before this time have no `ServedTimeRecord`. Stored from feature level 9. */
   readonly ratesSince?: number
+  /** Once the tags have changed, those that the queue has always selected. Stored from feature level 13. */
+  readonly constantTags?: readonly string[]
   /**
    * Present if and only if `settings.push` is not null. A record that contains credentials is never returned by a fetch
    * (see fetch/push-credentials.ts).
@@ -173,7 +178,19 @@ export interface ReservationRecord extends QueueId {
   readonly starts: readonly { readonly partition: number; readonly offset: number }[] | null
 }
 
+const ENDINGS_SCHEMA = {
+  ranges: listOf(isEndingRange),
+  /** Below this offset, only a record with one of the `constantTags` is known to have been a job. */
+  retaggedUntil: isCount,
+  /** See `QueueState.stateLossEpoch`. Endings from another epoch may be incomplete. */
+  stateLossEpoch: isCount,
+}
+
+/** See endings.ts. Stored from feature level 13. */
+export type PartitionEndings = Infer<typeof ENDINGS_SCHEMA>
+
 export type QueueRecord =
+  | (QueueId & { readonly kind: 'endings'; readonly partition: number; readonly endings: PartitionEndings | null })
   | ReservationRecord
   | ServedTimeRecord
   | SeenJobsRecord
@@ -241,6 +258,7 @@ export const queueRecordCodec = {
         unknownStarts,
         skippedBefore,
         ratesSince,
+        constantTags,
         pushCredentials,
       } = parseStoredJson(kind, value, QUEUE_SCHEMA)
       const { push: stored } = settings
@@ -266,6 +284,7 @@ export const queueRecordCodec = {
         ...(unknownStarts && { unknownStarts }),
         ...(skippedBefore !== undefined && { skippedBefore }),
         ...(ratesSince !== undefined && { ratesSince }),
+        ...(constantTags && { constantTags }),
         ...(pushCredentials && { pushCredentials }),
       }
     }
@@ -293,6 +312,8 @@ export const queueRecordCodec = {
         throw new UnreadableRecordError('the offset ranges do not match their patch')
       return { kind, topicId, queue, partition, block, runs, mask }
     }
+    if (kind === 'endings' && numbers.length === 1)
+      return { kind, topicId, queue, partition, endings: value && parseStoredJson(kind, value, ENDINGS_SCHEMA) }
     if (kind === 'reserved' && numbers.length === 0)
       return { kind, topicId, queue, starts: value && parseStoredJson(kind, value, { starts: isOffsetList }).starts }
     if (kind === 'removals' && numbers.length === 0)
@@ -332,6 +353,8 @@ function keyOf(record: QueueRecord): string {
     case 'patch':
     case 'patch-removed':
       return `patch/${name}/${record.partition}/${record.block}`
+    case 'endings':
+      return `endings/${name}/${record.partition}`
     case 'seen':
       return `seen/${name}/${record.job}`
     case 'served':
@@ -365,6 +388,8 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
       return record.at === null ? null : encoder.encode(JSON.stringify({ at: record.at }))
     case 'reserved':
       return record.starts && encoder.encode(JSON.stringify({ starts: record.starts }))
+    case 'endings':
+      return record.endings && encoder.encode(JSON.stringify(record.endings))
     case 'removals':
       return record.history && encoder.encode(JSON.stringify(record.history))
     case 'cancelled':
@@ -382,6 +407,7 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
         unknownStarts,
         skippedBefore,
         ratesSince,
+        constantTags,
         pushCredentials,
       } = record
       return encoder.encode(
@@ -394,6 +420,7 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
           unknownStarts,
           skippedBefore,
           ratesSince,
+          constantTags,
           pushCredentials,
         }),
       )

@@ -5,6 +5,7 @@
 
 import { isBugInjected } from '../../../foundation/base/index.ts'
 import type {
+  CompletedRun,
   DeadLetterCopiedCommand,
   DeliveryReceipt,
   FailedDeliveries,
@@ -13,7 +14,7 @@ import type {
   SettleReceiptsCommand,
   QueueSettlement,
 } from './commands.ts'
-import { type DecisionContext, type QueueDecision, rejectQueueCommand } from './decision.ts'
+import { type DecisionContext, type QueueDecision, type QueueExit, rejectQueueCommand } from './decision.ts'
 import {
   isUnexplainedFailure,
   LEASE_ENDED_REASON,
@@ -22,6 +23,7 @@ import {
   TTL_EXPIRED_REASON,
 } from './failure-reasons.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
+import { exitAt, exitsOfRemovals } from './endings.ts'
 import { NO_KEY_HASH } from './key-index.ts'
 import { isLeaseForPartition, isLeaseSinceLoss } from './lease-name.ts'
 import { deadLetterGroupLeaseId, type QueueState } from './queue.ts'
@@ -87,6 +89,7 @@ export function decideSettleReceipts(
     const renewed = renewedKeys.filter((one) => one === keyHash).length
     return queue.keys.all.get(keyHash)!.leased + renewed <= settings.inFlightPerKeyMax
   }
+  const completed: CompletedRun[] = []
   let settled = 0
   let cancelled = 0
   let count = 0
@@ -112,6 +115,7 @@ export function decideSettleReceipts(
     const isLateAck = isHeld && settlement.kind === 'ack'
     if (isLateAck || (unacknowledged?.state === 'leased' && (unacknowledged.lease === lease || isTaken))) {
       settled++
+      if (kind === 'ack') addCompleted(completed, receipts[count], unacknowledged.attempts)
       const next = applySettlement(unacknowledged, settlement, settings, timer, context)
       draft.setOrEvict(partition, offset, next, context.has('deadEviction'))
       if (isFailure && !isInHistory) failures.push(describeFailure(queue, partition, offset, unacknowledged, next!))
@@ -120,8 +124,21 @@ export function decideSettleReceipts(
     } else if (BITMAP_KINDS.some((bitmap) => queue.partitions.get(partition)![bitmap].has(offset))) lost.push(count)
   }
   const counts = { completed: kind === 'ack' ? settled : 0, failed: isFailure ? settled : 0, cancelled }
-  const reply = { kind: 'settled', count, lost, ...failedField(queue, failures) } as const
+  const reply = {
+    kind: 'settled',
+    count,
+    lost,
+    completed: completed.length > 0 ? completed : undefined,
+    ...failedField(queue, failures),
+  } as const
   return { records: draft.records(), reply, isLazy: kind === 'extend', counts }
+}
+
+function addCompleted(runs: CompletedRun[], { partition, offset, lease }: DeliveryReceipt, attempt: number): void {
+  const last = runs.at(-1)
+  const isAlike = last?.lease === lease && last.partition === partition && last.attempt === attempt
+  if (isAlike && last.offset + last.count === offset) last.count++
+  else runs.push({ partition, offset, lease, attempt, count: 1 })
 }
 
 /** Whether the worker continues to run the job after this request. */
@@ -331,7 +348,7 @@ export function decideDeadLetterCopied(
   /** The room for dead records that remains in each partition. */
   const rooms = new Map<number, number>()
   const removals: Removal[] = []
-  let deadMoved = 0
+  const moved: QueueExit[] = []
   for (const { partition, offset, lease } of receipts) {
     const unacknowledged = draft.get(partition, offset)
     if (unacknowledged?.state !== 'dead' || unacknowledged.lease !== lease || draft.isFull) continue
@@ -347,9 +364,15 @@ export function decideDeadLetterCopied(
     if (isEvicted) draft.setBit('evicted', partition, offset, true)
     draft.set(partition, offset, isRetained ? { ...unacknowledged, lease: null } : null)
     if (isRetained || isEvicted) continue
-    if (wereCopied) deadMoved++
+    if (wereCopied) moved.push(exitAt(partition, offset, 'dead-lettered'))
     else
       removals.push(removalAt(partition, offset, absence === undefined ? 'ttl' : causeOfAbsence(offset, absence), true))
   }
-  return { records: draft.records(), reply: { kind: 'copies-kept' }, counts: { deadMoved }, removals }
+  return {
+    records: draft.records(),
+    reply: { kind: 'copies-kept' },
+    counts: { deadMoved: moved.length },
+    removals,
+    exits: [...moved, ...exitsOfRemovals(removals)],
+  }
 }

@@ -12,7 +12,12 @@ import { RateLimiter } from './rate-limiter.ts'
 import { Rotation } from './rotation.ts'
 import type { Scheduler, SelectionOptions } from './scheduler.ts'
 
+/** A limit that makes a receiver wait although the queue has jobs. */
+export type DeliveryHold = 'rate' | 'in-flight' | 'keys'
+
 export class QueueTurns {
+  /** The monotonic time until which each limit last made a receiver wait. Infinity while it does. */
+  readonly heldUntilMs: Record<DeliveryHold, number> = { rate: -Infinity, 'in-flight': -Infinity, keys: -Infinity }
   readonly rate: RateLimiter
   readonly keyRates: RateLimiter
   /** Whether unread jobs go before those of the latest selection. */

@@ -1,0 +1,74 @@
+// Measures how long jobs wait and run, and records their completions in the attempt history.
+
+import { appendedAtOf, lastOffsetOf } from '../../../storage/record/index.ts'
+import type { Clock } from '../../../foundation/ports/index.ts'
+import type { CompletedRun } from '../machine/commands.ts'
+import type { QueueState } from '../machine/queue.ts'
+import type { ReceiverTracker } from '../receiver-tracker.ts'
+import type { LeasedPartitionRecords } from '../requests.ts'
+import type { FailureRecordingContext } from './failed-deliveries.ts'
+
+/** Observes the wait of each job in its first attempt. */
+export function observeWaits(clock: Clock, { waits }: ReceiverTracker, parts: readonly LeasedPartitionRecords[]): void {
+  const now = clock.now()
+  let sumMs = 0
+  let count = 0
+  for (const { attempts, batches } of parts) {
+    let index = 0
+    let lastOffset = -1
+    let waitMs = 0
+    attempts.forEach((attempt, offset) => {
+      for (; lastOffset < offset && index < batches.length; index++) {
+        lastOffset = lastOffsetOf(batches[index], 0)
+        waitMs = now - appendedAtOf(batches[index], 0)
+      }
+      if (attempt > 1) return
+      sumMs += waitMs
+      count++
+    })
+  }
+  if (count > 0) waits.observe(sumMs / count, count, clock.monotonic())
+}
+
+/** Call it once the acknowledgements are committed. They were submitted at the monotonic time `endMs`. */
+export function recordCompletions(
+  { attempts, clock }: FailureRecordingContext,
+  queue: QueueState,
+  receivers: ReceiverTracker,
+  runs: readonly CompletedRun[],
+  endMs: number,
+): void {
+  const owner = { topicId: queue.name.topicId, name: queue.name.queue, createdAt: queue.record!.createdAt }
+  for (const { lease, count } of runs) {
+    const leasedAtMs = receivers.leasedAtMs(lease)
+    if (leasedAtMs !== null) receivers.runs.observe(endMs - leasedAtMs, count, endMs)
+  }
+  const record = (kind: 'completions' | 'recoveries', own: readonly CompletedRun[]): void =>
+    attempts.record(
+      kind,
+      owner,
+      (index) => {
+        const { partition, offset, count, lease, attempt } = own[index]
+        const leasedAtMs = receivers.leasedAtMs(lease)
+        return {
+          at: Math.round(clock.now() - clock.monotonic() + endMs),
+          outcome: 'delivered',
+          partition,
+          offset,
+          count,
+          attempt,
+          lossEpoch: queue.partitions.get(partition)?.lossEpoch || undefined,
+          durationMs: leasedAtMs === null ? undefined : Math.max(0, Math.round(endMs - leasedAtMs)),
+          receiver: receivers.holderOf(lease)?.name,
+        }
+      },
+      own.length,
+    )
+  if (!runs.some(isRetried)) return record('completions', runs)
+  for (const [kind, own] of Map.groupBy(runs, (run) => (isRetried(run) ? 'recoveries' : 'completions')))
+    record(kind, own)
+}
+
+function isRetried({ attempt }: CompletedRun): boolean {
+  return attempt > 1
+}

@@ -1,0 +1,106 @@
+// Derives how a finished job has ended from its record and from what its queue stores. The answer is exact or unknown.
+
+import { tagsOf } from '../../redelivery/index.ts'
+import { RecordReader } from '../../../storage/record/index.ts'
+import type { Codec } from '../../../foundation/ports/index.ts'
+import { EXACT_CAUSES, isExactCause, type RangeCause, VAGUE_CAUSES } from '../machine/ending-ranges.ts'
+import { endingsOf } from '../machine/endings.ts'
+import { jobStateOf, skipReasonOf } from '../machine/job-state.ts'
+import type { JobState } from '../machine/commands.ts'
+import type { QueueState } from '../machine/queue.ts'
+
+export const ENDING_CAUSES = ['completed', 'cancelled', ...EXACT_CAUSES, 'filtered', 'unknown'] as const
+export const UNKNOWN_ENDING_REASONS = [...VAGUE_CAUSES, 'tags-changed', 'unavailable'] as const
+
+export interface JobEnding {
+  readonly cause: (typeof ENDING_CAUSES)[number]
+  /** Present if and only if the cause is `unknown`. */
+  readonly why?: (typeof UNKNOWN_ENDING_REASONS)[number]
+  readonly at?: number | undefined
+  readonly waitMs?: number | undefined
+  readonly runMs?: number | undefined
+  readonly receiver?: string | undefined
+}
+
+/** A job is `finished` if the queue no longer tracks it. Only then does it have an ending. */
+export interface JobFate {
+  readonly state: JobState | 'finished'
+  readonly ending?: JobEnding
+  /** The total in which the job is counted. It can be known although the ending is not. */
+  readonly outcome?: 'completed' | 'cancelled' | 'expired' | undefined
+}
+
+interface StoredJob {
+  readonly partition: number
+  readonly offset: number
+  readonly keyHash: number | null
+  readonly batch: Uint8Array
+  readonly isExpired: boolean
+  /** Whether the job was cancelled before it was due. */
+  readonly isCancelled: boolean
+}
+
+/** The ranges of these causes contain only jobs. The others also span the records that the tags have excluded. */
+const JOB_ONLY_CAUSES: ReadonlySet<RangeCause | undefined> = new Set(['discarded', 'dead-lettered'] as const)
+/** The ranges of these causes may have replaced that of a discarded job, which is also marked as cancelled. */
+const ERASING_CAUSES: ReadonlySet<RangeCause | undefined> = new Set(['upgrade', 'data-loss', 'overflow'] as const)
+
+const OUTCOMES: Partial<Record<JobEnding['cause'], JobFate['outcome']>> = {
+  completed: 'completed',
+  cancelled: 'cancelled',
+  discarded: 'cancelled',
+  purged: 'cancelled',
+  expired: 'expired',
+}
+
+/** `isCurrent` is false if the queue may have yet to notice that its partition has lost records. */
+export function classifyJob(codec: Codec, queue: QueueState, job: StoredJob, isCurrent: boolean): JobFate {
+  const state = job.isCancelled ? 'finished' : jobStateOf(queue, job, job.keyHash)
+  if (state === 'finished') {
+    const ending: JobEnding =
+      isCurrent || job.isCancelled ? findEnding(codec, queue, job) : { cause: 'unknown', why: 'unavailable' }
+    return { state, ending, outcome: ending.cause === 'unknown' ? skipReasonOf(queue, job) : OUTCOMES[ending.cause] }
+  }
+  if (state !== 'waiting') return { state }
+  const isTracked = queue.partitions.get(job.partition)?.at(job.offset) !== undefined
+  if (!isTracked && !isSelected(codec, queue, job)) return { state: 'finished', ending: { cause: 'filtered' } }
+  const isDropped = job.isExpired && !queue.record!.settings.deadLetterExpired
+  return isDropped ? { state: 'finished', ending: { cause: 'expired' }, outcome: 'expired' } : { state }
+}
+
+function findEnding(codec: Codec, queue: QueueState, job: StoredJob): JobEnding {
+  const { partition, offset } = job
+  const { ranges, retaggedUntil } = endingsOf(queue, partition)
+  const [, , cause, at = 0] = ranges.find(([from, until]) => from <= offset && offset < until) ?? []
+  const stored = cause === undefined ? null : describeRange(cause, at, job)
+  if (job.isCancelled) return { cause: 'cancelled' }
+  if (JOB_ONLY_CAUSES.has(cause)) return stored!
+  if (queue.partitions.get(partition)?.cancelled.has(offset) === true)
+    return ERASING_CAUSES.has(cause) ? stored! : { cause: 'cancelled' }
+  // The tags at the time of such a range do not matter, or are not known.
+  if (cause === 'skipped' || ERASING_CAUSES.has(cause)) return stored!
+  if (offset < retaggedUntil && !hasAnyTag(codec, job, queue.record!.constantTags ?? []))
+    return { cause: 'unknown', why: 'tags-changed' }
+  return isSelected(codec, queue, job) ? (stored ?? { cause: 'completed' }) : { cause: 'filtered' }
+}
+
+function describeRange(cause: RangeCause, at: number, { isExpired }: StoredJob): JobEnding {
+  if (!isExactCause(cause)) return { cause: 'unknown', why: cause }
+  // A queue takes a tracked job for expired if it cannot find its record.
+  if (cause === 'expired' && !isExpired) return { cause: 'unknown', why: 'unreadable' }
+  return at === 0 ? { cause } : { cause, at }
+}
+
+/** Whether the queue's present tags select a record. */
+function isSelected(codec: Codec, { record }: QueueState, job: StoredJob): boolean {
+  return record!.settings.tags.length === 0 || hasAnyTag(codec, job, record!.settings.tags)
+}
+
+function hasAnyTag(codec: Codec, { batch, offset }: StoredJob, tags: readonly string[]): boolean {
+  const tagged = tagsOf(batch, 0, new Set(tags))
+  const reader = new RecordReader()
+  if (tagged === null || !reader.open(batch, 0, codec)) return false
+  let ordinal = 0
+  while (reader.next()!.offset < offset) ordinal++
+  return tagged.reader.matches(ordinal, tagged.mask)
+}

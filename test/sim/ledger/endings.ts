@@ -1,0 +1,198 @@
+// Takes jobs out of a queue in every way, and looks up every record after each step.
+//
+//   L12  The answer is the job's true ending, or `unknown` for a reason that has occurred.
+
+import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
+import type { JobEnding } from '../../../src/core/services/queues/index.ts'
+import { JOBS_QUEUE, QueueRig } from '../../core/services/queues/queue-rig.ts'
+import { assertGuarantee } from '../broker/ledger.ts'
+import { SimRandom } from '../random.ts'
+import { withLimits } from '../small-limits.ts'
+
+const STEPS = 30
+const TTL_MS = 3_600_000
+const TAG_SETS = [[], ['a'], ['b'], ['a', 'b']]
+
+interface Job {
+  readonly partition: number
+  readonly offset: number
+  readonly tag: string
+  readonly hasTtl: boolean
+  fate: JobEnding['cause'] | 'pending' | 'dead'
+  /** Only the queue knows which tags it had when it read the record, and whether it noticed an expiry before a purge. */
+  readonly alternatives: Set<string>
+}
+
+/** Checks the lookup of a stored record. Returns the answer. */
+export function checkEnding(
+  rig: QueueRig,
+  { partition, offset }: Pick<Job, 'partition' | 'offset'>,
+  truths: Iterable<string>,
+  reasons: Iterable<string>,
+): string {
+  const found = rig.run(rig.broker.queues.jobs.findAt(JOBS_QUEUE, { partition, offset }))
+  assertGuarantee('job' in found, `L12: the lookup of ${partition}:${offset} fails with ${JSON.stringify(found)}`)
+  const { state, ending, outcome } = found.job ?? {}
+  const answer = ending?.why ?? ending?.cause ?? (state === 'dead' ? state : state ? 'pending' : 'deleted')
+  const isRight = [...truths, ...reasons].includes(answer) && (outcome === 'completed') === (answer === 'completed')
+  assertGuarantee(isRight, `L12: job ${partition}:${offset} is ${[...truths].join(' or ')}, but reads ${answer}`)
+  return answer
+}
+
+/** Returns the answers that have occurred. */
+export function simulateEndings(seed: number): Set<string> {
+  const random = new SimRandom(seed, 'endings')
+  const limits = {
+    ...(random.chance(0.3) && { QUEUE_ENDINGS_MAX: 2 }),
+    ...(random.chance(0.4) && { QUEUE_RECORDS_PER_KEY_MAX: 2 }),
+  }
+  const reasons = new Set<string>()
+  if (limits.QUEUE_ENDINGS_MAX) reasons.add('overflow')
+  if (limits.QUEUE_RECORDS_PER_KEY_MAX) reasons.add('key-backlog')
+  return withLimits(limits, () => new EndingSimulation(seed, random, reasons).run())
+}
+
+class EndingSimulation {
+  readonly #rig: QueueRig
+  readonly #random: SimRandom
+  /** The reasons for which an answer may be unknown. */
+  readonly #reasons: Set<string>
+  readonly #jobs: Job[] = []
+  readonly #keepsDead: boolean
+  #tags: string[]
+  #partitions = [0]
+
+  constructor(seed: number, random: SimRandom, reasons: Set<string>) {
+    this.#rig = new QueueRig({ seed, settings: { raisePolicy: 'hold' } })
+    this.#random = random
+    this.#reasons = reasons
+    this.#keepsDead = random.chance(0.6)
+    this.#tags = random.pick(TAG_SETS)
+  }
+
+  run(): Set<string> {
+    const [rig, random] = [this.#rig, this.#random]
+    const upgradeStep = random.chance(0.25) ? random.int(2, 12) : -1
+    if (upgradeStep >= 0) this.#reasons.add('upgrade')
+    rig
+      .startAtLevel(upgradeStep < 0 ? NEWEST_FEATURE_LEVEL : 12)
+      .create('jobs', 1, { keep: random.pick(['recent', 'both']) })
+    this.#produce()
+    const from = random.pick(['earliest', 'latest'] as const)
+    const order = random.pick(['none', 'key'] as const)
+    rig.put({ attemptsMax: 0, keepDead: this.#keepsDead, tags: this.#tags, order, fair: random.chance(0.3) }, from)
+    if (from === 'latest') this.#end(this.#jobs, 'skipped')
+    const actions = this.#actions.filter(() => random.chance(0.7))
+    const answers = new Set<string>()
+    for (let step = 0; step < STEPS; step++) {
+      if (step === upgradeStep)
+        rig.run(rig.broker.member.upgrade({ kind: 'upgrade-cluster', level: NEWEST_FEATURE_LEVEL, isDryRun: false }))
+      if (random.chance(0.6)) this.#produce()
+      if (random.chance(0.7)) this.#work()
+      if (actions.length > 0 && random.chance(0.5)) random.pick(actions)()
+      for (const job of this.#jobs) answers.add(checkEnding(rig, job, [job.fate, ...job.alternatives], this.#reasons))
+    }
+    assertGuarantee(rig.halts.length === 0, rig.halts.join())
+    return answers
+  }
+
+  get #actions(): (() => void)[] {
+    const rig = this.#rig
+    return [
+      () => this.#cancel(),
+      () => this.#retag(),
+      () => this.#expire(),
+      () => this.#resize(),
+      () => void rig.crash(),
+      () =>
+        this.#end(
+          rig.receive(3, { isDone: true }).map(({ value }) => this.#jobs[Number(value)]),
+          'delivered',
+        ),
+      () => {
+        rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'discard-dead', Infinity))
+        this.#end(this.#whose('dead'), 'discarded')
+      },
+      () => {
+        rig.run(rig.broker.queues.purge(JOBS_QUEUE))
+        for (const job of this.#whose('pending', 'dead')) job.fate = 'purged'
+        for (const job of this.#whose('expired')) job.alternatives.add('purged')
+      },
+    ]
+  }
+
+  #whose(...fates: Job['fate'][]): Job[] {
+    return this.#jobs.filter(({ fate }) => fates.includes(fate))
+  }
+
+  #end(jobs: readonly Job[], fate: Job['fate']): void {
+    for (const job of jobs) {
+      job.fate = fate
+      job.alternatives.clear()
+    }
+  }
+
+  #produce(): void {
+    const random = this.#random
+    const [partition, hasTtl] = [random.pick(this.#partitions), random.chance(0.25)]
+    const records = Array.from({ length: random.int(1, 8) }, () => {
+      const offset = this.#jobs.filter((job) => job.partition === partition).length
+      const tag = random.pick(['a', 'a', 'b', 'c'])
+      const value = String(
+        this.#jobs.push({ partition, offset, tag, hasTtl, fate: 'pending', alternatives: new Set() }) - 1,
+      )
+      return { key: `k${partition}${random.int(0, 2)}`, value, tags: [tag], ttlMs: hasTtl ? TTL_MS : 0 }
+    })
+    assertGuarantee(this.#rig.produce('jobs', records, { partition }).refusal === null, 'the jobs are not stored')
+    this.#noteFiltered()
+  }
+
+  #noteFiltered(): void {
+    for (const job of this.#whose('pending', 'expired'))
+      if (this.#tags.length > 0 && !this.#tags.includes(job.tag)) job.alternatives.add('filtered')
+  }
+
+  #work(): void {
+    for (const receipt of this.#rig.receive(this.#random.int(1, 5))) {
+      const job = this.#jobs[Number(receipt.value)]
+      const fate = this.#random.pick(['completed', 'completed', 'pending', job.hasTtl ? 'pending' : 'dead'] as const)
+      const failure = {
+        kind: 'nack',
+        delayMs: this.#random.pick([0, TTL_MS]),
+        isDead: fate === 'dead',
+        reason: null,
+      } as const
+      this.#rig.settle([receipt], fate === 'completed' ? { kind: 'ack' } : failure)
+      this.#end([job], fate === 'dead' && !this.#keepsDead ? 'dead-lettered' : fate)
+    }
+    this.#rig.pass(1_000)
+  }
+
+  #cancel(): void {
+    const unfinished = this.#whose('pending', 'dead')
+    if (unfinished.length === 0) return
+    const job = this.#random.pick(unfinished)
+    const result = this.#rig.run(this.#rig.broker.queues.cancel({ ...JOBS_QUEUE, job }))
+    if ('isCancelled' in result && result.isCancelled) this.#end([job], 'cancelled')
+  }
+
+  #retag(): void {
+    this.#tags = this.#random.pick(TAG_SETS)
+    this.#rig.put({ tags: this.#tags })
+    this.#reasons.add('tags-changed')
+    this.#noteFiltered()
+  }
+
+  #expire(): void {
+    this.#rig.restart(2 * TTL_MS).pass(this.#random.pick([100, 45_000]))
+    for (const job of this.#whose('pending')) if (job.hasTtl) job.fate = 'expired'
+    for (const job of this.#jobs) if (job.hasTtl) job.alternatives.add('deleted')
+  }
+
+  #resize(): void {
+    if (this.#partitions.length > 1) return
+    this.#rig.submit({ kind: 'resize-topic', name: 'jobs', count: 2 })
+    this.#rig.pass(5_000)
+    this.#partitions = [1, 2]
+  }
+}
