@@ -58,6 +58,11 @@ function usagePanel(title: string, used: MetricName, limit: MetricName, ...by: s
   return { title, by, unit: 'percentunit', expr: `${sum(used)} / ${sum(limit)}` }
 }
 
+/** Defines a graph of a mean duration, from a total time and a count. */
+function meanTimePanel(title: string, seconds: MetricName, count: MetricName, ...by: string[]): DashboardPanel {
+  return { title, by, unit: 's', expr: `${panel(title, seconds, ...by).expr} / ${panel(title, count, ...by).expr}` }
+}
+
 function statPanel(title: string, expr: string, unit = 'short'): DashboardPanel {
   return { title, by: [], unit, expr }
 }
@@ -112,6 +117,9 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
     'Queues, schedules and transactions': [
       panel('Queue records by state', 'naru_queue_records', 'topic', 'queue', 'state'),
       panel('Age of the oldest queue record', 'naru_queue_oldest_seconds', 'topic', 'queue'),
+      meanTimePanel('Mean wait of a job', 'naru_queue_wait_seconds_total', 'naru_queue_waits_total', 'topic', 'queue'),
+      meanTimePanel('Mean run of a job', 'naru_queue_run_seconds_total', 'naru_queue_runs_total', 'topic', 'queue'),
+      panel('Age of the longest-running job', 'naru_queue_oldest_lease_seconds', 'topic', 'queue'),
       panel('Completed queue records', 'naru_queue_completed_total', 'topic', 'queue'),
       panel('Failed queue deliveries', 'naru_queue_failed_total', 'topic', 'queue'),
       panel('Jobs removed without completing', 'naru_queue_removed_total', 'topic', 'queue', 'outcome'),

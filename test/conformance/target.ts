@@ -142,7 +142,8 @@ export function createTestApp(
     broker,
     new MetricsRegistry(),
     new EventLog(new MetricsRegistry(), () => {}),
-    config('data'),
+    // A broker in this process has no data folder in which to save its charts.
+    config('/dev/null'),
   )
   const subscriptions = options.subscriptions ?? createSubscriptions(broker, gate)
   const app = createHttpApp(broker, {

@@ -318,7 +318,8 @@ export const METRIC_CATALOGUE = {
   naru_attempt_history_bytes: gauge('Size of the attempt history that this broker coordinates and keeps in memory.'),
   naru_attempt_history_dropped_total: counter(
     'Entries that were left out of the attempt history because they arrived too fast or could not be stored, by ' +
-      'kind: attempts, successes (of push queues) or rejections (of inbound webhooks).',
+      'kind: attempts, successes (of push queues), rejections (of inbound webhooks), completions and recoveries (jobs ' +
+      'that completed in their first or a later attempt, which a busy queue samples), deletions or changes.',
     'kind',
   ),
   naru_queue_push_down: gauge(
@@ -354,6 +355,23 @@ export const METRIC_CATALOGUE = {
   naru_queue_delayed: gauge('Delayed records of the topic of each queue.', 'topic', 'queue'),
   naru_queue_completed_total: counter('Records of each queue that were acknowledged.', 'topic', 'queue'),
   naru_queue_failed_total: counter('Failed delivery attempts (nack or expired lease), by queue.', 'topic', 'queue'),
+  naru_queue_wait_seconds_total: counter(
+    'Total time from the append of jobs to their first delivery. Divide it by naru_queue_waits_total.',
+    'topic',
+    'queue',
+  ),
+  naru_queue_waits_total: counter('Jobs whose wait was measured.', 'topic', 'queue'),
+  naru_queue_run_seconds_total: counter(
+    'Total time from the delivery of jobs to their acknowledgement. Divide it by naru_queue_runs_total.',
+    'topic',
+    'queue',
+  ),
+  naru_queue_runs_total: counter('Completed jobs whose run was measured.', 'topic', 'queue'),
+  naru_queue_oldest_lease_seconds: gauge(
+    'Time for which the longest-running job has been in flight. Absent while a lease from before a failover remains.',
+    'topic',
+    'queue',
+  ),
   naru_queue_lost_total: counter(
     'Records that were deleted or compacted before the queue processed them. Each offset counts as one record.',
     'topic',

@@ -1,6 +1,7 @@
 // Starts the monitoring behind the operator API: health checks, time series, recent log events and the effective
 // settings.
 
+import { join } from 'node:path'
 import type { Broker } from '../../core/broker/index.ts'
 import {
   type EdgeCounts,
@@ -22,6 +23,7 @@ import { describeSettings } from './settings.ts'
  * finding has an accurate start time and each topic has a current throughput.
  */
 const HEALTH_CHECK_INTERVAL_MS = 10_000
+const QUEUE_CHARTS_FILE = 'queue-charts.gz'
 
 export interface MonitoringHandle extends ProcessMonitor {
   end(): void
@@ -34,7 +36,7 @@ export function startMonitoring(
   config: Config,
   edgeCounts: () => EdgeCounts,
 ): MonitoringHandle {
-  const stats = new StatsHistory(metrics, broker)
+  const stats = new StatsHistory(metrics, broker, join(config.data, QUEUE_CHARTS_FILE))
   const health = new HealthMonitor(broker, () => collectHostMeasurements(metrics, stats), edgeCounts)
   const { capacities } = health
   metrics.beforeScrape(() => capacities.measure())

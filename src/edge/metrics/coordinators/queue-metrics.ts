@@ -9,6 +9,10 @@ import type { MetricsRegistry } from '../registry.ts'
 const MEASURED_PARTITIONS_MAX = 1_000
 const OUTCOMES = ['cancelled', 'expired', 'deadMoved', 'deadLost'] as const
 const STATES = ['ready', 'leased', 'waiting', 'dead'] as const
+const DURATION_METRICS = [
+  ['waits', 'naru_queue_wait_seconds_total', 'naru_queue_waits_total'],
+  ['runs', 'naru_queue_run_seconds_total', 'naru_queue_runs_total'],
+] as const
 
 type QueueView = ReturnType<Broker['queues']['localQueues']> extends Iterable<infer View> ? View : never
 type MeasuredQueue = Awaited<ReturnType<Broker['queues']['measure']>>[number]
@@ -46,6 +50,17 @@ export function registerQueueMetrics(registry: MetricsRegistry, broker: Broker, 
   registry.gauges('naru_queue_delayed', () => samplesOf(({ measured }) => measured?.delayedCount))
   registry.totals('naru_queue_completed_total', () => samplesOf(({ totals }) => totals?.completed ?? 0))
   registry.totals('naru_queue_failed_total', () => samplesOf(({ totals }) => totals?.failed ?? 0))
+  for (const [kind, seconds, count] of DURATION_METRICS) {
+    registry.totals(seconds, () => samplesOf((queue) => (queues.durationsOf(queue)?.[kind].sumMs ?? 0) / 1_000))
+    registry.totals(count, () => samplesOf((queue) => queues.durationsOf(queue)?.[kind].count ?? 0))
+  }
+  registry.gauges('naru_queue_oldest_lease_seconds', () =>
+    samplesOf(({ measured, places }) => {
+      const leasedAt = measured?.receivers.oldestLeasedAt
+      if (leasedAt !== undefined) return Math.max(0, broker.nowMs() - leasedAt) / 1_000
+      return places.every(({ held }) => held.leased === 0) ? 0 : null
+    }),
+  )
   registry.totals('naru_queue_lost_total', () => samplesOf(({ totals }) => totals?.lost ?? 0))
   registry.totals('naru_queue_removed_total', () =>
     reported.flatMap(({ topic, queue, totals }) =>

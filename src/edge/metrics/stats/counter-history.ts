@@ -1,4 +1,4 @@
-// Records the rates of change of running totals for many resources, such as topics or queues. A resource has time
+// Records the rates of change of running totals for many resources, such as topics. A resource has time
 // series only while its totals change. For a quiet resource, the last totals and their time are enough to report zeros.
 
 import { type TimeSeriesRange, TimeSeriesRing } from './time-series-ring.ts'

@@ -1,10 +1,12 @@
 // Records time series for the built-in charts, which work without Prometheus: those of the broker, and those of its
-// active topics, groups and queues. The data is in memory and is lost on restart.
+// active topics, groups and queues. Only the series of the queues survive a restart.
 
 import type { Broker } from '../../../core/broker/index.ts'
 import type { MetricsRegistry } from '../registry.ts'
 import { BROKER_SERIES_NAMES, BrokerStatsSampler } from './broker-stats-sampler.ts'
 import { CounterHistory } from './counter-history.ts'
+import { loadQueueHistory, saveQueueHistory, saveQueueHistoryNow } from './queue-history-file.ts'
+import { QueueHistory, type QueueTotals } from './queue-history.ts'
 import { MultiResolutionTimeSeries, type TimeSeriesRange, TimeSeriesRing } from './time-series-ring.ts'
 
 const SAMPLE_INTERVAL_MS = 2_000
@@ -14,7 +16,7 @@ const RESOLUTIONS = [
   { stepMs: 30_000, steps: 480 },
   { stepMs: 300_000, steps: 2_016 },
 ]
-/** Maximum number of topics, of groups and of queues that have time series. */
+/** Maximum number of topics and of groups that have time series. */
 const TRACKED_RESOURCES_MAX = 200
 const GROUP_IDLE_TIMEOUT_MS = 10 * 60_000
 /** Interval between two measurements of the consumer lag while clients request it. */
@@ -24,9 +26,8 @@ const LAG_BACKGROUND_INTERVAL_MS = 30_000
 
 const TOPIC_SERIES = ['inRecordsPerS', 'inBytesPerS', 'outRecordsPerS', 'outBytesPerS']
 const GROUP_SERIES = ['lagRecords']
-const QUEUE_SERIES = ['completedPerS', 'failedPerS']
-/** The series of a queue cover one hour. */
-const QUEUE_RESOLUTION = { stepMs: 10_000, steps: 360 }
+/** Interval at which the series of the queues are saved, if they have had jobs. */
+const SAVE_INTERVAL_MS = 60_000
 
 export interface StatsQuery {
   /** The resource to query, or null for the broker's own series. A queue's name is `<topic id>/<queue>`. */
@@ -45,7 +46,9 @@ export class StatsHistory {
   readonly #series: BrokerStatsSampler
   readonly #rings = new MultiResolutionTimeSeries(BROKER_SERIES_NAMES, RESOLUTIONS)
   readonly #topics = new CounterHistory({ names: TOPIC_SERIES, ...RESOLUTIONS[0], activeMax: TRACKED_RESOURCES_MAX })
-  readonly #queues = new CounterHistory({ names: QUEUE_SERIES, ...QUEUE_RESOLUTION, activeMax: TRACKED_RESOURCES_MAX })
+  readonly #queues: QueueHistory
+  readonly #queueFile: string | null
+  #savedAtMs = Date.now()
   /** The tracked groups by name, least recently requested first. */
   readonly #groups = new Map<string, TrackedGroup>()
   #lagRequestedAtMs = Number.NEGATIVE_INFINITY
@@ -53,39 +56,65 @@ export class StatsHistory {
   /** The number of records that the broker had stored and delivered when the lag was last measured. */
   #recordsAtLag = 0
 
-  constructor(registry: MetricsRegistry, broker: Broker) {
+  constructor(registry: MetricsRegistry, broker: Broker, queueFile: string | null = null) {
+    this.#queueFile = queueFile
+    this.#queues = new QueueHistory(queueFile === null ? undefined : loadQueueHistory(queueFile))
     this.#broker = broker
     this.#series = new BrokerStatsSampler(registry)
   }
 
   /** Starts periodic sampling and returns a function that stops it. */
   start(): () => void {
+    this.#queues.sample(Date.now(), this.#queueTotals())
     const timer = setInterval(() => this.tick(Date.now()), SAMPLE_INTERVAL_MS)
     timer.unref()
-    return () => clearInterval(timer)
+    return () => {
+      clearInterval(timer)
+      if (this.#queueFile !== null && this.#queues.changedAtMs > 0)
+        saveQueueHistoryNow(this.#queueFile, this.#queues.sums)
+    }
   }
 
   tick(nowMs: number): void {
-    const { throughput, queues } = this.#broker
+    const { throughput } = this.#broker
     this.#rings.put(nowMs, this.#series.next(nowMs))
     this.#topics.sample(nowMs, (observe) => {
       for (const [name, { producedRecords, producedBytes, fetchedRecords, fetchedBytes }] of throughput.topics()) {
         observe(name, [producedRecords, producedBytes, fetchedRecords, fetchedBytes], true)
       }
     })
-    this.#queues.sample(nowMs, (observe) => {
-      for (const { topicId, queue, totals, createdAt } of queues.localQueues()) {
-        const isNew = createdAt > this.#queues.sampledAtMs
-        observe(`${topicId}/${queue}`, [totals?.completed ?? 0, totals?.failed ?? 0], isNew)
-      }
-    })
+    this.#queues.sample(nowMs, this.#queueTotals())
     this.#sampleGroups(nowMs)
+    if (
+      this.#queueFile !== null &&
+      this.#queues.changedAtMs > this.#savedAtMs &&
+      nowMs - this.#savedAtMs >= SAVE_INTERVAL_MS
+    ) {
+      // A hung disk must not collect further writes.
+      this.#savedAtMs = Infinity
+      void saveQueueHistory(this.#queueFile, this.#queues.sums).then(() => (this.#savedAtMs = nowMs))
+    }
+  }
+
+  *#queueTotals(): Iterable<[string, QueueTotals, boolean]> {
+    const { queues } = this.#broker
+    for (const view of queues.localQueues()) {
+      const durations = queues.durationsOf(view)
+      if (durations === null) continue
+      const { waits, runs } = durations
+      const { completed = 0, failed = 0 } = view.totals ?? {}
+      yield [
+        `${view.topicId}/${view.queue}`,
+        [completed, failed, waits.sumMs, waits.count, runs.sumMs, runs.count],
+        view.createdAt > this.#queues.sampledAtMs,
+      ]
+    }
   }
 
   /** Returns the samples since `sinceMs`. A resource that has no time series gets one with its first request. */
   since({ of, sinceMs }: StatsQuery, nowMs = Date.now()): TimeSeriesRange {
     if (of === null) return this.#rings.since(sinceMs, nowMs)
-    if (of.kind === 'queue') return this.#queues.since(of.name, sinceMs)
+    if (of.kind === 'queue') return this.#queues.since(of.name, sinceMs, nowMs)
     if (of.kind === 'topic') {
       // This creates the counters of a topic that has had no traffic, so that its series report zero.
       this.#broker.throughput.topic(of.name)
