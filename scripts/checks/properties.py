@@ -248,6 +248,7 @@ def after_load_schema(context, schema) -> None:
         **{name: lambda: {"path_parameters": jobs} for name in ("getQueue", "receive", "getQueueRecords", "deleteQueue")},
         **{name: lambda: {"path_parameters": jobs, "body": {}, **json_type} for name in ("putQueue", "redrive")},
         **{name: lambda: {"path_parameters": jobs} for name in ("pauseQueue", "resumeQueue", "purgeQueue", "listJobs", "listDeadReasons", "getQueueStats")},
+        **{name: lambda: {"path_parameters": jobs} for name in ("listCompletedJobs", "getQueueHistory")},
         "listAllQueues": lambda: {},
         "discardRecords": lambda: {"path_parameters": jobs, "body": {"records": [{"partition": 0, "offset": 0}]}, **json_type},
         "rotatePushSecret": lambda: {"path_parameters": pushing_queue(), "body": {}, **json_type},

@@ -223,14 +223,20 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'Returns a page of the jobs that are waiting, in flight, retrying or dead, with their attempt counts and last ' +
       'failure reasons. The request does not lease or change the jobs. Follow `after` until it is null.',
     findJob:
-      'Returns the state, the attempts and the result of a job. A job that has a result is found directly. Any other is ' +
+      'Returns the state, attempts, ending and result of a job. A job that has a result is found directly. Any other is ' +
       'searched for from the end of the topic, for up to three seconds. To search further, list jobs with `q`.',
+    listCompletedJobs:
+      'Returns the jobs that workers have acknowledged most recently, with their times and receivers. The history has a ' +
+      'limited size and rate, so it can omit jobs. Requires feature level 13.',
+    getQueueHistory:
+      'Returns the rates of completed jobs and failed attempts, and the mean wait and run times. Each broker reports the ' +
+      'time in which it coordinated the queue, so add up the rates. A queue that does not exist has rates of zero.',
     listDeadReasons:
       'Groups the dead jobs of a queue by the reason of their last failure. Pass a reason to the list of jobs, a ' +
       'redrive or a discard to select the jobs of that group.',
     getQueueStats:
       'Returns the completed jobs and failed attempts per second for the last hour, at intervals of 10 seconds. ' +
-      'The coordinator of the queue keeps them in memory, so they start again after a restart or failover.',
+      'They cover only the current coordinator of the queue. The `history` route also covers the earlier ones.',
     putQueue:
       'Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each ' +
       'record to one receiver at a time and redelivers the record until it is acknowledged or dead-lettered. ' +
@@ -417,6 +423,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     listEvents:
       'Returns recent structured log events. Each broker keeps its last 1,000 events in memory. To follow the ' +
       'log, repeat the request with `after` set to the id of the last event.',
+    listChanges:
+      'Returns the deletions, purges, trims, resets and changes of settings that clients have made through any broker ' +
+      'and transport. Changes of API keys appear only with the `access` permission. A crash just after a change can lose its entry.',
     getSettings:
       'Returns every server setting of a broker with its effective value and source, and the version of the ' +
       'executable. Secrets are not included. The example shows only part of the response.',

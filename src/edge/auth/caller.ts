@@ -243,6 +243,11 @@ export class AuthenticatedCaller implements ResourceOwner {
     return isFree || isAllowedOnAnyTopic(grants, action)
   }
 
+  mayOnCluster(action: ClusterAction): boolean {
+    const { isFree, grants } = this.#currentPermissions()
+    return isFree || isClusterActionAllowed(grants, action)
+  }
+
   mayOnGroup(action: GroupAction, group: string): boolean {
     const { isFree, grants } = this.#currentPermissions()
     return isFree || isGroupActionAllowed(grants, action, group)
@@ -289,8 +294,7 @@ export class AuthenticatedCaller implements ResourceOwner {
   }
 
   clusterRefusal(action: ClusterAction): Problem | null {
-    const { isFree, grants } = this.#currentPermissions()
-    return isFree || isClusterActionAllowed(grants, action) ? null : this.refusal(action, { cluster: true })
+    return this.mayOnCluster(action) ? null : this.refusal(action, { cluster: true })
   }
 
   groupRefusal(action: GroupAction, group: string): Problem | null {

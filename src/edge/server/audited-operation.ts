@@ -33,14 +33,16 @@ const RESULT_FIELDS = [
 
 type Fields = Readonly<Record<string, unknown>>
 
+/** See `ChangeWatch.isExact`. */
 export async function runAudited(
   operation: ControlOperation,
   path: ControlPathDeps,
   call: ControlRequestContext<QueryParams>,
+  isExact: boolean,
 ): Promise<Response> {
   const rule = OPERATIONS[operation.id]
   if (call.query.get('dryRun') === 'true') return withAuditDetails(await operation.run(path, call), null)
-  using watch = await watchChanges(path.broker, rule, call.address)
+  using watch = await watchChanges(path.broker, rule, call.address, isExact)
   const response = await operation.run(path, { ...call, watch })
   receiveAuditDetails(response)
   const reported = auditDetailsOf(response)

@@ -52,8 +52,11 @@ async function runOperation(
     if (error !== null) return problemResponse(error)
     const call = { address, caller, permit, query, headers, body, request, connection }
     // The broker that has forwarded a request may have an audit log although this one has none.
-    const isAudited = OPERATIONS[operation.id].audit !== undefined && (isAuditing || isForwardedRequest(call))
-    const response = await (isAudited ? runAudited(operation, control, call) : operation.run(control, call))
+    const { audit, lists } = OPERATIONS[operation.id]
+    const isAudited = audit !== undefined && (isAuditing || isForwardedRequest(call))
+    const response = await (isAudited || lists !== undefined
+      ? runAudited(operation, control, call, isAudited)
+      : operation.run(control, call))
     return operation.method === 'HEAD' ? new Response(null, response) : response
   } finally {
     share.end()

@@ -21,6 +21,7 @@ import {
   topicOperations,
   healthOperations,
   settingsOperations,
+  changesOperation,
   statsOperations,
   topicListOperations,
 } from '../frontends/api/admin/index.ts'
@@ -36,7 +37,13 @@ import {
 import { archiveOperations } from '../frontends/api/archive/index.ts'
 import { backupOperations } from '../frontends/api/backup/index.ts'
 import { monitoringOperations } from './operations.ts'
-import { queueOperations, queueStatsOperation, peekQueue, receiveFromQueue } from '../frontends/api/queues/index.ts'
+import {
+  queueOperations,
+  queueHistoryOperation,
+  queueStatsOperation,
+  peekQueue,
+  receiveFromQueue,
+} from '../frontends/api/queues/index.ts'
 import { cronOperations, scheduledRecordOperations } from '../frontends/api/schedules/index.ts'
 import { transactionOperations, produceToTopicsAtomically } from '../frontends/api/transactions/index.ts'
 import {
@@ -102,6 +109,7 @@ const controlOperations: readonly ControlOperation[] = [
   ...groupOperations,
   ...groupOffsetOperations,
   ...queueOperations,
+  queueHistoryOperation,
   queueStatsOperation,
   ...scheduledRecordOperations,
   ...cronOperations,
@@ -112,6 +120,7 @@ const controlOperations: readonly ControlOperation[] = [
   ...healthOperations,
   ...brokerOperations,
   ...statsOperations,
+  changesOperation,
   ...settingsOperations,
   ...clusterOperations,
   ...replicaOperations,

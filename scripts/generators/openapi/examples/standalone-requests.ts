@@ -152,6 +152,8 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   redrive: { parameters: QUEUE, body: { limit: 100 } },
   postponeRecords: { before: [RECEIVE], parameters: QUEUE, body: { receipts: ['$receipt'], delayMs: 0 } },
   ackRecords: { before: [RECEIVE], parameters: QUEUE, body: { receipts: ['$receipt'] } },
+  listCompletedJobs: { parameters: { ...QUEUE, limit: 1 } },
+  getQueueHistory: { parameters: { ...QUEUE, since: '30s' } },
   ackRecord: { before: [ENQUEUE, RECEIVE], parameters: { topic: 'emails', queue: 'send', receipt: '$receipt' } },
   discardRecords: {
     before: [ENQUEUE, RECEIVE, DEAD_LETTER],
@@ -175,6 +177,7 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   },
   setQueueOrder: { parameters: QUEUE, body: { order: 'key' } },
   deleteQueue: { parameters: QUEUE },
+  listChanges: { parameters: { topic: 'emails', limit: 2 } },
   listScheduled: {
     before: [
       [

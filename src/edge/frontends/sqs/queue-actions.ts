@@ -366,7 +366,7 @@ async function setRedrivePolicy(
   queue: SqsQueue,
   policy: ReturnType<typeof redrivePolicyOf>,
 ): Promise<void> {
-  const before = call.watch && (await call.deps.queues.count(addressOf(queue)))
+  const before = call.watch?.isExact === true ? await call.deps.queues.count(addressOf(queue)) : null
   await configure(call, queue, policy)
   if (before === null) return
   const { changes } = describeChanges(
@@ -380,7 +380,7 @@ export async function purgeQueue(call: SqsCall, parameters: Parameters): Promise
   const queue = await call.openQueue(parameters)
   // Cancel first, because a delayed message could otherwise be delivered between the two steps.
   const delayed = await scanDelayed(call, queue, 'cancelAll')
-  if (call.watch !== null) {
+  if (call.watch?.isExact === true) {
     const { visible, inFlight } = await countMessages(call, queue)
     call.auditDetails =
       visible + inFlight + delayed === 0 ? { unchanged: true } : { result: { purged: { visible, inFlight, delayed } } }

@@ -65,13 +65,17 @@ export async function changeQueue(
       return 'kind' in ordered ? ordered : { queue: ordered, effects }
     }
     case 'purge': {
-      const before = request.watch && (await queues.describe(address))
+      const before = request.watch?.isExact === true ? await queues.describe(address) : undefined
+      const topicId = broker.image.topicNamed(address.topic)?.id
+      const totals = topicId && queues.localQueue({ topicId, queue: address.queue })?.totals
       const purged = await queues.purge(address)
       if ('kind' in purged) return purged
+      const count = totals ? (purged.totals?.cancelled ?? 0) - (totals.cancelled ?? 0) : undefined
+      const counted: AuditDetails = count === 0 ? { unchanged: true } : { result: { count } }
       return {
         queue: purged,
         effects,
-        audit: before === undefined || 'kind' in before ? {} : describePurge(before, purged),
+        audit: before === undefined ? counted : 'kind' in before ? {} : describePurge(before, purged),
       }
     }
     case 'delete-queue': {

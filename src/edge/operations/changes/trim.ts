@@ -20,8 +20,13 @@ export async function trimPartition(
     const logStartOffset = previewTrim(broker, request.topic, partition, beforeOffset)
     return logStartOffset instanceof Problem ? logStartOffset : { logStartOffset, effects }
   }
-  const audited = request.watch && broker.image.topicNamed(request.topic)
-  const startOffset = audited && (await broker.statuses(audited)).get(partition)?.startOffset
+  const audited = broker.image.topicNamed(request.topic)
+  const startOffset =
+    audited &&
+    (request.watch?.isExact === true
+      ? (await broker.statuses(audited)).get(partition)
+      : broker.route(audited.id)?.replica(partition)
+    )?.startOffset
   const trimmed = await coreOf(broker).trim(request.topic, partition, beforeOffset)
   if ('kind' in trimmed) return refusalToProblem(trimmed)
   const { logStartOffset } = trimmed

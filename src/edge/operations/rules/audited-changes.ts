@@ -8,7 +8,7 @@ import {
   type PreviewableTopicCommand,
   type WebhookSettings,
 } from '../../../core/cluster/metadata/index.ts'
-import { pushOrigin } from '../../../core/services/queues/index.ts'
+import { pushOrigin, type QueueSettingsRecord } from '../../../core/services/queues/index.ts'
 import type { TopicId } from '../../../core/foundation/base/index.ts'
 import type { AuditDetails } from '../../auth/index.ts'
 import type { Broker } from '../broker.ts'
@@ -30,8 +30,12 @@ interface Snapshot {
 /** Null if the resource does not exist. */
 type Reading = Snapshot | null | 'unavailable'
 
-/** Until it is disposed, other changes to the resource wait. */
 export interface ChangeWatch extends Disposable {
+  /**
+   * Whether the watch serves an audit log. Other changes to the resource then wait until it is disposed, and a handler
+   * may ask other brokers for details. Any other watch must not delay its operation.
+   */
+  readonly isExact: boolean
   /**
    * States the values that this request has set. Other differences then count as the work of concurrent requests. It is
    * needed for the resources that any broker can change.
@@ -57,12 +61,7 @@ const READERS: Record<AuditedResource, (broker: Broker, names: Names) => Reading
     const record = await queues.recordOf({ topic, queue })
     if (record.kind !== 'queue')
       return record.kind === 'unknown-queue' || image.topicNamed(topic) === null ? null : 'unavailable'
-    const { push, ...settings } = record.settings
-    const { url, ...shown } = { ...push }
-    return {
-      settings: { ...settings, ...prefixed('push', { ...shown, origin: url && pushOrigin(url) }) },
-      secrets: { 'push.url': url, 'push.credentials': record.pushCredentials },
-    }
+    return snapshotOfQueue(record)
   },
   async schedule({ schedules }, { schedule = '' }) {
     const found = await schedules.crons.get(schedule)
@@ -95,6 +94,28 @@ const READERS: Record<AuditedResource, (broker: Broker, names: Names) => Reading
     return found ? { settings: settingsOfPartition(found) } : null
   },
   broker: ({ image }, { broker }) => ({ settings: { drains: image.broker(broker!)?.drains } }),
+}
+
+function snapshotOfQueue(record: QueueSettingsRecord): Snapshot {
+  const { push, ...settings } = record.settings
+  const { url, ...shown } = { ...push }
+  return {
+    settings: { ...settings, ...prefixed('push', { ...shown, origin: url && pushOrigin(url) }) },
+    secrets: { 'push.url': url, 'push.credentials': record.pushCredentials },
+  }
+}
+
+/** Reads a loaded queue without waiting for its commits. `isGone` means that the operation has deleted the resource. */
+function readPromptly(
+  resource: AuditedResource,
+  broker: Broker,
+  names: Names,
+  isGone: boolean,
+): Reading | Promise<Reading> {
+  if (isGone) return null
+  const topicId = resource === 'queue' ? broker.image.topicNamed(names.topic!)?.id : undefined
+  const record = topicId && broker.queues.localQueue({ topicId, queue: names.queue! })?.record
+  return record ? snapshotOfQueue(record) : READERS[resource](broker, names)
 }
 
 function settingsOfPartition({ leader, replicas, removing }: PartitionImage): Settings {
@@ -148,20 +169,31 @@ export function settingsSetBy(
 }
 
 /** Call it before an operation, on the broker that performs it. */
-export async function watchChanges(broker: Broker, { audit }: OperationRule, names: Names): Promise<ChangeWatch> {
+export async function watchChanges(
+  broker: Broker,
+  { audit, lists }: OperationRule,
+  names: Names,
+  isExact = true,
+): Promise<ChangeWatch> {
   if (audit === undefined || audit === 'reported' || audit === 'request' || audit === 'inspection') {
     const details = audit === 'inspection' ? UNCHANGED : audit === 'request' ? {} : null
-    return { claim() {}, finish: () => Promise.resolve(details), [Symbol.dispose]() {} }
+    return { isExact, claim() {}, finish: () => Promise.resolve(details), [Symbol.dispose]() {} }
   }
-  const release = await takeTurn(broker, `${audit}/${names.topic}/${audit === 'access' ? '' : names[audit]}`)
+  const release = isExact
+    ? await takeTurn(broker, `${audit}/${names.topic}/${audit === 'access' ? '' : names[audit]}`)
+    : () => {}
+  const read = (isGone: boolean): Reading | Promise<Reading> =>
+    isExact ? READERS[audit](broker, names) : readPromptly(audit, broker, names, isGone)
   const isInMetadata = audit !== 'queue' && audit !== 'schedule'
-  const isBehind = isInMetadata && (await Promise.race([broker.member.catchUp(), Bun.sleep(CATCH_UP_WAIT_MS)])) !== null
-  const before = isBehind ? 'unavailable' : await READERS[audit](broker, names)
+  const isBehind =
+    isExact && isInMetadata && (await Promise.race([broker.member.catchUp(), Bun.sleep(CATCH_UP_WAIT_MS)])) !== null
+  const before = isBehind ? 'unavailable' : await read(false)
   let claimed: Settings | null = null
   return {
+    isExact,
     claim: (settings) => void (claimed = { ...claimed, ...settings }),
     async finish() {
-      const after = await READERS[audit](broker, names)
+      const after = await read(!isInMetadata && lists?.[0] === 'deletion')
       if (before === 'unavailable' || after === 'unavailable') return claimed === null ? {} : { parameters: claimed }
       if (claimed === null) return before === null && after === null ? {} : compare(before, after)
       // A request replaces all settings of a webhook.

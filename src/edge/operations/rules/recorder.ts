@@ -6,6 +6,7 @@ import type { AuditEntry, AuditLog } from '../../auth/index.ts'
 import { type Broker, coreOf } from '../broker.ts'
 import type { OperationRule, RouteLabel } from './rule.ts'
 import { describeCreation } from './audited-changes.ts'
+import { ChangeLister } from './change-list.ts'
 
 export type Transport = 'http' | 'websocket' | 'sqs' | 'kafka'
 
@@ -50,6 +51,7 @@ export function isDenial(status: number): boolean {
 
 export class OperationRecorder {
   readonly isAuditing: boolean
+  readonly changes: ChangeLister
   readonly #transport: Transport
   readonly #deps: RecorderDeps
   readonly #routes = new Map<RouteLabel, RouteSeries>()
@@ -57,6 +59,7 @@ export class OperationRecorder {
 
   constructor(transport: Transport, deps: RecorderDeps) {
     this.isAuditing = (deps.audit ?? null) !== null
+    this.changes = new ChangeLister(transport, deps.broker, deps.events)
     this.#transport = transport
     this.#deps = deps
   }

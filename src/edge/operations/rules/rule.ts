@@ -64,6 +64,11 @@ export interface OperationRule {
    * - `reported`: what the handler reports, because only some requests are administrative.
    */
   readonly audit?: AuditedResource | 'request' | 'inspection' | 'reported'
+  /**
+   * Set if the operation appears in the cluster's list of changes, with the phrase that describes it there. Changes of
+   * settings never evict deletions. An operation on one record, record key or job must not be listed.
+   */
+  readonly lists?: readonly [kind: 'deletion' | 'setting', phrase: string]
   /** The parameters that the audit log omits, because they can contain a secret or a record. */
   readonly hides?: readonly string[]
 }

@@ -168,11 +168,15 @@ export class AdmissionController {
     recorder.count(rule, seconds, performed?.problem ?? problem, topic)
     if (rule.audit !== undefined) receiveAuditDetails(response)
     const settings = rule.audit !== undefined || isSqs ? takeAuditedSettings(response) : null
-    if (!recorder.isAuditing) return
+    if (!recorder.isAuditing && rule.lists === undefined) return
     const details = isDenial(response.status) ? {} : changeDetailsOf(rule, response, problem)
     // Applications declare their queues and schedules at every start.
     if (details?.unchanged && settings === null && !isAdministrative(rule)) return
-    if (details !== null) recorder.audit({ ...this.#describe(found, call, response, settings), ...details })
+    if (details === null) return
+    const entry = { ...this.#describe(found, call, response, settings), ...details }
+    recorder.audit(entry)
+    const operation = performed?.operation ?? found?.route.operation?.id
+    if (operation !== undefined && !isDenial(response.status)) recorder.changes.add(operation, entry)
   }
 
   #describe(

@@ -7,9 +7,11 @@ import {
   QUEUE_SETTINGS,
   KEY_LIMITS,
   LOSS_CAUSES,
+  QUEUE_LIMITS,
   RECEIVER_TRANSPORTS,
   type UnacknowledgedState,
 } from '../../../core/services/queues/index.ts'
+import { explainLimit } from './explanations.ts'
 import { PLAN_FIELDS } from '../schemas/effects.ts'
 import { PushRequestSchema, QueuePushSchema } from './push-schemas.ts'
 import { RECEIPT_PATTERN } from './receipt.ts'
@@ -362,6 +364,27 @@ export const QueueSchema = z
         'True if jobs are waiting, the oldest job is over a minute old, and the queue has had no receiver for a ' +
           'minute. Always false for a paused queue and for a push queue.',
       ),
+    limitedBy: z
+      .enum(QUEUE_LIMITS)
+      .optional()
+      .describe('What keeps the queue from delivering its jobs faster. Absent if nothing does.'),
+    limitDetail: z
+      .string()
+      .optional()
+      .describe('A sentence for people that explains `limitedBy` and names its remedy.'),
+    waitMs: Count.optional().describe(
+      'Mean time from the append of a job to its first delivery, over the latest minute with deliveries. Absent after an ' +
+        'hour without any, and after a failover.',
+    ),
+    runMs: Count.optional().describe(
+      'Mean time from the delivery of a job to its acknowledgement, measured like `waitMs`.',
+    ),
+    oldestLeasedAt: z
+      .string()
+      .optional()
+      .describe(
+        'Time when the longest-running job was delivered. Absent if none is in flight, or one was delivered before a failover.',
+      ),
     busiestKeys: z
       .array(BusyKeySchema)
       .optional()
@@ -589,7 +612,13 @@ export function queueView(
   const receivers = active.slice(0, RECEIVERS_SHOWN_MAX).map((receiver) => {
     return { ...receiver, lastActiveAt: new Date(receiver.lastActiveAt).toISOString() }
   })
-  const activity = { jobs, receivers, receiverCount: active.length, isUnattended: described.isUnattended }
+  const activity = {
+    jobs,
+    receivers,
+    receiverCount: active.length,
+    isUnattended: described.isUnattended,
+    ...describePace(described),
+  }
   return {
     topic,
     queue,
@@ -632,4 +661,17 @@ export function queueView(
 /** Shortens the view of a queue for a list. */
 export function toListedQueueView(view: QueueView): QueueView {
   return { ...view, receivers: view.receivers.slice(0, RECEIVERS_LISTED_MAX) }
+}
+
+function describePace(
+  described: DescribedQueue,
+): Pick<QueueView, 'limitedBy' | 'limitDetail' | 'waitMs' | 'runMs' | 'oldestLeasedAt'> {
+  const { limitedBy } = described
+  const { waitMs, runMs, oldestLeasedAt } = described.receivers
+  return {
+    ...(limitedBy !== null && { limitedBy, limitDetail: explainLimit(limitedBy, described) }),
+    ...(waitMs !== undefined && { waitMs }),
+    ...(runMs !== undefined && { runMs }),
+    ...(oldestLeasedAt !== undefined && { oldestLeasedAt: new Date(oldestLeasedAt).toISOString() }),
+  }
 }

@@ -146,7 +146,9 @@ async function listEvents(
   if (only !== path.nodeId) return relayToBroker(path, call, only)
   const minSeverity = EVENT_LEVELS.indexOf(level)
   const found = [...path.monitor.events.after(after, timeline)].filter(
-    (one) => EVENT_LEVELS.indexOf(one.level) >= minSeverity,
+    (one) =>
+      EVENT_LEVELS.indexOf(one.level) >= minSeverity &&
+      (one.event !== 'access-changed' || call.caller.mayOnCluster('access')),
   )
   const events = found.slice(-limit).map(({ id, atMs, level: of, event, fields }) => {
     return { id, time: new Date(atMs).toISOString(), level: of, event, fields: { ...fields } }

@@ -149,7 +149,8 @@ async function putOffsets(
   if (mayBeBehind && offsets.some(({ topicId }) => path.broker.image.topicById(topicId) === null)) return retry()
   const { member = null, generation = null } = given
   // Only the coordinator knows the previous offsets, which the audit entry shows.
-  const coordinator = member === null && call.watch && path.broker.groups.remoteCoordinator(group)?.leader
+  const coordinator =
+    member === null && call.watch?.isExact === true && path.broker.groups.remoteCoordinator(group)?.leader
   if (coordinator && !isForwardedRequest(call)) return forwardControlRequest(path, call, coordinator.address)
   const overwritten = member === null ? await describeOffsets(path.broker, group, offsets) : null
   const reply = await path.groups.commit({

@@ -1,4 +1,4 @@
 export { peekQueue, receiveFromQueue } from './queue-records.ts'
-export { queueStatsOperation } from './queue-stats.ts'
+export { queueHistoryOperation, queueStatsOperation } from './queue-stats.ts'
 export { queueOperations } from './queues.ts'
 export { PEEK_QUERY, RECEIVE_QUERY } from './queue-records.ts'

@@ -1,8 +1,8 @@
-// Operations that list and search the jobs of a queue by state, find a job by its id, and group dead jobs by reason.
+// Operations that list and search the jobs of a queue by state, find one job, and group dead jobs by reason.
 
 import { z } from '@hono/zod-openapi'
 import { isValidJobId, limits } from '../../../../core/foundation/base/index.ts'
-import { JOB_STATES, type JobStatus } from '../../../../core/services/queues/index.ts'
+import { type FoundJobStatus, JOB_STATES, type JobEnding } from '../../../../core/services/queues/index.ts'
 import {
   type ControlOperation,
   type ControlPathDeps,
@@ -14,20 +14,26 @@ import {
   jsonTextResponse,
   problemResponse,
   type QueryValues,
-  requiredTextParameter,
   textParameter,
 } from '../../../http/index.ts'
 import {
   omitUndefined,
   ByteWriter,
-  FetchedRecordSchema,
+  explainEnding,
+  explainMissingJob,
   Problem,
   type ProblemCode,
   RecordsJsonWriter,
   queueRefusalToProblem,
   writeQueueRecords,
 } from '../../../wire/index.ts'
-import { AttemptSchema } from './attempt-schemas.ts'
+import {
+  CompletedJobListSchema,
+  DeadReasonsSchema,
+  HISTORY_ENTRIES_MAX,
+  JobListSchema,
+  JobSearchSchema,
+} from './job-schemas.ts'
 import { toAttemptView } from './attempts.ts'
 import { FETCH_QUERY } from '../records/index.ts'
 
@@ -37,106 +43,10 @@ const PROBLEMS: readonly ProblemCode[] = [
   ...(['partition-offline', 'shutting-down'] as const),
 ]
 const PAGE_TOKEN_PATTERN = /^(?:([0-9]{1,5})\.([0-9]{1,15})(?:\.([0-9]{1,15}))?)?$/
-const HISTORY_ENTRIES_MAX = 50
+const RECORD_PATTERN = /^([0-9]{1,5}):([0-9]{1,15})$/
 const REASONS_MAX = 100
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
-
-const JobSchema = FetchedRecordSchema.extend({
-  state: z.enum(JOB_STATES).describe('State of the job.'),
-  attempts: z.int().min(0).describe('Number of delivery attempts so far.'),
-  until: z.int().optional().describe('Time when the lease expires or the next attempt is due, in Unix milliseconds.'),
-  reason: z.string().optional().describe('Reason why the last attempt failed.'),
-  receiver: z
-    .string()
-    .optional()
-    .describe('Name of the receiver of a job in flight. Omitted if the job was received before a failover.'),
-  id: z
-    .string()
-    .optional()
-    .describe(
-      'The `job-id` header, the id of an SQS message, or else `PARTITION-OFFSET-APPENDEDAT`. Omitted by brokers before 0.4.0.',
-    ),
-  failedAt: z
-    .int()
-    .optional()
-    .describe('Time when a dead job failed for the last time, in Unix milliseconds. Stored from feature level 8.'),
-})
-
-const JobSearchSchema = z
-  .object({
-    job: z
-      .object({
-        ...JobSchema.shape,
-        state: z
-          .enum([...JOB_STATES, 'finished'])
-          .describe(
-            'State of the job. It is `finished` if it was acknowledged, cancelled, discarded, purged or skipped.',
-          ),
-        outcome: z
-          .enum(['completed', 'cancelled', 'expired'])
-          .optional()
-          .describe(
-            'How a finished job ended, if known. `completed` needs a results topic. Discarded and purged jobs count as `cancelled`.',
-          ),
-        attempts: z
-          .int()
-          .min(0)
-          .describe('Number of delivery attempts so far, or 0 if neither the queue nor a result has it any longer.'),
-      })
-      .nullable()
-      .describe('The job, or null if its record was not found. A delayed job has no record until it is due.'),
-    delayed: z
-      .object({
-        deliverAt: z.int().describe('Time when the job is due, in Unix milliseconds.'),
-        isCancelled: z.boolean().describe('True if this queue has cancelled the job.'),
-      })
-      .optional()
-      .describe('The newest job with this id that is not due yet, if there is one. Requires feature level 10.'),
-    result: z
-      .object({
-        status: z.enum(['completed', 'failed']).describe('Outcome of the job.'),
-        value: z.unknown().optional().describe('The value with which a completed job was acknowledged.'),
-        reason: z.string().nullable().optional().describe('Reason why the last attempt failed.'),
-        attempts: z.int().min(0).optional().describe('Number of attempts of a failed job.'),
-      })
-      .nullable()
-      .describe('The result. Null if there is none, or if you do not have `read` on the results topic.'),
-    history: z
-      .array(AttemptSchema)
-      .describe(`Up to ${HISTORY_ENTRIES_MAX} failed attempts and push requests of the job, newest first.`),
-    searchTruncated: z
-      .boolean()
-      .describe('True if the job was not found, but the search reached its limit or could not read a partition.'),
-  })
-  .openapi('JobSearch')
-
-const JobListSchema = z
-  .object({
-    jobs: z.array(JobSchema).describe('The jobs on this page, in the requested order.'),
-    after: z
-      .string()
-      .nullable()
-      .describe(
-        'Pagination token to pass as `after` for the next page. Null on the last page. An earlier page can be short ' +
-          'or empty, because one request reads a limited part of the topic.',
-      ),
-  })
-  .openapi('JobList')
-
-const DeadReasonsSchema = z
-  .object({
-    reasons: z
-      .array(
-        z.object({
-          reason: z.string().describe('Reason why the last attempt failed. Empty if none was given.'),
-          count: z.int().min(1).describe('Number of dead jobs with this reason.'),
-        }),
-      )
-      .describe('The most frequent reasons, most frequent first.'),
-    otherCount: z.int().min(0).describe('Number of dead jobs with any other reason.'),
-  })
-  .openapi('DeadReasons')
 
 const LIST_JOBS_QUERY = {
   state: enumParameter(
@@ -164,10 +74,20 @@ const LIST_JOBS_QUERY = {
 }
 
 const FIND_JOB_QUERY = {
-  id: requiredTextParameter(
-    'Id of the job, such as its `job-id` header.',
+  id: textParameter(
+    'Id of the job, such as its `job-id` header. Pass either `id` or `record`.',
     z.string().min(1).max(limits.JOB_ID_CHARS_MAX),
   ),
+  record: textParameter(
+    'Position of a record as `PARTITION:OFFSET`. It also finds a record that the tags of the queue exclude.',
+    z.string().regex(RECORD_PATTERN),
+  ),
+  preview: FETCH_QUERY.preview,
+}
+
+const COMPLETED_JOBS_QUERY = {
+  limit: integerParameter('Maximum number of jobs to return.', z.int().min(1).max(limits.QUEUE_RECORDS_MAX), 100),
+  preview: FETCH_QUERY.preview,
 }
 
 const DEAD_REASONS_QUERY = {
@@ -192,12 +112,23 @@ export const queueJobOperations: readonly ControlOperation[] = [
     path: `${QUEUE_PATH}/job`,
     leader: 'queue',
     tag: 'queues',
-    summary: 'Get a job by its id',
+    summary: 'Get a job by its id or position',
     responses: {
       200: { about: 'The job, its attempts and its result, as far as they were found.', shape: JobSearchSchema },
     },
     problems: [...PROBLEMS, 'results-unavailable'],
     ...defineQueryParamHandler(FIND_JOB_QUERY, findJob),
+  },
+  {
+    id: 'listCompletedJobs',
+    method: 'GET',
+    path: `${QUEUE_PATH}/completed`,
+    leader: 'queue',
+    tag: 'queues',
+    summary: 'List the recently completed jobs of a queue',
+    responses: { 200: { about: 'The most recently completed jobs.', shape: CompletedJobListSchema } },
+    problems: PROBLEMS,
+    ...defineQueryParamHandler(COMPLETED_JOBS_QUERY, listCompletedJobs),
   },
   {
     id: 'listDeadReasons',
@@ -245,7 +176,7 @@ async function listJobs(
   if ('kind' in page) return problemResponse(queueRefusalToProblem(page, topic))
   const parts = page.parts.map(({ jobs, ...part }) => ({
     ...part,
-    extraFieldsAt: (offset: number) => (jobs.has(offset) ? encodeJobFields(state, jobs.get(offset)!) : null),
+    extraFieldsAt: (offset: number) => (jobs.has(offset) ? encodeJobFields({ ...jobs.get(offset)!, state }) : null),
   }))
   const out = new ByteWriter()
   writeQueueRecords(new RecordsJsonWriter(broker.codec), out, parts, 'records', { previewBytes: query.preview })
@@ -258,13 +189,14 @@ async function listJobs(
 
 async function findJob(
   { broker }: ControlPathDeps,
-  { address: { topic, queue }, query: { id }, caller }: ControlRequestContext<QueryValues<typeof FIND_JOB_QUERY>>,
+  { address: { topic, queue }, query, caller }: ControlRequestContext<QueryValues<typeof FIND_JOB_QUERY>>,
 ): Promise<Response> {
-  if (!isValidJobId(id)) {
-    const detail = `The id exceeds the limit of ${limits.JOB_ID_CHARS_MAX} UTF-16 code units`
-    return problemResponse(new Problem('malformed', detail, { parameter: 'id' }))
-  }
-  const found = await broker.queues.jobs.find({ topic, queue, id })
+  const selection = parseJobSelection(query)
+  if (selection instanceof Problem) return problemResponse(selection)
+  const { jobs } = broker.queues
+  const found = await (typeof selection === 'string'
+    ? jobs.find({ topic, queue, id: selection })
+    : jobs.findAt({ topic, queue }, selection))
   if ('kind' in found) return problemResponse(queueRefusalToProblem(found, topic))
   const { job, position, result } = found
   const wanted = position && {
@@ -274,22 +206,70 @@ async function findJob(
     limit: HISTORY_ENTRIES_MAX,
   }
   const attempts = wanted === null ? { entries: [] } : await broker.queues.attempts.list({ topic, queue }, wanted)
-  if ('kind' in attempts) return problemResponse(queueRefusalToProblem(attempts, topic))
-  const history = attempts.entries.map((entry) => toAttemptView(entry, caller.mayOnTopic('push', topic)))
+  const history = ('kind' in attempts ? [] : attempts.entries).map((entry) =>
+    toAttemptView(entry, caller.mayOnTopic('push', topic)),
+  )
   const out = new ByteWriter()
   if (job !== null) {
-    const extraFieldsAt = (offset: number): Uint8Array | null =>
-      offset === job.offset ? encodeJobFields(job.state, job, job.outcome) : null
+    const extraFieldsAt = (offset: number): Uint8Array | null => (offset === job.offset ? encodeJobFields(job) : null)
     const part = { partition: job.partition, batches: [job.batch], extraFieldsAt }
-    writeQueueRecords(new RecordsJsonWriter(broker.codec), out, [part], 'records')
+    writeQueueRecords(new RecordsJsonWriter(broker.codec), out, [part], 'records', { previewBytes: query.preview })
   }
   const showsResult = result !== null && caller.mayOnTopic('read', result.topic) && isResultJson(result.text)
-  const delayed = found.delayed === undefined ? '' : `,"delayed":${JSON.stringify(found.delayed)}`
-  const text =
-    `{"job":${decoder.decode(out.view()) || 'null'},"result":${showsResult ? result.text : 'null'},` +
-    `"history":${JSON.stringify(history)},"searchTruncated":${!found.isComplete}${delayed}}`
+  const { delayed, settings } = found
+  const isMissing = job === null && delayed === undefined && found.isComplete
+  const rest = JSON.stringify({
+    history,
+    searchTruncated: !found.isComplete,
+    delayed,
+    ...('kind' in attempts && { historyUnavailable: true }),
+    ...(isMissing && { hint: explainMissingJob(broker.image.topicNamed(topic)?.config.keep, settings) }),
+  })
+  const text = `{"job":${decoder.decode(out.view()) || 'null'},"result":${showsResult ? result.text : 'null'},${rest.slice(1)}`
   const refusal = caller.chargeRead(Buffer.byteLength(text))
   return refusal === null ? jsonTextResponse(text) : problemResponse(refusal)
+}
+
+/** Returns the id or the position that a request names. */
+function parseJobSelection({
+  id,
+  record,
+}: QueryValues<typeof FIND_JOB_QUERY>): string | { partition: number; offset: number } | Problem {
+  if ((id === undefined) === (record === undefined))
+    return new Problem('malformed', 'Pass either the "id" or the "record" parameter', { parameter: 'id' })
+  if (id !== undefined) {
+    const detail = `The id must not be empty or exceed the limit of ${limits.JOB_ID_CHARS_MAX} UTF-16 code units`
+    return isValidJobId(id) ? id : new Problem('malformed', detail, { parameter: 'id' })
+  }
+  const parts = RECORD_PATTERN.exec(record!)
+  if (parts !== null) return { partition: Number(parts[1]), offset: Number(parts[2]) }
+  return new Problem('malformed', 'The "record" parameter must be a partition and an offset, such as 0:17', {
+    parameter: 'record',
+  })
+}
+
+async function listCompletedJobs(
+  { broker }: ControlPathDeps,
+  { address, query, caller }: ControlRequestContext<QueryValues<typeof COMPLETED_JOBS_QUERY>>,
+): Promise<Response> {
+  const jobs = await broker.queues.jobs.listCompleted(address, query.limit)
+  if ('kind' in jobs) return problemResponse(queueRefusalToProblem(jobs, address.topic))
+  const writer = new RecordsJsonWriter(broker.codec)
+  const texts = jobs.map(({ partition, offset, batch, id, attempts, ending }) => {
+    const fields = { id, attempts, ending: toEndingView(ending) }
+    if (batch === undefined) return JSON.stringify({ partition, offset, ...fields })
+    const out = new ByteWriter()
+    const part = { partition, batches: [batch], extraFieldsAt: () => encodeFields(fields) }
+    writeQueueRecords(writer, out, [part], 'records', { previewBytes: query.preview })
+    return decoder.decode(out.view())
+  })
+  const text = `{"jobs":[${texts.join()}]}`
+  const refusal = caller.chargeRead(Buffer.byteLength(text))
+  return refusal === null ? jsonTextResponse(text) : problemResponse(refusal)
+}
+
+function toEndingView(ending: JobEnding): object {
+  return { ...ending, detail: explainEnding(ending) }
 }
 
 /** An application can write any value under the key of a result. */
@@ -301,12 +281,9 @@ function isResultJson(text: string): boolean {
   }
 }
 
-function encodeJobFields(
-  state: string,
-  { id, attempts, until, failedAt, reason, receiver }: JobStatus,
-  outcome?: string,
-): Uint8Array {
-  const fields = {
+function encodeJobFields(job: FoundJobStatus): Uint8Array {
+  const { state, id, attempts, until, failedAt, reason, receiver, outcome, leasedAt, ending } = job
+  return encodeFields({
     state,
     attempts,
     until: until ?? undefined,
@@ -315,7 +292,13 @@ function encodeJobFields(
     id,
     failedAt: failedAt ?? undefined,
     outcome,
-  }
+    leasedAt,
+    ending: ending && toEndingView(ending),
+  })
+}
+
+/** Encodes the fields that follow those of a record. */
+function encodeFields(fields: object): Uint8Array {
   return encoder.encode(`,${JSON.stringify(fields).slice(1, -1)}`)
 }
 

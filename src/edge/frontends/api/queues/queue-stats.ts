@@ -1,15 +1,51 @@
-// GET …/queues/{queue}/stats: the recent rates of a queue, from the memory of its coordinator.
+// The time series of a queue: `stats` has the rates at its coordinator, and `history` those at all brokers.
 
 import {
   type ControlOperation,
   type ControlPathDeps,
   type ControlRequestContext,
+  defineQueryParamHandler,
+  durationParameter,
+  fanOutToBrokers,
+  isForwardedRequest,
+  type QueryValues,
   jsonResponse,
   problemResponse,
 } from '../../../http/index.ts'
-import { brokerSeriesView, StatsSchema, type StatsView, queueRefusalToProblem } from '../../../wire/index.ts'
+import {
+  brokerSeriesView,
+  StatsSchema,
+  type StatsView,
+  queueRefusalToProblem,
+  refusalToProblem,
+} from '../../../wire/index.ts'
 
 const HISTORY_MS = 3_600_000
+
+const HISTORY_QUERY = {
+  since: durationParameter(
+    'Time range to return, counted back from now. Data points are 10 seconds apart for up to an hour, and otherwise 5 minutes.',
+    24 * HISTORY_MS,
+    '1h',
+  ),
+}
+
+export const queueHistoryOperation: ControlOperation = {
+  id: 'getQueueHistory',
+  method: 'GET',
+  path: '/v1/topics/{topic}/queues/{queue}/history',
+  leader: 'any',
+  tag: 'queues',
+  summary: 'Get the rates and times of a queue for up to a day',
+  responses: {
+    200: {
+      about: 'The series `completedPerS`, `failedPerS`, `waitMs` and `runMs` of each broker.',
+      shape: StatsSchema,
+    },
+  },
+  problems: ['malformed', 'unknown-parameter', 'unknown-topic'],
+  ...defineQueryParamHandler(HISTORY_QUERY, getQueueHistory),
+}
 
 export const queueStatsOperation: ControlOperation = {
   id: 'getQueueStats',
@@ -41,5 +77,28 @@ async function getQueueStats(
     of: { kind: 'queue', name: `${described.topicId}/${described.queue}` },
     sinceMs: Date.now() - HISTORY_MS,
   })
-  return jsonResponse({ stepMs: range.stepMs, brokers: [brokerSeriesView(nodeId, range)] } satisfies StatsView)
+  const { completedPerS, failedPerS } = range.series
+  return jsonResponse({
+    stepMs: range.stepMs,
+    brokers: [brokerSeriesView(nodeId, { ...range, series: { completedPerS, failedPerS } })],
+  } satisfies StatsView)
+}
+
+async function getQueueHistory(
+  path: ControlPathDeps,
+  call: ControlRequestContext<QueryValues<typeof HISTORY_QUERY>>,
+): Promise<Response> {
+  const { topic, queue } = call.address
+  const image = path.broker.image.topicNamed(topic)
+  if (image === null) return problemResponse(refusalToProblem({ kind: 'unknown-topic', topic, recentlyDeleted: false }))
+  const own = path.monitor.stats.since({
+    of: { kind: 'queue', name: `${image.id}/${queue}` },
+    sinceMs: Date.now() - call.query.since,
+  })
+  const others = isForwardedRequest(call) ? [] : await fanOutToBrokers<StatsView>(path, call)
+  const brokers = [brokerSeriesView(path.nodeId, own), ...others.flatMap(({ view }) => view?.brokers ?? [])]
+  const silent = Array.from(isForwardedRequest(call) ? [] : path.broker.image.brokers(), ({ nodeId }) => nodeId).filter(
+    (nodeId) => brokers.every(({ broker }) => broker !== nodeId),
+  )
+  return jsonResponse({ stepMs: own.stepMs, brokers, ...(silent.length > 0 && { silent }) } satisfies StatsView)
 }

@@ -64,6 +64,7 @@ export async function receiveWebhookDelivery(
   call.caller = AuthenticatedCaller.fixed(principalOf(addressed), [], false)
   if (request.method === 'OPTIONS') return answerCloudEventsHandshake(addressed.settings, headers)
   call.performed = {
+    operation: 'deliverWebhook',
     rule: OPERATIONS.deliverWebhook,
     topic: broker.image.topicById(addressed.topicId)?.name ?? '',
     problem: null,

@@ -1,7 +1,7 @@
 // One request as its handler sees it. Handlers know nothing of sockets.
 
 import { isValidGroupName, type MemoryReservation, type TimeSlicer } from '../../../../core/foundation/base/index.ts'
-import type { AuthenticatedCaller, AuditDetails } from '../../../auth/index.ts'
+import type { AuthenticatedCaller, AuditDetails, AuditEntry } from '../../../auth/index.ts'
 import type { Problem } from '../../../wire/index.ts'
 import {
   type Broker,
@@ -19,6 +19,7 @@ import { type ErrorName, Failure } from '../protocol/errors.ts'
 import type { RequestHeader } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import type { HandlerContext } from './context.ts'
+import { OPERATION_OF } from './operations.ts'
 import type { KafkaFetchSession } from './fetch-session.ts'
 import type { RefusedSequences } from './refused-sequences.ts'
 import type { PreviewableTopicCommand } from '../../../../core/cluster/metadata/index.ts'
@@ -154,7 +155,23 @@ export class Call {
   }
 
   auditChange(resource: Readonly<Record<string, string | number>>, details: AuditDetails = {}): void {
-    this.context.recorder.audit({ ...this.#auditFields, resource, status: 200, ...details })
+    this.#record({ ...this.#auditFields, resource, status: 200, ...details })
+  }
+
+  /** Lists offsets that a client outside the group has set. The audit log selects its commits by other rules. */
+  listOffsets(group: string, offsets: readonly object[]): void {
+    this.context.recorder.changes.add('putGroupOffsets', {
+      ...this.#auditFields,
+      resource: { group },
+      status: 200,
+      parameters: { offsets },
+    })
+  }
+
+  #record(entry: AuditEntry): void {
+    const { recorder } = this.context
+    recorder.audit(entry)
+    if (this.header.api !== 'OffsetCommit') recorder.changes.add(OPERATION_OF[this.header.api], entry)
   }
 
   auditCreation(topic: string): void {
@@ -165,11 +182,10 @@ export class Call {
   async submitTopicChange(command: PreviewableTopicCommand): ReturnType<typeof submitTopicChange> {
     const { permitted: broker, context } = this
     const resource = { topic: command.name }
-    using watch = context.recorder.isAuditing ? await watchChanges(broker, OPERATIONS.alterTopic, resource) : null
+    using watch = await watchChanges(broker, OPERATIONS.alterTopic, resource, context.recorder.isAuditing)
     const reply = await submitTopicChange(broker, command, watch)
-    if (watch === null) return reply
     if (reply.kind === 'unknown-outcome')
-      context.recorder.audit({ ...this.#auditFields, resource, status: 504, code: reply.kind, parameters: command })
+      this.#record({ ...this.#auditFields, resource, status: 504, code: reply.kind, parameters: command })
     else if (['created', 'altered', 'grown', 'deleted'].includes(reply.kind)) {
       const placed = 'assignments' in command && { parameters: { assignments: command.assignments } }
       this.auditChange(resource, { ...(await watch.finish()), ...placed })

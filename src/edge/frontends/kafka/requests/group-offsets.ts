@@ -51,6 +51,17 @@ export async function offsetCommit(
       generation,
       offsets,
     })
+    if (refusal === null && isOperator) {
+      const { image } = call.broker
+      call.listOffsets(
+        sender.group,
+        offsets.map(({ topicId, partition, nextOffset }) => ({
+          topic: image.topicById(topicId)?.name,
+          partition,
+          nextOffset,
+        })),
+      )
+    }
     if (refusal === null && overwritten) call.auditChange({ group: sender.group }, overwritten)
     return refusal && noteExpulsion(call, sender, groupFailure(refusal, ifUnknown))
   })

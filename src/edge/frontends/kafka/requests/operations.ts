@@ -10,7 +10,7 @@ import {
 import { ErrorCode, type ErrorName } from '../protocol/errors.ts'
 import type { ApiName } from '../protocol/frames.ts'
 
-const OPERATION_OF: Readonly<Record<ApiName, OperationName>> = {
+export const OPERATION_OF: Readonly<Record<ApiName, OperationName>> = {
   ApiVersions: 'connect',
   SaslHandshake: 'connect',
   SaslAuthenticate: 'connect',

@@ -1,0 +1,115 @@
+// Turns an audit entry into an entry of the cluster's list of changes. It copies only known fields, because the
+// parameters and the result of a request can name a job or contain a failure reason.
+
+import { type Infer, schema } from '../../../core/foundation/base/index.ts'
+import type { AuditEntry } from '../../auth/index.ts'
+import type { ChangeView } from '../../wire/index.ts'
+import { type OperationName, OPERATIONS } from './catalogue.ts'
+
+type Fields = Readonly<Record<string, unknown>>
+type Change = readonly [name: string, values: { readonly from: unknown; readonly to: unknown }]
+
+const RESOURCE_FIELDS = ['topic', 'partition', 'queue', 'group', 'schedule', 'webhook', 'key']
+/** These operations respond with 201 if they create their resource, which changes nothing that existed. */
+const DECLARATIONS: ReadonlySet<OperationName> = new Set(['putQueue', 'putSchedule', 'putWebhook'] as const)
+const CHANGES_MAX = 24
+const VALUE_CHARS_MAX = 400
+
+const OFFSET_SCHEMA = {
+  topic: schema.isString,
+  partition: schema.isCount,
+  nextOffset: schema.isCount,
+  previous: schema.optional(schema.nullable(schema.isCount)),
+  /** The name of `previous` in the result of a reset. */
+  before: schema.optional(schema.nullable(schema.isCount)),
+}
+const isOffsetList = schema.listOf(schema.objectWith(OFFSET_SCHEMA))
+
+export type ListedOffset = Infer<typeof OFFSET_SCHEMA>
+
+/** Returns null if the request does not belong in the list. */
+export function describeChange(
+  action: OperationName,
+  entry: AuditEntry,
+): Pick<ChangeView, 'resource' | 'changes' | 'count' | 'outcome'> | null {
+  const parameters: Fields = { ...entry.parameters }
+  const outcome = entry.status < 400 ? 'done' : 'unknown'
+  const changes = listChangedValues(action, entry)
+  const count = countAffected({ ...entry.result })
+  const isOneJob = Array.isArray(parameters['records']) && parameters['records'].length === 1
+  const isDeclaration =
+    DECLARATIONS.has(action) &&
+    (entry.status === 201 || (changes.length === 0 && entry.truncated === undefined && outcome === 'done'))
+  if (entry.unchanged === true || parameters['dryRun'] === true || isOneJob || isDeclaration) return null
+  const topics = new Set(offsetsOf(entry).map(({ topic }) => topic))
+  const names: Fields = {
+    topic: topics.size === 1 ? [...topics][0] : (parameters['topic'] ?? entry.changes?.['topic']?.from),
+    partition: parameters['partition'],
+    key:
+      action === 'createKey'
+        ? String(entry.resource['made'] ?? '')
+            .split('/')
+            .at(-1)
+        : undefined,
+    ...entry.resource,
+  }
+  const resource: ChangeView['resource'] = {}
+  for (const field of RESOURCE_FIELDS) {
+    const name = names[field]
+    if (typeof name === 'number' || (typeof name === 'string' && name !== '')) resource[field] = name
+  }
+  const shown = changes
+    .slice(0, CHANGES_MAX)
+    .map(([name, { from, to }]): Change => [name, { from: shorten(from), to: shorten(to) }])
+  return { resource, ...(shown.length > 0 && { changes: Object.fromEntries(shown) }), count, outcome }
+}
+
+function listChangedValues(action: OperationName, entry: AuditEntry): Change[] {
+  const parameters: Fields = { ...entry.parameters }
+  const changes = Object.entries(entry.changes ?? {}).filter(([name]) => name !== 'push.setBy')
+  if (action === 'createKey') return [['grants', { from: null, to: parameters['grants'] }]]
+  // Another request may have changed the queue at the same time.
+  if (action === 'putQueue')
+    return changes.filter(([name, { from }]) =>
+      name.startsWith('push.')
+        ? 'push' in entry.resource
+        : name in parameters && !Bun.deepEquals(parameters[name], from),
+    )
+  const isDeleted = OPERATIONS[action].lists?.[0] === 'deletion' && changes.every(([, { to }]) => to === null)
+  const offsets = offsetsOf(entry).map(({ topic, partition, before, previous = before, nextOffset }): Change => [
+    `${topic}/${partition}`,
+    { from: previous, to: nextOffset },
+  ])
+  return isDeleted ? offsets : [...changes, ...offsets]
+}
+
+export function offsetsOf({ parameters, result }: AuditEntry): readonly ListedOffset[] {
+  const { offsets }: Fields = { ...parameters, ...result }
+  return isOffsetList(offsets) ? offsets : []
+}
+
+function countAffected({ count, purged }: Fields): number | undefined {
+  if (schema.isObject(purged))
+    return Object.values(purged)
+      .filter(schema.isCount)
+      .reduce((sum, one) => sum + one, 0)
+  return schema.isCount(count) ? count : undefined
+}
+
+function shorten(value: unknown = null): unknown {
+  const text = JSON.stringify(value)
+  return text.length <= VALUE_CHARS_MAX ? value : `${text.slice(0, VALUE_CHARS_MAX)}…`.toWellFormed()
+}
+
+/** Describes a change in words, such as `changed the queue: ratePerS 100 → 2`. */
+export function summarizeChange({ action, changes = {}, count, outcome }: Omit<ChangeView, 'summary'>): string {
+  // A later version may have listed an operation that this one lacks.
+  const phrase = Object.hasOwn(OPERATIONS, action) ? OPERATIONS[action as OperationName].lists?.[1] : undefined
+  const format = (value: unknown): string =>
+    typeof value === 'string' ? value : value === null ? 'unset' : JSON.stringify(value)
+  const values = Object.entries(changes).map(
+    ([name, { from, to }]) => `${name} ${from === null ? '' : `${format(from)} `}→ ${format(to)}`,
+  )
+  const details = values.length > 0 ? `: ${values.join(', ')}` : count === undefined ? '' : ` (${count} removed)`
+  return `${outcome === 'unknown' ? 'may have ' : ''}${phrase ?? action}${details}`
+}

@@ -1,0 +1,125 @@
+// Writes and reads the cluster's list of administrative changes. An entry is logged at once, and stored in the attempt
+// history in the background, so that recording never delays or fails a change.
+
+import type { EventLogger } from '../../../core/foundation/ports/index.ts'
+import type { CoordinatorRefusal } from '../../../core/data/contracts/index.ts'
+import { CLUSTER_OWNER } from '../../../core/services/attempts/index.ts'
+import type { AuditEntry } from '../../auth/index.ts'
+import type { ChangeView } from '../../wire/index.ts'
+import type { Broker } from '../broker.ts'
+import { type OperationName, OPERATIONS } from './catalogue.ts'
+import { describeChange, type ListedOffset, offsetsOf, summarizeChange } from './change-entry.ts'
+
+type StoredChange = Omit<ChangeView, 'summary'>
+
+interface ChangeQuery {
+  readonly topic?: string | undefined
+  readonly queue?: string | undefined
+  readonly group?: string | undefined
+  readonly includesAccess: boolean
+  readonly before: readonly number[]
+  readonly limit: number
+}
+
+/** The subject of the changes that only a caller with the `access` permission may see. No topic has this name. */
+const ACCESS_SUBJECT = '(access)'
+/** A caller that moves a group's offsets forward again within this time is consuming, not resetting. */
+const CONSUMING_MS = 10 * 60_000
+const COMMITTERS_MAX = 10_000
+/** A filtered page may be short, because it ends after this many reads. */
+const READS_PER_PAGE_MAX = 20
+
+export class ChangeLister {
+  readonly #broker: Broker
+  readonly #events: EventLogger
+  readonly #transport: ChangeView['transport']
+  /** The latest commit by principal and group, with the first of its offsets. Oldest first. */
+  readonly #commits = new Map<string, { readonly atMs: number; readonly first: ListedOffset | undefined }>()
+
+  constructor(transport: ChangeView['transport'], broker: Broker, events: EventLogger) {
+    this.#transport = transport
+    this.#broker = broker
+    this.#events = events
+  }
+
+  /** Lists a request that has changed something, or may have, if its operation is one of those that are listed. */
+  add(action: OperationName, entry: AuditEntry): void {
+    const { lists, needs } = OPERATIONS[action]
+    if (lists === undefined || (action === 'putGroupOffsets' && this.#isConsuming(entry))) return
+    const described = describeChange(action, entry)
+    if (described === null) return
+    const { principal, address } = entry
+    const { resource } = described
+    const name = this.#nameOfKey(`key:${resource['key']}`, entry)
+    if (name !== undefined) resource['name'] = name
+    const at = Math.floor(this.#broker.nowMs())
+    const actor = { principal, keyName: this.#nameOfKey(principal, entry), address, transport: this.#transport, action }
+    const change: StoredChange = { time: new Date(at).toISOString(), ...actor, ...described }
+    const isAccess = typeof needs !== 'string' && needs.some(([needed]) => needed === 'access')
+    this.#events.info(isAccess ? 'access-changed' : 'resource-changed', {
+      ...actor,
+      keyName: actor.keyName ?? null,
+      resource: Object.entries(resource)
+        .map((field) => field.join(' '))
+        .join(', '),
+      summary: summarizeChange(change),
+    })
+    const subject = isAccess ? ACCESS_SUBJECT : resource['topic']?.toString()
+    this.#broker.attempts.record(lists[0] === 'deletion' ? 'deletions' : 'changes', CLUSTER_OWNER, () => ({
+      at,
+      outcome: 'delivered',
+      subject,
+      detail: JSON.stringify(change),
+    }))
+  }
+
+  /** Only the entry has the name of a key that its request has deleted. */
+  #nameOfKey(principal: string, { resource, changes }: AuditEntry): string | undefined {
+    if (!principal.startsWith('key:')) return undefined
+    const id = principal.slice('key:'.length)
+    const name = this.#broker.image.access.keys.get(id)?.name ?? (id === resource['key'] && changes?.['name']?.from)
+    return typeof name === 'string' ? name : undefined
+  }
+
+  #isConsuming(entry: AuditEntry): boolean {
+    const key = `${entry.principal} ${entry.resource['group']}`
+    const nowMs = this.#broker.monotonicMs()
+    const offsets = offsetsOf(entry)
+    const { atMs = -Infinity, first } = this.#commits.get(key) ?? {}
+    this.#commits.delete(key)
+    this.#commits.set(key, { atMs: nowMs, first: offsets.at(0) })
+    if (this.#commits.size > COMMITTERS_MAX) this.#commits.delete(this.#commits.keys().next().value!)
+    const movesBack = ({ topic, partition, previous, nextOffset }: ListedOffset): boolean =>
+      nextOffset < (previous ?? (topic === first?.topic && partition === first.partition ? first.nextOffset : 0))
+    return nowMs - atMs < CONSUMING_MS && !offsets.some(movesBack)
+  }
+}
+
+/** Reads a page of changes, newest first. The changes of a queue include those of its topic. */
+export async function listChanges(
+  broker: Broker,
+  query: ChangeQuery,
+): Promise<{ changes: ChangeView[]; next: readonly number[] | null } | CoordinatorRefusal> {
+  const { topic, queue, group, includesAccess, limit } = query
+  const isWanted = ({ resource }: StoredChange): boolean =>
+    (queue === undefined || ((resource['queue'] ?? (topic && queue)) === queue && !('group' in resource))) &&
+    (group === undefined || resource['group'] === group)
+  const changes: ChangeView[] = []
+  let next: readonly number[] | null = query.before
+  for (let reads = 0; next !== null && changes.length < limit && reads < READS_PER_PAGE_MAX; reads++) {
+    const page = await broker.attempts.list(['deletions', 'changes'], CLUSTER_OWNER, {
+      subject: topic,
+      before: next,
+      limit: limit - changes.length,
+    })
+    if ('kind' in page) return page
+    for (const { subject, detail } of page.entries) {
+      const change = JSON.parse(detail!) as StoredChange
+      if ((includesAccess || subject !== ACCESS_SUBJECT) && isWanted(change))
+        changes.push({ ...change, summary: summarizeChange(change) })
+    }
+    next = page.next
+  }
+  // The brokers' entries are stored in the order of their arrival.
+  return { changes: changes.sort((a, b) => Date.parse(b.time) - Date.parse(a.time)), next }
+}

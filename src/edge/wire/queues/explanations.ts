@@ -1,0 +1,85 @@
+// The sentences that explain a job's ending and a queue's limit. The API returns them, so the console and the CLI agree.
+
+import { limits } from '../../../core/foundation/base/index.ts'
+import type { DescribedQueue, JobEnding, QueueLimit } from '../../../core/services/queues/index.ts'
+
+const KEEP_OUTCOMES = "To keep each job's outcome, set results on the queue."
+
+const ENDINGS: Readonly<Record<Exclude<JobEnding['cause'], 'unknown'>, string>> = {
+  completed: 'A worker acknowledged the job.',
+  delivered: 'A worker received the job with ack=now, so the queue does not know whether the worker finished it.',
+  cancelled: 'The job was cancelled before a worker finished it.',
+  discarded: 'The job was dead, and was then discarded.',
+  'dead-lettered': 'The job failed for the last time, and was moved to the dead-letter topic.',
+  purged: 'The queue was purged before a worker finished the job.',
+  expired: 'The TTL of the job ended before a worker finished it.',
+  skipped: 'The queue was created to start after this record, so it never delivered the record.',
+  filtered: 'The record has none of the tags of the queue, so the queue does not deliver it.',
+}
+
+const UNKNOWN_ENDINGS: Readonly<Record<NonNullable<JobEnding['why']>, string>> = {
+  upgrade:
+    'The queue read this record below feature level 13, when it did not store outcomes. naru cluster upgrade raises the level.',
+  'data-loss': `An accepted data loss has affected the state of the queue. ${KEEP_OUTCOMES}`,
+  overflow:
+    `Many jobs near this one left without an acknowledgement, and a queue remembers only ${limits.QUEUE_ENDINGS_MAX} ` +
+    `such ranges in a partition. ${KEEP_OUTCOMES}`,
+  'key-backlog': `The long backlog of a key was purged or has expired, and this job may have been a part of it. ${KEEP_OUTCOMES}`,
+  unreadable: `Records near this one were deleted or unreadable when the queue reached them. ${KEEP_OUTCOMES}`,
+  'tags-changed': `The tags of the queue have changed, and it may not have selected this record at the time. ${KEEP_OUTCOMES}`,
+  unavailable: 'The queue cannot confirm at the moment that its state matches the partition. Try again shortly.',
+}
+
+export function explainEnding({ cause, why, at }: JobEnding): string {
+  if (cause === 'unknown') return UNKNOWN_ENDINGS[why!]
+  const lacksDetails = cause === 'completed' && at === undefined
+  return `${ENDINGS[cause]}${lacksDetails ? ' Its times and its worker are not in the recent history.' : ''}`
+}
+
+/** Explains why a job that was sent may not be found. */
+export function explainMissingJob(
+  keep: string | undefined,
+  { deleteDone, results }: DescribedQueue['settings'],
+): string {
+  const cleanup = keep === 'unfinished' ? 'keep=unfinished on the topic' : deleteDone ? 'deleteDone on the queue' : null
+  const cause =
+    cleanup === null
+      ? 'Retention, compaction or a trim may have deleted its record.'
+      : `If it has finished, ${cleanup} has deleted its record.`
+  const remedy =
+    cleanup === null
+      ? 'raise retentionMs on the topic'
+      : keep === 'unfinished'
+        ? 'set keep=both on the topic'
+        : 'turn off deleteDone'
+  return `${cause} To look up jobs for longer, ${remedy}${results === null ? ', or set results on the queue' : ''}.`
+}
+
+/** States the cause of a limit and its remedy. */
+export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
+  const { ratePerS, ratePerKeyPerS, inFlightMax, inFlightPerKeyMax, push } = queue.settings
+  const sentences: Record<QueueLimit, string> = {
+    paused: 'The queue is paused: resume it to deliver jobs.',
+    purging: 'The queue is being purged: delivery resumes when the purge ends.',
+    reordering:
+      'The queue is reading the keys of its jobs after a change of its order: delivery resumes when it has them.',
+    partition: "A partition of the topic is unavailable: check the cluster's health.",
+    results: 'The queue cannot store results: check its results topic.',
+    endpoint: 'The endpoint is down, or has asked the queue to wait: check the endpoint and the recent attempts.',
+    backoff:
+      'The remaining jobs have failed or were postponed, and wait for their next attempt: retry them now, or shorten backoffMs.',
+    'no-receivers': 'No worker is asking for jobs: start a worker.',
+    'in-flight': `The queue has reached its limit of ${inFlightMax} in flight: raise inFlightMax.`,
+    rate: `The queue has reached its rate limit of ${ratePerS} per second: raise ratePerS.`,
+    memory: 'The queue cannot track more jobs that are in flight, retrying or dead: finish, retry or discard them.',
+    'key-order':
+      'Jobs wait behind an earlier job with the same key, which is running or retrying: finish, retry or cancel that job.',
+    'key-rate': `The waiting jobs' keys have reached their rate limit of ${ratePerKeyPerS} per second: raise ratePerKeyPerS.`,
+    'key-in-flight': `The waiting jobs' keys have reached their limit of ${inFlightPerKeyMax} in flight: raise inFlightPerKeyMax.`,
+    workers:
+      push === null
+        ? 'All workers are busy: add workers, raise their concurrency or speed up the handler.'
+        : 'The queue is waiting for responses from the endpoint: raise the push concurrency or speed up the endpoint.',
+  }
+  return sentences[limit]
+}
