@@ -26,6 +26,7 @@ const COMMAND_MODULES: readonly CommandModule[] = [
   { names: ['group'], load: async () => (await import('./groups/group.ts')).addGroupCommand },
   { names: ['queue'], load: async () => (await import('./queues/queue.ts')).addQueueCommand },
   { names: ['work'], load: async () => (await import('./queues/work.ts')).addWorkCommand },
+  { names: ['explain'], load: async () => (await import('./explain.ts')).addExplainCommand },
   { names: ['schedule'], load: async () => (await import('./schedules/schedule.ts')).addScheduleCommand },
   { names: ['webhook'], load: async () => (await import('./webhook.ts')).addWebhookCommand },
   { names: ['key'], load: async () => (await import('./key.ts')).addKeyCommand },

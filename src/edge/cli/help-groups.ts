@@ -9,7 +9,7 @@ const HELP_GROUPS: Readonly<Record<string, Groups | undefined>> = {
   naru: {
     'Get started': ['serve', 'demo', 'help'],
     'Records and topics': ['produce', 'consume', 'topic', 'group', 'value', 'webhook', 'transaction'],
-    Jobs: ['queue', 'work', 'schedule'],
+    Jobs: ['queue', 'work', 'explain', 'schedule'],
     'Deploy and secure': ['apply', 'export', 'key', 'access'],
     Operate: ['cluster', 'top', 'ready', 'doctor', 'backup', 'archive', 'bench'],
     'Set up your shell': ['profile', 'completion'],
@@ -23,7 +23,7 @@ const HELP_GROUPS: Readonly<Record<string, Groups | undefined>> = {
     'Receive by hand': ['receive', 'postpone', 'visibility', 'records'],
   },
   cluster: {
-    Inspect: ['health', 'status', 'events', 'moves', 'help'],
+    Inspect: ['health', 'status', 'events', 'changes', 'moves', 'help'],
     Maintain: ['upgrade', 'drain', 'balance', 'reassign', 'leader', 'add-voter'],
     'Recover from a loss': ['replace', 'forget', 'remove-voter', 'recover', 'recover-quorum'],
   },

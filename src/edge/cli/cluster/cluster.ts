@@ -14,6 +14,7 @@ import { print, printJson, printTable, warn } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { CLUSTER_SERVER_OPTION_HELP, createRemoteSubcommandFactory } from '../remote-command.ts'
 import { addHealthCommand } from '../operate/health.ts'
+import { addChangesCommand } from './change-list.ts'
 import { addRecoverQuorumCommand } from './recover-quorum.ts'
 import { addReplicaCommands, parseBrokerId } from './replicas.ts'
 
@@ -56,6 +57,7 @@ tolerates the failure of one broker.`,
 
   sub('events', 'show which brokers were recently fenced, impaired or elected, and why').action(listEvents)
 
+  addChangesCommand(sub)
   addHealthCommand(sub)
   addReplicaCommands(sub)
   addRecoverQuorumCommand(cluster)

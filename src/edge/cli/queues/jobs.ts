@@ -2,14 +2,14 @@
 
 import { Option } from 'commander'
 import type { DeadReasons, JobCancellation, JobSearch } from '../../../../openapi/client/types.gen.ts'
-import { escapeControlChars, limits } from '../../../core/foundation/base/index.ts'
+import { limits } from '../../../core/foundation/base/index.ts'
 import { JOB_STATES } from '../../../core/services/queues/index.ts'
 import { ApiClient } from '../api-client.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { CommandError, print, printJson, printRecords, printTable, UsageError, warn } from '../output.ts'
 import type { createRemoteSubcommandFactory } from '../remote-command.ts'
-import { formatAttempt } from './attempts.ts'
+import { formatJob } from './job-report.ts'
 import { parseRecordLocation, type RecordLocation } from './record-location.ts'
 
 interface ListOptions {
@@ -42,23 +42,29 @@ export function addJobCommands(
 ): void {
   sub('jobs <topic> <queue>', 'list or search the jobs in one state, without leasing them')
     .addOption(
-      new Option('--state <state>', 'state of the jobs to list').choices([...JOB_STATES, 'delayed']).default('waiting'),
+      new Option('--state <state>', 'state of the jobs to list')
+        .choices([...JOB_STATES, 'delayed', 'completed'])
+        .default('waiting'),
     )
     .option('--search <text>', 'list only jobs whose id, reason, key or value contains this text, ignoring case')
     .option('--reason <text>', 'list only jobs with exactly this reason')
     .option('--limit <number>', 'maximum number of jobs', parseNonNegativeIntegerOption, 100)
     .action(async (topic: string, queue: string, { state, search, reason, ...options }: JobsOptions) => {
       const filters = { ...(search !== undefined && { q: search }), ...(reason !== undefined && { reason }) }
-      if (state !== 'delayed') return printPages(options, `${queuePath(topic, queue)}/jobs`, { state, ...filters })
-      if (Object.keys(filters).length > 0) throw new CommandError('--search and --reason do not apply to delayed jobs')
+      if (state !== 'delayed' && state !== 'completed')
+        return printPages(options, `${queuePath(topic, queue)}/jobs`, { state, ...filters })
+      if (Object.keys(filters).length > 0) throw new CommandError(`--search and --reason do not apply to ${state} jobs`)
+      if (state === 'completed') return printCompleted(options, queuePath(topic, queue))
       // Delayed records belong to the topic, so check separately that the queue exists.
       await new ApiClient(options).call('GET', queuePath(topic, queue))
       return printPages(options, `/v1/topics/${encodeURIComponent(topic)}/scheduled`, {})
     })
 
-  sub('job <topic> <queue> <id>', 'show the state, attempts and result of the job with this id').action(
-    async (topic: string, queue: string, id: string, options: Omit<ListOptions, 'limit'>) => {
-      const path = `${queuePath(topic, queue)}/job?${new URLSearchParams({ id })}`
+  sub('job <topic> <queue> [id]', 'show the state, attempts, ending and result of the job with this id')
+    .option('--record <partition:offset>', 'select the job by its position instead', parseRecordLocation)
+    .action(async (topic: string, queue: string, id: string | undefined, { record, ...options }: CancelOptions) => {
+      if ((id === undefined) === (record === undefined)) throw new UsageError('pass either the id of a job or --record')
+      const path = `${queuePath(topic, queue)}/job?${new URLSearchParams(record ? { record: `${record.partition}:${record.offset}` } : { id: id! })}`
       const text = await new ApiClient(options).call<string>('GET', path, undefined, String)
       const [found, exact] = [JSON.parse(text), parseJsonLossless(text)] as JobSearch[]
       if (found.job !== null || found.result !== null || found.delayed !== undefined)
@@ -66,10 +72,9 @@ export function addJobCommands(
       throw new CommandError(
         found.searchTruncated
           ? 'the job was not found, but only a part of the topic was searched. Try naru queue jobs with --state and --search.'
-          : 'the queue has no job with this id',
+          : `the queue has no job with this ${record ? 'position' : 'id'}${found.hint === undefined ? '' : `. ${found.hint}`}`,
       )
-    },
-  )
+    })
 
   sub(
     'cancel <topic> <queue> [id]',
@@ -122,28 +127,11 @@ async function cancelJob(path: string, id: string | undefined, options: CancelOp
   )
 }
 
-/** `exact` is the same response with its numbers as they were written. */
-function formatJob({ job, delayed, result, history }: JobSearch, exact: JobSearch): string {
-  const formatTime = (ms: number | undefined): string | undefined =>
-    ms === undefined ? undefined : new Date(ms).toISOString()
-  const facts = {
-    state: job?.state ?? (delayed === undefined ? 'unknown, because its record was not found' : 'delayed'),
-    record: job && `${job.partition}:${job.offset}`,
-    added: formatTime(job?.appendedAt),
-    attempts: job?.attempts,
-    receiver: job?.receiver,
-    until: formatTime(job?.until),
-    failed: formatTime(job?.failedAt),
-    reason: job?.reason,
-    value: exact.job && JSON.stringify(exact.job.value),
-    result: result && JSON.stringify(exact.result),
-    outcome: job?.outcome,
-    delayed: delayed && `until ${formatTime(delayed.deliverAt)}${delayed.isCancelled ? ', cancelled' : ''}`,
-  }
-  const lines = Object.entries(facts).map(([name, fact]) =>
-    fact ? `${name.padEnd(10)}${escapeControlChars(String(fact))}\n` : '',
-  )
-  return [lines.join(''), ...history.map(formatAttempt)].join('\n')
+async function printCompleted(options: ListOptions, path: string): Promise<void> {
+  const limit = Math.min(options.limit, limits.QUEUE_RECORDS_MAX)
+  const response = await new ApiClient(options).send(`${path}/completed?limit=${limit}`, { method: 'GET' })
+  const { jobs = [] } = parseJsonLossless(await response.text()) as Page
+  await printRecords(jobs.map((job) => `${JSON.stringify(job)}\n`).join(''))
 }
 
 /** Prints one line of JSON for each job, up to the limit. */

@@ -5,7 +5,16 @@ import { type Command, Option } from 'commander'
 import type { HeldRecords, QueueList, QueuePage, Settled } from '../../../../openapi/client/types.gen.ts'
 import { QUEUE_SETTINGS } from '../../../core/services/queues/index.ts'
 import type { QueueView, TopicView } from '../../wire/index.ts'
-import { CommandError, print, printJson, printRecords, printTable, warn, formatRecordCount } from '../output.ts'
+import {
+  CommandError,
+  formatAge,
+  print,
+  printJson,
+  printRecords,
+  printTable,
+  warn,
+  formatRecordCount,
+} from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
@@ -106,9 +115,11 @@ export function addQueueCommand(program: Command): void {
     })
   })
 
-  sub('describe <topic> <queue>', 'show the settings of a queue, its job counts by state and its receivers').action(
-    async (topic: string, queue: string, options: QueueCommandOptions) =>
-      printQueue(options, await new ApiClient(options).call<QueueView>('GET', queuePath(topic, queue))),
+  sub(
+    'describe <topic> <queue>',
+    'show the settings of a queue, its job counts, receivers and times, and what limits it',
+  ).action(async (topic: string, queue: string, options: QueueCommandOptions) =>
+    printQueue(options, await new ApiClient(options).call<QueueView>('GET', queuePath(topic, queue))),
   )
 
   sub(
@@ -327,7 +338,23 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   if (view.isReordering === true) warn('delivery pauses until the queue has read the keys of its jobs')
   if (isFairnessLimited === true)
     warn('the queue lacks the memory to read further ahead, so unread records wait in offset order')
-  if (!fair || busiestKeys.length === 0) return
+  if ((fair || view.limitedBy === 'key-order') && busiestKeys.length > 0) await printKeys(busiestKeys)
+  await print(formatPace(view))
+}
+
+/** Formats how long the jobs of a queue take, and what limits it. */
+function formatPace({ limitedBy, limitDetail, waitMs, runMs, oldestLeasedAt }: QueueView): string {
+  const lines = [
+    waitMs !== undefined && `mean wait: ${waitMs} ms`,
+    runMs !== undefined && `mean run: ${runMs} ms`,
+    oldestLeasedAt !== undefined &&
+      `longest run so far: ${formatAge(Math.max(0, Date.now() - Date.parse(oldestLeasedAt)))}`,
+    limitedBy !== undefined && `limited by: ${limitedBy}. ${limitDetail}`,
+  ].filter((line) => line !== false)
+  return lines.length === 0 ? '' : `\n${lines.join('\n')}\n`
+}
+
+async function printKeys(busiestKeys: NonNullable<QueueView['busiestKeys']>): Promise<void> {
   await print('\n')
   await printTable(
     ['KEY', 'WAITING', 'IN-FLIGHT', 'RETRYING', 'LIMITED-BY'],
@@ -384,12 +411,13 @@ function printQueues(queues: QueueList['queues'], hasTopic: boolean): Promise<vo
       'DEAD',
       'RECEIVERS',
       'STATE',
+      'LIMITED-BY',
     ],
     queues.map((view) => {
       const { jobs, receiverCount, isUnattended }: QueueActivity = view
       const counts = [formatWaiting(view), jobs?.delayed, view.leased, view.waiting, view.dead, receiverCount]
       const state = view.paused ? 'paused' : isUnattended === true ? 'unattended' : 'active'
-      return [...(hasTopic ? [view.topic] : []), view.queue, ...counts, state]
+      return [...(hasTopic ? [view.topic] : []), view.queue, ...counts, state, view.limitedBy]
     }),
   )
 }

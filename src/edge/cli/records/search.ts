@@ -33,6 +33,8 @@ export async function searchTopic(
   topic: string,
   remote: ApiClient,
   { terms, from, query, limit }: SearchOptions,
+  onRecords = (lines: readonly string[]): Promise<void> | void =>
+    printRecords(lines.map((line) => `${line}\n`).join('')),
 ): Promise<void> {
   const params = { ...query, ...parseSearchTerms(terms) }
   const progress = new ProgressDisplay()
@@ -45,7 +47,7 @@ export async function searchTopic(
       const records = lines.filter((line) => !STATUS_LINE_PATTERN.test(line))
       left -= records.length
       progress.end()
-      await printRecords(records.map((line) => `${line}\n`).join(''))
+      await onRecords(records)
       last = JSON.parse(lines.findLast((line) => STATUS_LINE_PATTERN.test(line)) ?? '{}') as StatusLine
       const at = last.progress
       if (at !== undefined) progress.show(() => `${at.leftRecords} records left to search`)

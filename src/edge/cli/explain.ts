@@ -1,0 +1,206 @@
+// `naru explain`: shows what has become of a record in each queue and consumer group of its topic.
+
+import type { Command } from 'commander'
+import type {
+  GroupList,
+  GroupOffsets,
+  JobSearch,
+  QueueList,
+  Record as StoredRecord,
+} from '../../../openapi/client/types.gen.ts'
+import { escapeControlChars } from '../../core/foundation/base/index.ts'
+import { ApiClient } from './api-client.ts'
+import { parseJsonLossless } from './exact-json.ts'
+import { parseNonNegativeIntegerOption } from './non-negative-integer.ts'
+import { CommandError, print, printJson, UsageError, warn } from './output.ts'
+import { formatJob } from './queues/job-report.ts'
+import { parseRecordLocation, type RecordLocation } from './queues/record-location.ts'
+import { searchTopic } from './records/search.ts'
+import { createRemoteSubcommandFactory } from './remote-command.ts'
+
+interface ExplainOptions {
+  server: string
+  json?: boolean
+  id?: string
+  key?: string
+  contains?: string
+  record?: RecordLocation
+  from: string
+  limit: number
+}
+
+interface Topic {
+  readonly api: ApiClient
+  readonly name: string
+  readonly path: string
+  readonly queues: QueueList['queues']
+}
+
+/** The record and the searches are JSON text, which keeps large numbers as they were written. */
+interface RecordLife {
+  readonly record: string
+  readonly queues: readonly {
+    readonly queue: string
+    readonly limitDetail: string | undefined
+    readonly search: string
+  }[]
+  readonly groups: readonly {
+    readonly group: string
+    readonly nextOffset: number | null
+    readonly hasPassed: boolean
+  }[]
+}
+
+const PREVIEW = '4KiB'
+
+export function addExplainCommand(program: Command): void {
+  createRemoteSubcommandFactory(program)(
+    'explain <topic>',
+    'show what happened to a record in each queue and consumer group',
+  )
+    .option('--id <id>', 'select the newest job with this id')
+    .option('--key <key>', 'select the records with this key')
+    .option('--contains <text>', 'select the records whose value contains this text')
+    .option('--record <partition:offset>', 'select the record at this position', parseRecordLocation)
+    .option('--from <position>', 'where a search by key or value starts, such as @-1h (an hour ago)', 'earliest')
+    .option('--limit <number>', 'maximum number of records', parseNonNegativeIntegerOption, 10)
+    .addHelpText('after', '\nExample:\n  naru explain orders --key order-1234')
+    .action(explain)
+}
+
+async function explain(name: string, options: ExplainOptions): Promise<void> {
+  if ([options.id, options.record, options.key ?? options.contains].filter((one) => one !== undefined).length !== 1)
+    throw new UsageError('select the record with one of --id, --record, --key and --contains')
+  const api = new ApiClient(options)
+  const path = `/v1/topics/${encodeURIComponent(name)}`
+  const topic = { api, name, path, queues: (await api.call<QueueList>('GET', `${path}/queues`)).queues }
+  const records = await findRecords(topic, options)
+  if (records.length === 0)
+    throw new CommandError(
+      'no such record was found. It may be delayed, or its TTL may have ended, in which case only --id and --record find it. ' +
+        'Retention, keep=unfinished, deleteDone or a trim may also have deleted it. ' +
+        `See naru topic describe ${name} and naru cluster changes --topic ${name}`,
+    )
+  const groups = await readGroups(topic)
+  const lives = await Array.fromAsync(records, (record) => readLife(topic, groups, record))
+  if (options.json !== true) return print(lives.map(formatLife).join('\n'))
+  return printJson(
+    lives.map((life) => ({
+      record: parseJsonLossless(life.record),
+      queues: life.queues.map(({ queue, search }) => ({ queue, ...(parseJsonLossless(search) as object) })),
+      groups: life.groups,
+    })),
+  )
+}
+
+async function findRecords(
+  topic: Topic,
+  { id, key, contains, record, from, limit }: ExplainOptions,
+): Promise<string[]> {
+  const location = id === undefined ? record : await locateJob(topic, id)
+  if (location !== undefined) {
+    const path = `${topic.path}/partitions/${location.partition}/records?from=${location.offset}&limit=1&preview=${PREVIEW}`
+    const { records } = parseJsonLossless(await topic.api.call<string>('GET', path, undefined, String)) as {
+      records: object[]
+    }
+    const found = records
+      .map((one) => JSON.stringify(one))
+      .filter((text) => (JSON.parse(text) as StoredRecord).offset === location.offset)
+    return found.length > 0 ? found : findExpired(topic, location)
+  }
+  const terms = Object.entries({ key, contains }).flatMap(([kind, text]) =>
+    text === undefined ? [] : `${kind}=${text}`,
+  )
+  const found: string[] = []
+  await searchTopic(
+    topic.name,
+    topic.api,
+    { terms, from, limit: limit + 1, query: { preview: PREVIEW } },
+    (lines) => void found.push(...lines),
+  )
+  if (found.length > limit) warn(`stopped after ${limit} records. Increase --limit, or start later with --from.`)
+  return found.slice(0, limit)
+}
+
+/** A fetch hides a record whose TTL has ended, but a queue still finds it. */
+async function findExpired(topic: Topic, { partition, offset }: RecordLocation): Promise<string[]> {
+  if (topic.queues.length === 0) return []
+  const { job } = parseJsonLossless(
+    await searchJob(topic, topic.queues[0].queue, { record: `${partition}:${offset}` }),
+  ) as JobSearch
+  return job === null ? [] : [JSON.stringify(job)]
+}
+
+async function locateJob(topic: Topic, id: string): Promise<RecordLocation> {
+  let why = 'The topic has no queue.'
+  for (const { queue } of topic.queues) {
+    const { job, delayed, result, hint } = JSON.parse(await searchJob(topic, queue, { id })) as JobSearch
+    if (job !== null) return job
+    if (delayed !== undefined)
+      throw new CommandError(
+        `the job has no record yet, because it is delayed until ${new Date(delayed.deliverAt).toISOString()}` +
+          (delayed.isCancelled ? `. Queue ${queue} has cancelled it` : ''),
+      )
+    if (result !== null) warn(`queue ${queue} has a result for this id, with the status ${result.status}`)
+    why = hint ?? 'Only a part of the topic was searched. Try --key or --contains.'
+  }
+  throw new CommandError(`no job with this id was found. ${why}`)
+}
+
+function searchJob({ api, path }: Topic, queue: string, selection: Record<string, string>): Promise<string> {
+  const query = new URLSearchParams({ ...selection, preview: PREVIEW })
+  return api.call<string>('GET', `${path}/queues/${encodeURIComponent(queue)}/job?${query}`, undefined, String)
+}
+
+async function readGroups({ api, name: topic }: Topic): Promise<GroupOffsets[]> {
+  const groups: GroupOffsets[] = []
+  for (let after: string | null = ''; after !== null;) {
+    const page: GroupList = await api.call<GroupList>('GET', `/v1/groups?${new URLSearchParams({ topic, after })}`)
+    for (const { group } of page.groups)
+      groups.push(await api.call('GET', `/v1/groups/${encodeURIComponent(group)}/offsets`))
+    after = page.after
+  }
+  return groups
+}
+
+async function readLife(topic: Topic, groups: readonly GroupOffsets[], record: string): Promise<RecordLife> {
+  const { partition, offset } = JSON.parse(record) as StoredRecord
+  return {
+    record,
+    queues: await Array.fromAsync(topic.queues, async ({ queue, limitDetail }) => ({
+      queue,
+      limitDetail,
+      search: await searchJob(topic, queue, { record: `${partition}:${offset}` }),
+    })),
+    groups: groups.map(({ group, offsets }) => {
+      const nextOffset =
+        offsets.find((one) => one.topic === topic.name && one.partition === partition)?.nextOffset ?? null
+      return { group, nextOffset, hasPassed: (nextOffset ?? 0) > offset }
+    }),
+  }
+}
+
+function formatLife({ record, queues, groups }: RecordLife): string {
+  const { partition, offset, appendedAt, key, valuePreview } = JSON.parse(record) as StoredRecord
+  const { value = valuePreview } = parseJsonLossless(record) as StoredRecord
+  const indent = (text: string): string => text.replace(/^(?=.)/gm, '  ')
+  const facts = Object.entries({
+    stored: new Date(appendedAt).toISOString(),
+    key,
+    value: JSON.stringify(value) as string | undefined,
+  })
+  const lines = facts.map(([name, fact]) =>
+    fact === undefined ? '' : `${name.padEnd(10)}${escapeControlChars(fact)}\n`,
+  )
+  const jobs = queues.map(({ queue, limitDetail, search }) => {
+    const found = JSON.parse(search) as JobSearch
+    const report = formatJob(found, parseJsonLossless(search) as JobSearch, ['record', 'added', 'value'])
+    const limit = found.job?.state === 'waiting' && limitDetail !== undefined ? `${limitDetail}\n` : ''
+    return `queue ${queue}\n${indent(report + limit)}`
+  })
+  const progress = groups.map(
+    ({ group, nextOffset, hasPassed }) =>
+      `group ${group}: ${hasPassed ? 'passed' : 'not passed'} (committed offset ${nextOffset ?? 'none'})\n`,
+  )
+  return `record ${partition}:${offset}\n${indent([lines.join(''), ...jobs, ...progress].join('\n'))}`
+}

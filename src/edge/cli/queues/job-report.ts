@@ -1,0 +1,42 @@
+// Formats what is known about one job: its state, its ending and its attempts.
+
+import type { JobSearch } from '../../../../openapi/client/types.gen.ts'
+import { escapeControlChars } from '../../../core/foundation/base/index.ts'
+import { formatAttempt } from './attempts.ts'
+
+/** `exact` is the same response with its numbers as they were written. */
+export function formatJob(
+  { job, delayed, result, history, historyUnavailable, hint }: JobSearch,
+  exact: JobSearch,
+  omitted: readonly string[] = [],
+): string {
+  const formatTime = (ms: number | undefined): string | undefined =>
+    ms === undefined ? undefined : new Date(ms).toISOString()
+  const { cause, detail, at, waitMs, runMs, receiver } = job?.ending ?? {}
+  const facts = {
+    state: job?.state ?? (delayed === undefined ? 'unknown, because its record was not found' : 'delayed'),
+    record: job && `${job.partition}:${job.offset}`,
+    added: formatTime(job?.appendedAt),
+    attempts: job?.attempts,
+    receiver: job?.receiver,
+    until: formatTime(job?.until),
+    failed: formatTime(job?.failedAt),
+    reason: job?.reason,
+    value: exact.job && JSON.stringify(exact.job.value),
+    result: result && JSON.stringify(exact.result),
+    outcome: job?.outcome,
+    delayed: delayed && `until ${formatTime(delayed.deliverAt)}${delayed.isCancelled ? ', cancelled' : ''}`,
+    started: formatTime(job?.leasedAt),
+    ending: cause && `${cause}. ${detail}`,
+    ended: formatTime(at),
+    waited: waitMs !== undefined && `${waitMs} ms`,
+    ran: runMs !== undefined && `${runMs} ms`,
+    worker: receiver,
+    history: historyUnavailable && 'unavailable at the moment',
+    hint,
+  }
+  const lines = Object.entries(facts).map(([name, fact]) =>
+    fact && !omitted.includes(name) ? `${name.padEnd(10)}${escapeControlChars(String(fact))}\n` : '',
+  )
+  return [lines.join(''), ...history.map(formatAttempt)].join('\n')
+}
