@@ -14,6 +14,8 @@ export interface TimeSeriesChartProps {
   readonly lines: ChartSeries
   readonly unit: Unit
   readonly asTable?: boolean
+  /** Says why there are no values. */
+  readonly placeholder?: string
 }
 
 type Unit = keyof typeof UNITS
@@ -35,7 +37,7 @@ const UNITS = {
 const HEIGHT_PX = 118
 
 export function TimeSeriesChart(props: TimeSeriesChartProps) {
-  const { title, names, lines, asTable = false, unit } = props
+  const { title, names, lines, asTable = false, unit, placeholder = 'No samples yet' } = props
   const { format } = UNITS[unit]
   const latest = lines.values.map((values) => values.findLast((value) => value !== null) ?? null)
   return (
@@ -49,7 +51,7 @@ export function TimeSeriesChart(props: TimeSeriesChartProps) {
         ))}
       </figcaption>
       {latest.every((value) => value === null) ? (
-        <p class="plot waiting">No samples yet</p>
+        <p class="plot waiting">{placeholder}</p>
       ) : asTable ? (
         <ValueTable {...props} />
       ) : (
@@ -115,11 +117,17 @@ function optionsOf(element: HTMLElement, count: number, unit: Unit): uPlot.Optio
       ...Array.from({ length: count }, (_, i) => ({
         stroke: colour(`--line-${i}`),
         width: 1.5,
-        points: { show: false },
+        points: { show: false, size: 4, fill: colour(`--line-${i}`), filter: findLonePoints },
         ...(i === 0 && { fill: colour('--under-line') }),
       })),
     ],
   }
+}
+
+/** Returns the indexes of the values between two gaps, which no line would show. */
+function findLonePoints({ data }: uPlot, series: number): number[] {
+  const has = (at: number): boolean => typeof data[series][at] === 'number'
+  return [...data[series].keys()].filter((at) => has(at) && !has(at - 1) && !has(at + 1))
 }
 
 /** Returns the colour of a theme variable. The variable's own value is a `light-dark()`, which a canvas cannot use. */
@@ -134,7 +142,7 @@ function resolveColour(element: HTMLElement, variable: string): string {
 
 /** Keeps tenths of a second, so that the grid line at 2,500 ms is not labelled `2 s`. */
 function formatLatency(ms: number): string {
-  return ms < 1_000 ? formatDuration(ms) : `${formatRate(ms / 1_000)} s`
+  return ms < 1_000 || ms >= 1_000_000 ? formatDuration(ms) : `${formatRate(ms / 1_000)} s`
 }
 
 /** Formats the ticks of the time axis. Seconds appear only if some tick is not at a full minute. */

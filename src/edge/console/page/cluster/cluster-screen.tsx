@@ -3,6 +3,7 @@
 import type { BrokerList, Cluster, HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnCluster } from '../api/access.ts'
 import { usePolledResource } from '../api/polling.ts'
+import { ChangeTable } from '../parts/change-table.tsx'
 import { formatCount } from '../parts/format.ts'
 import { LabeledValue } from '../parts/figure.tsx'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
@@ -32,6 +33,7 @@ export function ClusterScreen({ part }: { part: string | undefined }) {
           { title: 'Brokers', link: buildRouteLink(['cluster']), isCurrent: part === undefined },
           { title: 'Limits', link: buildRouteLink(['cluster', 'limits']), isCurrent: part === 'limits' },
           ...(isAllowedOnCluster('operate') ? [settings, timeline] : []),
+          { title: 'Changes', link: buildRouteLink(['cluster', 'changes']), isCurrent: part === 'changes' },
         ]}
       />
       <ClusterSection part={part} />
@@ -40,6 +42,7 @@ export function ClusterScreen({ part }: { part: string | undefined }) {
 }
 
 function ClusterSection({ part }: { part: string | undefined }) {
+  if (part === 'changes') return <ChangeTable />
   if (part === 'timeline') return <LogEventTable broker={null} limit={200} timeline />
   return part === 'limits' ? <LimitsTable /> : part === 'settings' ? <BrokerSettingsView /> : <ClusterStatus />
 }

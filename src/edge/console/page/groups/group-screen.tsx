@@ -17,6 +17,7 @@ import { buildCurlCommand } from '../api/curl.ts'
 import { TimeSeriesChart } from '../charts/chart.tsx'
 import { buildChartSeries, useStats } from '../charts/series.ts'
 import { ConfirmDialog } from '../parts/confirm.tsx'
+import { ChangeTable } from '../parts/change-table.tsx'
 import { LabeledValue } from '../parts/figure.tsx'
 import { formatCount, formatCountWithNoun, formatDuration } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
@@ -51,6 +52,12 @@ export function GroupScreen({ group }: { group: string }) {
       </header>
       <ErrorNotice error={problem} onRetry={reload} />
       {answer === null ? problem === null && <LoadingIndicator /> : <GroupStatus group={answer} />}
+      {isAllowedOnCluster('operate') && (answer ?? problem) !== null && (
+        <section>
+          <h2>Changes</h2>
+          <ChangeTable of={{ group }} />
+        </section>
+      )}
       {answer !== null && opened === 'reset' && (
         <ResetOffsetsDialog group={answer} onClose={() => setOpened(null)} onDone={reload} />
       )}

@@ -12,7 +12,7 @@ export function GroupsScreen() {
   return (
     <PagedList
       title="Consumer groups"
-      path="v1/groups"
+      what="groups"
       rowsOf={({ groups }: GroupList) => groups}
       columns={groupColumns(['lag', 'age', 'members', 'state'])}
       nameOf={({ group }) => group}

@@ -3,11 +3,12 @@
 
 import { useState } from 'preact/hooks'
 import type { GroupList, HealthReport, Stats, TopicList } from '../../../../../openapi/client/types.gen.ts'
-import { isAllowedOnCluster, isAllowedOnSomeTopic } from '../api/access.ts'
+import { currentUser, isAllowedOnCluster, isAllowedOnSomeTopic } from '../api/access.ts'
 import { SORTED_LIST_POLL_INTERVAL_MS, usePolledResource } from '../api/polling.ts'
 import { TimeSeriesChart } from '../charts/chart.tsx'
 import { type ChartSeries, buildChartSeries, type StatsTimeRange, useStats } from '../charts/series.ts'
 import { groupColumns } from '../groups/group-columns.tsx'
+import { HiddenByKey } from '../parts/hidden-by-key.tsx'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { DataTable } from '../parts/table.tsx'
 import { buildRouteLink } from '../router.ts'
@@ -32,9 +33,17 @@ export function OverviewScreen() {
       <header class="head">
         <h1>Overview</h1>
       </header>
-      {isAllowedOnCluster('monitor') && <Health />}
+      {isAllowedOnCluster('monitor') ? (
+        <Health />
+      ) : (
+        currentUser.value !== null && (
+          <p class="muted">
+            Your key may not see health and traffic. That needs monitor on the cluster, which the viewer role has.
+          </p>
+        )
+      )}
       <ErrorNotice error={topics.problem} onRetry={topics.reload} />
-      {isEmpty && <GettingStarted />}
+      <HiddenByKey what="topics">{isEmpty && <GettingStarted />}</HiddenByKey>
       {isAllowedOnSomeTopic('read') && !isEmpty && <QueueSummary rowsMax={ROWS_MAX} />}
       {isAllowedOnCluster('monitor') && !isEmpty && <Traffic />}
       {!isEmpty && (
@@ -59,7 +68,9 @@ export function OverviewScreen() {
             <h2>
               <a href={buildRouteLink(['groups'])}>Consumer groups by lag</a>
             </h2>
-            {groups.answer?.groups.length === 0 && <p class="muted">No consumer groups yet.</p>}
+            <HiddenByKey what="groups">
+              {groups.answer?.groups.length === 0 && <p class="muted">No consumer groups yet.</p>}
+            </HiddenByKey>
             {groups.answer !== null && groups.answer.groups.length > 0 && (
               <DataTable
                 label="Consumer groups by lag"

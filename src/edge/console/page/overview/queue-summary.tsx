@@ -1,4 +1,4 @@
-// The queues on the Overview screen, with those that need attention first.
+// The queues on the Overview screen, ranked by their oldest waiting job, and then by their state.
 
 import type { Queue, QueuePage } from '../../../../../openapi/client/types.gen.ts'
 import { SORTED_LIST_POLL_INTERVAL_MS, usePolledResource } from '../api/polling.ts'
@@ -7,11 +7,11 @@ import { ErrorNotice } from '../parts/notice.tsx'
 import { DataTable } from '../parts/table.tsx'
 import { QUEUE_COLUMNS } from '../queues/queue-list.tsx'
 import { linkToQueue } from '../queues/queue-paths.ts'
-import { queueStatus } from '../queues/queue-state.tsx'
+import { isBehind, jobCounts, queueStatus } from '../queues/queue-state.tsx'
 import { buildRouteLink } from '../router.ts'
 
 /** Number of queues, in the order of their names, from which the rows are chosen. */
-const EXAMINED_QUEUES_MAX = 200
+const EXAMINED_QUEUES_MAX = 1_000
 const URGENCY_BY_TONE = { bad: 4, warn: 2, good: 0, muted: 0 } as const
 
 export function QueueSummary({ rowsMax }: { rowsMax: number }) {
@@ -19,7 +19,8 @@ export function QueueSummary({ rowsMax }: { rowsMax: number }) {
   const { answer, problem, reload } = usePolledResource<QueuePage>(path, SORTED_LIST_POLL_INTERVAL_MS)
   if (answer === null || answer.queues.length === 0) return <ErrorNotice error={problem} onRetry={reload} />
   const { queues, after } = answer
-  const urgency = (queue: Queue): number => URGENCY_BY_TONE[queueStatus(queue).tone] + Math.sign(queue.dead)
+  const urgency = (queue: Queue): number =>
+    URGENCY_BY_TONE[queueStatus(queue).tone] + Math.sign(queue.dead) + Math.sign(jobCounts(queue).waiting ?? 0) / 2
   return (
     <section>
       <h2>
@@ -28,7 +29,7 @@ export function QueueSummary({ rowsMax }: { rowsMax: number }) {
       <DataTable
         label="Queues"
         columns={QUEUE_COLUMNS}
-        rows={queues.toSorted((a, b) => urgency(b) - urgency(a)).slice(0, rowsMax)}
+        rows={queues.toSorted((a, b) => waitingSince(a) - waitingSince(b) || urgency(b) - urgency(a)).slice(0, rowsMax)}
         keyOf={({ topic, queue }) => `${topic}/${queue}`}
         linkOf={(queue) => linkToQueue(queue)}
         foot={
@@ -41,4 +42,10 @@ export function QueueSummary({ rowsMax }: { rowsMax: number }) {
       />
     </section>
   )
+}
+
+/** A queue that keeps up ranks like one without waiting jobs, so that it does not displace a queue with dead jobs. */
+function waitingSince(queue: Queue): number {
+  if (jobCounts(queue).waiting === 0 || !isBehind(queue)) return Number.MAX_SAFE_INTEGER
+  return queue.oldestAt === null ? 0 : Date.parse(queue.oldestAt)
 }

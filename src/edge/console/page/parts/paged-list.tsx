@@ -5,6 +5,7 @@ import { useRef } from 'preact/hooks'
 import { SORTED_LIST_POLL_INTERVAL_MS, usePolledResource } from '../api/polling.ts'
 import { withQueryParams } from '../api/urls.ts'
 import { replaceRouteQuery, linkWithQuery, currentRoute } from '../router.ts'
+import { HiddenByKey, type RestrictedList } from './hidden-by-key.tsx'
 import { LoadingIndicator, ErrorNotice } from './notice.tsx'
 import { type TableColumn, DataTable } from './table.tsx'
 
@@ -15,7 +16,7 @@ export interface SortableColumn<Row> extends TableColumn<Row> {
 
 interface PagedListProps<Result, Row> {
   readonly title: string
-  readonly path: string
+  readonly what: RestrictedList
   /** Whether the route needs `stats=true` to include counts. Defaults to true. */
   readonly hasStatsParameter?: boolean
   readonly rowsOf: (data: Result) => readonly Row[]
@@ -33,11 +34,11 @@ interface PagedListProps<Result, Row> {
 export const PAGE_ROWS = 500
 
 export function PagedList<Result extends { readonly after: string | null }, Row>(props: PagedListProps<Result, Row>) {
-  const { title, path, rowsOf, columns, nameOf, linkOf, empty, children, withFound } = props
+  const { title, what, rowsOf, columns, nameOf, linkOf, empty, children, withFound } = props
   const { query } = currentRoute.value
   const [q, sort, after] = ['q', 'sort', 'after'].map((name) => query.get(name) ?? '')
   const { answer, problem, reload } = usePolledResource<Result>(
-    withQueryParams(path, {
+    withQueryParams(`v1/${what}`, {
       stats: props.hasStatsParameter === false ? undefined : 'true',
       q,
       sort,
@@ -61,7 +62,7 @@ export function PagedList<Result extends { readonly after: string | null }, Row>
       </header>
       <ErrorNotice error={problem} onRetry={reload} />
       {rows === null && problem === null && <LoadingIndicator />}
-      {isEmpty && empty}
+      <HiddenByKey what={what}>{isEmpty && empty}</HiddenByKey>
       {rows !== null && !isEmpty && (
         <DataTable
           label={title}

@@ -39,7 +39,7 @@ export function QueuesScreen() {
   return (
     <PagedList
       title="Queues"
-      path="v1/queues"
+      what="queues"
       hasStatsParameter={false}
       rowsOf={({ queues }: QueuePage) => queues}
       columns={QUEUE_COLUMNS}

@@ -5,12 +5,14 @@ import { useLayoutEffect } from 'preact/hooks'
 import type { Queue } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { usePolledResource } from '../api/polling.ts'
+import { ChangesOfMissing, ChangeTable } from '../parts/change-table.tsx'
 import { formatCount } from '../parts/format.ts'
 import { ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
 import { Tabs } from '../parts/tabs.tsx'
 import { buildRouteLink, currentRoute, replaceRoute } from '../router.ts'
 import { ScheduledRecordsTab } from '../records/scheduled.tsx'
 import { AttemptsTab } from './attempts/attempts-tab.tsx'
+import { CompletedTab } from './jobs/completed-tab.tsx'
 import { FindJobForm } from './jobs/find-job.tsx'
 import { JobPanel } from './jobs/job-panel.tsx'
 import { mayReadResults, ResultsTab } from './jobs/job-results.tsx'
@@ -26,7 +28,17 @@ import { ReceiversTab } from './receivers-tab.tsx'
 
 const POLL_INTERVAL_MS = 2_000
 const STATES = Object.keys(JOB_STATES) as JobState[]
-const TABS = [...STATES, 'results', 'attempts', 'keys', 'receivers', 'push', 'settings'] as const
+const TABS = [
+  ...STATES,
+  'completed',
+  'results',
+  'attempts',
+  'keys',
+  'receivers',
+  'push',
+  'settings',
+  'changes',
+] as const
 
 type QueueTab = (typeof TABS)[number]
 
@@ -52,7 +64,11 @@ export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: strin
       </header>
       <ErrorNotice error={problem} onRetry={reload} />
       {queue === null || tab === null ? (
-        problem === null && <LoadingIndicator />
+        problem === null ? (
+          <LoadingIndicator />
+        ) : (
+          <ChangesOfMissing of={name} problem={problem} />
+        )
       ) : (
         <>
           {!query.has('at') && <QueueStatusSummary queue={queue} />}
@@ -95,6 +111,10 @@ function describeTab(queue: Queue, tab: QueueTab): { title: string; count?: stri
       return { title: queue.push === undefined ? 'Failed attempts' : 'Deliveries' }
     case 'receivers':
       return { title: 'Receivers', count: formatCount(queue.receiverCount ?? 0), isAlarming: hasNoWorker(queue) }
+    case 'completed':
+      return { title: 'Completed' }
+    case 'changes':
+      return { title: 'Changes' }
     case 'results':
       return { title: 'Results' }
     case 'keys':
@@ -114,6 +134,7 @@ function describeTab(queue: Queue, tab: QueueTab): { title: string; count?: stri
 
 function TabContent({ queue, tab, onChange }: { queue: Queue; tab: QueueTab; onChange: () => void }) {
   if (tab === 'settings') return <QueueSettingsTab queue={queue} onChange={onChange} />
+  if (tab === 'changes') return <ChangeTable of={{ topic: queue.topic, queue: queue.queue }} />
   if (tab === 'push') return <PushTab queue={queue} onChange={onChange} />
   if (tab === 'keys') return <KeysTab queue={queue} />
   if (tab === 'receivers') return <ReceiversTab queue={queue} />
@@ -124,6 +145,8 @@ function TabContent({ queue, tab, onChange }: { queue: Queue; tab: QueueTab; onC
       <div class="list record-rows">
         {tab === 'results' ? (
           mayReadResults(queue) && <ResultsTab queue={queue} />
+        ) : tab === 'completed' ? (
+          <CompletedTab queue={queue} />
         ) : tab === 'attempts' ? (
           <AttemptsTab queue={queue} />
         ) : (

@@ -18,6 +18,30 @@ export type JobState = keyof typeof JOB_STATES
 /** How long a push queue counts as failing after a failed request, although later requests have succeeded. */
 const RECENT_FAILURE_MS = 60_000
 const FAILED_SHARE_WARNING = 0.05
+/** A limit deserves attention once the oldest job has this age. */
+const BEHIND_MS = 10_000
+
+const LIMIT_LABELS: Readonly<Record<NonNullable<Queue['limitedBy']>, string>> = {
+  paused: 'paused',
+  purging: 'purging',
+  reordering: 'reordering',
+  partition: 'partition down',
+  results: 'results blocked',
+  endpoint: 'endpoint busy',
+  backoff: 'retrying',
+  'no-receivers': 'no worker',
+  'in-flight': 'in-flight limit',
+  rate: 'rate limit',
+  memory: 'full',
+  'key-order': 'key blocked',
+  'key-rate': 'key rate limit',
+  'key-in-flight': 'key limit',
+  workers: 'workers busy',
+}
+
+export function isBehind({ oldestAt }: Queue): boolean {
+  return oldestAt === null || liveNow() - Date.parse(oldestAt) >= BEHIND_MS
+}
 
 /** Returns the number of jobs in each state. During an upgrade, an older coordinator reports them in other fields. */
 export function jobCounts({ jobs, backlog, ready, leased, waiting, dead }: Queue): JobCounts {
@@ -54,6 +78,8 @@ export function queueStatus(queue: Queue): { label: string; tone: 'good' | 'mute
     const label = share === 1 ? 'pushes failing' : `${Number((100 * share).toPrecision(2))}% of pushes fail`
     return { label, tone: share < FAILED_SHARE_WARNING ? 'good' : 'warn' }
   }
+  const limit = hasNoWorker(queue) ? undefined : queue.limitedBy
+  if (limit !== undefined) return { label: LIMIT_LABELS[limit], tone: isBehind(queue) ? 'warn' : 'good' }
   if (push !== undefined) return { label: 'pushing', tone: 'good' }
   if (hasNoWorker(queue)) return { label: 'no worker', tone: isUnattended === true ? 'bad' : 'warn' }
   return receiverCount === 0 ? { label: 'idle', tone: 'muted' } : { label: 'active', tone: 'good' }

@@ -1,17 +1,35 @@
-// The part of a queue's screen above its tabs: warnings, totals and a chart of the last hour.
+// The part of a queue's screen above its tabs: warnings, what limits it, totals, times and charts.
 
-import type { Queue, Stats } from '../../../../../openapi/client/types.gen.ts'
-import { usePolledResource } from '../api/polling.ts'
-import { TimeSeriesChart } from '../charts/chart.tsx'
-import { buildChartSeries } from '../charts/series.ts'
+import type { Queue } from '../../../../../openapi/client/types.gen.ts'
 import { LabeledValue } from '../parts/figure.tsx'
-import { escapeBidiControls, formatCount, formatCountWithNoun, formatDateTime, timeZoneLabel } from '../parts/format.ts'
+import {
+  escapeBidiControls,
+  formatCount,
+  formatCountWithNoun,
+  formatDateTime,
+  formatDuration,
+  timeZoneLabel,
+} from '../parts/format.ts'
 import { RelativeTime } from '../parts/time.tsx'
-import { linkToQueue, queuePath } from './queue-paths.ts'
-import { formatJobCount, hasNoWorker, jobCounts, QueueStateLabel } from './queue-state.tsx'
+import { QueueCharts } from './queue-charts.tsx'
+import { linkToQueue } from './queue-paths.ts'
+import { formatJobCount, hasNoWorker, isBehind, jobCounts, QueueStateLabel } from './queue-state.tsx'
 
-/** The chart covers at least this time, and grows with the broker's history. */
-const CHART_RANGE_S_MIN = 300
+/** The tab with the details of each limit. The limits without an entry have a warning of their own. */
+const REMEDY_TABS: Readonly<Partial<Record<NonNullable<Queue['limitedBy']>, string | null>>> = {
+  purging: null,
+  partition: null,
+  results: 'settings',
+  endpoint: 'attempts',
+  backoff: 'retrying',
+  'no-receivers': 'receivers',
+  'in-flight': 'settings',
+  rate: 'settings',
+  'key-order': 'keys',
+  'key-rate': 'keys',
+  'key-in-flight': 'keys',
+  workers: 'in-flight',
+}
 
 export function QueueStatusSummary({ queue }: { queue: Queue }) {
   return (
@@ -27,6 +45,7 @@ export function QueueStatusSummary({ queue }: { queue: Queue }) {
           </a>
         </div>
       )}
+      <LimitNotice queue={queue} />
       {listWarnings(queue).map((warning) => (
         <p key={warning} class="notice warn">
           {warning}
@@ -49,26 +68,47 @@ export function QueueStatusSummary({ queue }: { queue: Queue }) {
           />
           <LabeledValue name="Completed" value={formatCount(queue.completed)} />
           <LabeledValue name="Failed attempts" value={formatCount(queue.failed)} />
+          <LabeledValue name="Mean wait" value={formatMean(queue.waitMs)} />
+          <LabeledValue name="Mean run" value={formatMean(queue.runMs)} />
+          {queue.oldestLeasedAt !== undefined && (
+            <LabeledValue name="Longest run began" value={<RelativeTime at={queue.oldestLeasedAt} />} />
+          )}
           {queue.cancelled !== undefined && <LabeledValue name="Cancelled" value={formatCount(queue.cancelled)} />}
           {queue.expired !== undefined && <LabeledValue name="Expired" value={formatCount(queue.expired)} />}
         </div>
-        <RateChart queue={queue} />
+        <QueueCharts queue={queue} />
       </div>
     </>
   )
 }
 
-function RateChart({ queue }: { queue: Queue }) {
-  const stats = usePolledResource<Stats>(`${queuePath(queue)}/stats`).answer ?? { stepMs: 1, brokers: [] }
-  const { times, values, range } = buildChartSeries(stats, { names: ['completedPerS', 'failedPerS'] })
-  const from = Math.min(times[0] ?? Infinity, range[1] - CHART_RANGE_S_MIN)
+function formatMean(ms: number | undefined): string {
+  return ms === undefined ? '–' : formatDuration(ms)
+}
+
+/** States what limits the queue, unless another notice does. */
+function LimitNotice({ queue }: { queue: Queue }) {
+  const { limitedBy, limitDetail, push, busiestKeys = [] } = queue
+  const tab = limitedBy && REMEDY_TABS[limitedBy]
+  if (tab === undefined || hasNoWorker(queue) || push?.status.state === 'down') return null
+  const key = tab === 'keys' ? busiestKeys.find((one) => one.limitedBy !== undefined) : undefined
   return (
-    <TimeSeriesChart
-      title="Jobs/s"
-      names={['completed', 'failed']}
-      unit="jobs"
-      lines={{ times, values, range: [from, range[1]] }}
-    />
+    <div class={isBehind(queue) ? 'notice warn' : 'notice'}>
+      <p>
+        {limitDetail}
+        {typeof key?.key === 'string' && (
+          <>
+            {' '}
+            The key <code>{escapeBidiControls(key.key)}</code> has {formatCountWithNoun(key.waiting, 'waiting job')}.
+          </>
+        )}
+      </p>
+      {tab !== null && (
+        <a class="button" href={linkToQueue(queue, tab)}>
+          Show details
+        </a>
+      )}
+    </div>
   )
 }
 

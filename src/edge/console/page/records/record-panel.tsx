@@ -12,6 +12,7 @@ import { Icon } from '../parts/icon.tsx'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { linkWithQuery } from '../router.ts'
 import { fetchShownRecord } from './merged-reader.ts'
+import { RecordLife } from './record-life.tsx'
 import { linkToRecord, TagBadge } from './record-table.tsx'
 import { RecordValueViewer } from './record-value.tsx'
 
@@ -92,6 +93,7 @@ function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
     <>
       <RecordMetadataList record={record} />
       <RecordValueViewer record={record} stored={stored} onLoad={onLoad} />
+      {!topic.startsWith('__') && <RecordLife place={{ topic, partition, offset }} />}
       <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />
       {isAllowedOnTopic('write', topic) && record.valueBytes === undefined && (
         <p>

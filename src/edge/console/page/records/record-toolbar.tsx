@@ -66,8 +66,8 @@ export function RecordToolbar({ topic, query, children }: RecordToolbarProps) {
       />
       <TextField
         label="Search"
-        hint="text, key:ann, /city=Seoul"
-        title="Enter text to search in values, key:KEY to match a key exactly, or /json/pointer=VALUE to match a JSON field"
+        hint="text, key:ann, job:17, /city=Seoul"
+        title="Enter text to search in values, key:KEY for a key, job:ID for a job, or /json/pointer=VALUE for a JSON field"
         value={find}
         isWide
         onDone={(text) => replaceRouteQuery({ find: text.trim(), live: null, at: null })}

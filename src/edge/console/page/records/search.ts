@@ -2,15 +2,16 @@
 // request reaches its limit, and the user can resume it.
 
 import { signal } from '@preact/signals'
-import type { SearchLine } from '../../../../../openapi/client/types.gen.ts'
+import type { QueueList, SearchLine } from '../../../../../openapi/client/types.gen.ts'
 import { apiPath, withQueryParams } from '../api/urls.ts'
-import { fetchLines, ApiError } from '../api/request.ts'
+import { fetchJson, fetchLines, fetchText, ApiError } from '../api/request.ts'
+import { scanObjectFields } from '../api/json-source.ts'
 import { parseConsoleRecord, type ConsoleRecord } from '../api/record.ts'
 import { VALUE_PREVIEW_SIZE } from './merged-reader.ts'
 
 export interface TopicSearchOptions {
   readonly topic: string
-  /** The search text as typed: a substring, `key:KEY` or `/json/pointer=VALUE`. */
+  /** The search text as typed: a substring, `key:KEY`, `job:ID` or `/json/pointer=VALUE`. */
   readonly text: string
   readonly partition: number | null
   readonly from: string | null
@@ -64,6 +65,7 @@ export class TopicSearch {
       preview: VALUE_PREVIEW_SIZE,
     }
     try {
+      if (text.startsWith('job:') && (await this.#findJob(text.slice('job:'.length).trim()))) return
       await fetchLines(withQueryParams(apiPath`v1/topics/${topic}/search`, query), aborted, (line) =>
         this.#handleLine(line, partition),
       )
@@ -73,6 +75,23 @@ export class TopicSearch {
     }
     this.#scanned = this.progress.value.scannedRecords
     if (this.state.value === 'running') this.state.value = 'stopped'
+  }
+
+  /** Asks the queues of the topic for a job. Resolves to false if none has it, so that the values are searched instead. */
+  async #findJob(id: string): Promise<boolean> {
+    const path = apiPath`v1/topics/${this.#options.topic}/queues`
+    const { queues } = await fetchJson<QueueList>(path)
+    // Queues with the same tags find the same record.
+    for (const [{ queue }] of id === '' ? [] : Map.groupBy(queues, ({ tags }) => JSON.stringify(tags)).values()) {
+      const text = await fetchText(withQueryParams(path + apiPath`/${queue}/job`, { id, preview: VALUE_PREVIEW_SIZE }))
+      const job = [...scanObjectFields(text)].find(({ name }) => name === 'job')!
+      if (text.startsWith('null', job.from)) continue
+      this.rows.value = [parseConsoleRecord(text, job.from, job.to)]
+      this.progress.value = { scannedRecords: 1, leftRecords: 0 }
+      this.state.value = 'complete'
+      return true
+    }
+    return false
   }
 
   #handleLine(text: string, partition: number | null): void {

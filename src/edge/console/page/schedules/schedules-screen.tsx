@@ -12,6 +12,7 @@ import { liveNow } from '../parts/clock.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { ConfirmDialog } from '../parts/confirm.tsx'
 import { formatDateTime, formatDuration, timeZoneLabel } from '../parts/format.ts'
+import { HiddenByKey } from '../parts/hidden-by-key.tsx'
 import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { NameFilter, PAGE_ROWS, PagingFooter } from '../parts/paged-list.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
@@ -151,12 +152,14 @@ function NoSchedules() {
   const at = toAbsoluteUrl(apiPath`v1/schedules/nightly`)
   const body = '{"cron":"0 3 * * *","topic":"jobs","record":{"value":"clean up"}}'
   return (
-    <EmptyState title="No schedules yet">
-      <p>
-        A schedule publishes a record to a topic at a fixed interval or according to a cron expression. One-off delayed
-        records are listed on the <em>Scheduled</em> tab of their topic.
-      </p>
-      <CodeSnippet text={`curl -X PUT --json '${body}' ${at}`} label="Create a schedule with curl" />
-    </EmptyState>
+    <HiddenByKey what="schedules">
+      <EmptyState title="No schedules yet">
+        <p>
+          A schedule publishes a record to a topic at a fixed interval or according to a cron expression. One-off
+          delayed records are listed on the <em>Scheduled</em> tab of their topic.
+        </p>
+        <CodeSnippet text={`curl -X PUT --json '${body}' ${at}`} label="Create a schedule with curl" />
+      </EmptyState>
+    </HiddenByKey>
   )
 }

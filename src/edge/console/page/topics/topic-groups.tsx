@@ -4,6 +4,7 @@ import type { GroupList } from '../../../../../openapi/client/types.gen.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { withQueryParams } from '../api/urls.ts'
 import { groupColumns } from '../groups/group-columns.tsx'
+import { HiddenByKey } from '../parts/hidden-by-key.tsx'
 import { EmptyState, ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
 import { DataTable } from '../parts/table.tsx'
 import { buildRouteLink } from '../router.ts'
@@ -17,11 +18,13 @@ export function TopicGroupsTab({ topic }: { topic: string }) {
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
   if (answer.groups.length === 0) {
     return (
-      <EmptyState title="No consumer groups read this topic">
-        <p>
-          The <a href={buildRouteLink(['topics', topic, 'connect'])}>Connect tab</a> shows how to join a group.
-        </p>
-      </EmptyState>
+      <HiddenByKey what="groups">
+        <EmptyState title="No consumer groups read this topic">
+          <p>
+            The <a href={buildRouteLink(['topics', topic, 'connect'])}>Connect tab</a> shows how to join a group.
+          </p>
+        </EmptyState>
+      </HiddenByKey>
     )
   }
   return (

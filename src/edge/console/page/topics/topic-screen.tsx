@@ -1,10 +1,11 @@
 // The screen for one topic, with tabs for its records, keys, partitions, consumer groups, queues, delayed records,
-// webhooks, settings and connection examples.
+// webhooks, settings, changes and connection examples.
 
 import type { Topic } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath } from '../api/urls.ts'
 import { usePolledResource } from '../api/polling.ts'
+import { ChangesOfMissing, ChangeTable } from '../parts/change-table.tsx'
 import { formatCountWithNoun } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { Tabs } from '../parts/tabs.tsx'
@@ -28,6 +29,7 @@ const TABS = [
   ['scheduled', 'Delayed'],
   ['webhooks', 'Webhooks'],
   ['settings', 'Settings'],
+  ['changes', 'Changes'],
   ['connect', 'Connect'],
 ] as const
 
@@ -70,7 +72,11 @@ export function TopicScreen({ topic, part }: TopicScreenProps) {
       />
       <ErrorNotice error={problem} onRetry={reload} />
       {answer === null ? (
-        problem === null && <LoadingIndicator />
+        problem === null ? (
+          <LoadingIndicator />
+        ) : (
+          <ChangesOfMissing of={{ topic }} problem={problem} />
+        )
       ) : (
         <TabContent topic={answer} part={part} onChange={reload} />
       )}
@@ -95,6 +101,8 @@ function TabContent(props: Omit<TopicScreenProps, 'topic'> & { topic: Topic; onC
       return <ScheduledRecordsTab topic={topic.topic} />
     case 'settings':
       return <TopicSettingsTab topic={topic} onChange={onChange} />
+    case 'changes':
+      return <ChangeTable of={{ topic: topic.topic }} />
     case 'connect':
       return <ConnectionExamples topic={topic.topic} />
     default:

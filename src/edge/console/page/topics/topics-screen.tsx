@@ -14,7 +14,7 @@ export function TopicsScreen() {
     <>
       <PagedList
         title="Topics"
-        path="v1/topics"
+        what="topics"
         rowsOf={({ topics }: TopicList) => topics}
         columns={topicColumns(['partitions', 'records', 'bytes', 'in', 'out', 'last', 'health'])}
         nameOf={({ topic }) => topic}

@@ -14,15 +14,22 @@ export function FindJobForm({ queue }: { queue: Queue }) {
   const [id, setId] = useState('')
   const find = useAsyncAction(async () => {
     const text = await fetchText(withQueryParams(`${queuePath(queue)}/job`, { id }))
-    const { job, delayed, result, searchTruncated } = JSON.parse(text) as JobSearch
+    const { job, delayed, result, searchTruncated, hint = '' } = JSON.parse(text) as JobSearch
     if (job !== null) {
-      const tab = job.state !== 'finished' ? job.state : mayReadResults(queue) ? 'results' : 'attempts'
+      const tab =
+        job.state !== 'finished'
+          ? job.state
+          : mayReadResults(queue)
+            ? 'results'
+            : job.outcome === 'completed'
+              ? 'completed'
+              : 'attempts'
       navigateTo(linkToQueue(queue, tab, { at: formatRecordPosition(job) }))
     } else if (result !== null) navigateTo(linkToQueue(queue, 'results', { id }))
     else if (delayed?.isCancelled === true) throw new Error('The job was cancelled before it was due.')
     else if (delayed !== undefined) navigateTo(linkToQueue(queue, 'delayed'))
     else if (searchTruncated) throw new Error('The job is not among the newest records. Search the jobs of one state.')
-    else throw new Error('The queue has no job with this id.')
+    else throw new Error(`The queue has no job with this id. ${hint}`)
   })
   return (
     <form

@@ -1,27 +1,28 @@
 // The detail panel for one job, with its state, attempts and payload. It retries, discards or cancels the job.
 
-import { useState } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
 import type { AttemptPage, Queue, Settled } from '../../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../../api/access.ts'
 import { buildJsonCurlCommand } from '../../api/curl.ts'
 import { usePolledResource } from '../../api/polling.ts'
+import type { ConsoleRecord } from '../../api/record.ts'
 import { sendJson } from '../../api/request.ts'
 import { apiPath, withQueryParams } from '../../api/urls.ts'
 import { useAsyncAction } from '../../parts/action.ts'
 import { FormDialog } from '../../parts/form-dialog.tsx'
-import { escapeBidiControls, formatTimeUntil } from '../../parts/format.ts'
+import { escapeBidiControls } from '../../parts/format.ts'
 import { Icon } from '../../parts/icon.tsx'
 import { ErrorNotice, LoadingIndicator } from '../../parts/notice.tsx'
+import { fetchShownRecord } from '../../records/merged-reader.ts'
 import { RecordMetadataList } from '../../records/record-panel.tsx'
 import { RecordValueViewer } from '../../records/record-value.tsx'
 import { buildRouteLink, linkWithQuery } from '../../router.ts'
 import { AttemptTimeline } from '../attempts/attempt-timeline.tsx'
 import { SendNowButton } from '../attempts/send-now.tsx'
 import { queuePath } from '../queue-paths.ts'
-import { isCancelledInFlight, JOB_STATES } from '../queue-state.tsx'
+import { type FoundJob, JOB_POLL_INTERVAL_MS, JobStatusLine, useJobSearch } from '../job-fate.tsx'
 import { CancelJobButton } from './cancel-job.tsx'
 import { JobResultSection, mayReadResults } from './job-results.tsx'
-import { type FollowedJob, JOB_POLL_INTERVAL_MS, useJob } from './use-job.ts'
 
 interface JobPanelProps {
   readonly queue: Queue
@@ -33,10 +34,16 @@ interface JobPanelProps {
 export function JobPanel({ queue, at, onChange }: JobPanelProps) {
   const [partition, offset] = at.split('.').map(Number)
   const path = queuePath(queue)
-  const { status: polled, record, problem, reload } = useJob(queue, partition, offset)
-  // An unread job still appears to be waiting after it was cancelled.
-  const [hasEnded, setEnded] = useState(false)
-  const status = hasEnded ? null : polled
+  const search = useJobSearch(queue, partition, offset)
+  const status = search.answer?.job ?? null
+  // The record is undefined while it is loading, and null if the topic no longer has it.
+  const [{ record, problem = null }, setRead] = useState<{ record?: ConsoleRecord | null; problem?: Error }>({})
+  useEffect(() => {
+    fetchShownRecord(queue.topic, partition, offset).then(
+      (record) => setRead({ record }),
+      (problem: Error) => setRead({ problem }),
+    )
+  }, [])
   const history = usePolledResource<AttemptPage>(
     withQueryParams(`${path}/attempts`, { partition, offset }),
     JOB_POLL_INTERVAL_MS,
@@ -48,7 +55,7 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
   const body = { records: [{ partition, offset }] }
   const report = (message: string): void => {
     setOutcome({ outcome: message, attemptAt: attempts[0]?.at })
-    reload()
+    search.reload()
     onChange()
   }
   const settle = async (action: 'redrive' | 'discard', message: string): Promise<void> => {
@@ -57,7 +64,7 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
     report(count === 0 ? 'The job was not changed, because it is no longer dead.' : message)
   }
   const retry = useAsyncAction(() => settle('redrive', 'The job was queued for retry.'))
-  const reason = status?.held?.reason
+  const reason = status?.state === 'finished' ? undefined : status?.reason
   return (
     <aside class="panel" aria-label="Job">
       <header>
@@ -68,9 +75,9 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
           <Icon name="close" />
         </a>
       </header>
-      <ErrorNotice error={problem ?? retry.error} />
+      <ErrorNotice error={problem ?? search.problem ?? retry.error} />
       <div class="tools">
-        {status !== null && <JobStatusLine queue={queue} status={status} />}
+        {status !== null && <JobStatusLine queue={queue} job={status} />}
         {status?.state === 'dead' && isAllowedOnTopic('alter', queue.topic) && (
           <>
             <button type="button" class="primary" disabled={retry.isBusy} onClick={retry.run}>
@@ -81,15 +88,8 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
             </button>
           </>
         )}
-        {mayBePending(queue, status) && isAllowedOnTopic('alter', queue.topic) && (
-          <CancelJobButton
-            queue={queue}
-            job={{ partition, offset }}
-            onDone={(message) => {
-              setEnded(true)
-              report(message)
-            }}
-          />
+        {isPending(status) && isAllowedOnTopic('alter', queue.topic) && (
+          <CancelJobButton queue={queue} job={{ partition, offset }} onDone={report} />
         )}
         {record !== undefined && record !== null && (
           <SendNowButton queue={queue} record={{ partition, offset }} onSent={history.reload} />
@@ -103,7 +103,6 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
         <AttemptTimeline attempts={attempts} isTruncated={history.answer!.after !== null} />
       ) : (
         reason !== undefined &&
-        !isCancelledInFlight(status?.state, reason) &&
         (history.answer ?? history.problem) !== null && (
           <section>
             <h3>Failure reason</h3>
@@ -113,7 +112,7 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
         )
       )}
       {record === undefined && problem === null && <LoadingIndicator />}
-      {record === null && <p>The topic has no record at this offset. Retention or compaction may have deleted it.</p>}
+      {record === null && <p>The topic has no record at this offset. {search.answer?.hint}</p>}
       {record !== undefined && record !== null && (
         <>
           <RecordValueViewer
@@ -146,30 +145,6 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
   )
 }
 
-function mayBePending({ order, fair }: Queue, status: FollowedJob['status']): boolean {
-  if (status === null || status.state === 'dead' || isCancelledInFlight(status.state, status.held?.reason)) return false
-  return status.state !== 'unlisted' || order === 'key' || fair
-}
-
-function JobStatusLine({ queue, status }: { queue: Queue; status: NonNullable<FollowedJob['status']> }) {
-  const { state, held } = status
-  if (state === 'unlisted') {
-    // A queue with key order does not hold the jobs that wait behind an earlier job with the same key.
-    const blocked = queue.order === 'key' ? ', or is waiting for an earlier job with its key' : ''
-    const evicted = queue.deadEvicted === undefined ? '' : ', or is one of the dead jobs that are not listed'
-    return <p class="job-state muted">The job has been completed or discarded{blocked + evicted}.</p>
-  }
-  const { attempts = 0, until } = held ?? {}
-  const facts = [
-    isCancelledInFlight(state, held?.reason) && 'cancelled, but holds its key until its worker stops',
-    attempts > 0 && `attempt ${attempts}${queue.attemptsMax === 0 ? '' : ` of ${queue.attemptsMax}`}`,
-    until !== undefined && state === 'retrying' && `next attempt ${formatTimeUntil(until)}`,
-    until !== undefined && state === 'in-flight' && `lease ends ${formatTimeUntil(until)}`,
-  ]
-  return (
-    <p class="job-state">
-      <strong class={state === 'dead' ? 'bad' : undefined}>{JOB_STATES[state].label}</strong>{' '}
-      <span class="muted">{facts.filter(Boolean).join(', ')}</span>
-    </p>
-  )
+function isPending(job: FoundJob | null): boolean {
+  return job !== null && job.state !== 'dead' && job.state !== 'finished'
 }

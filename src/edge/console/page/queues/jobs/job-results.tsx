@@ -13,7 +13,7 @@ import { HighlightedJson } from '../../records/highlighted-json.tsx'
 import { VALUE_PREVIEW_SIZE } from '../../records/merged-reader.ts'
 import { VALUE_COLUMN } from '../../records/record-table.tsx'
 import { buildRouteLink, currentRoute, linkWithQuery } from '../../router.ts'
-import { JOB_POLL_INTERVAL_MS } from './use-job.ts'
+import { JOB_POLL_INTERVAL_MS } from '../job-fate.tsx'
 
 /** Number of records that are read from the end of the results topic, which other queues may share. */
 const RECENT_RECORDS = 200

@@ -126,7 +126,12 @@ export function JobsTab({ queue, state, onChange }: { queue: Queue; state: Liste
 }
 
 /** Whether the id of a job says more than its position. */
-function isNamed({ id, partition, offset, appendedAt }: Job): boolean {
+export function isNamed({
+  id,
+  partition,
+  offset,
+  appendedAt,
+}: Pick<Job, 'id' | 'partition' | 'offset' | 'appendedAt'>): boolean {
   return id !== undefined && id !== `${partition}-${offset}-${appendedAt}`
 }
 
@@ -156,6 +161,11 @@ const ADDED: TableColumn<Job> = {
   title: 'Added',
   kind: 'when',
   cell: ({ appendedAt }) => <RelativeTime at={appendedAt} />,
+}
+const STARTED: TableColumn<Job> = {
+  title: 'Started',
+  kind: 'when',
+  cell: ({ leasedAt }) => leasedAt !== undefined && <RelativeTime at={leasedAt} />,
 }
 const FAILED: TableColumn<Job> = {
   title: 'Failed',
@@ -187,7 +197,7 @@ function untilColumn(title: string): TableColumn<Job> {
 
 const COLUMNS: Readonly<Record<ListedState, readonly TableColumn<Job>[]>> = {
   waiting: [ADDED, KEY, VALUE_COLUMN],
-  'in-flight': [untilColumn('Lease ends'), ATTEMPTS, KEY, RECEIVER, VALUE_COLUMN],
+  'in-flight': [STARTED, untilColumn('Lease ends'), ATTEMPTS, KEY, RECEIVER, VALUE_COLUMN],
   retrying: [untilColumn('Next attempt'), ATTEMPTS, KEY, REASON, VALUE_COLUMN],
   dead: [FAILED, ATTEMPTS, KEY, REASON, VALUE_COLUMN],
 }

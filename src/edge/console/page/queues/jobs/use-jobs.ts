@@ -8,7 +8,7 @@ import { fetchText } from '../../api/request.ts'
 import { lastTickAt } from '../../parts/clock.ts'
 
 export type Job = ConsoleRecord &
-  Pick<JobList['jobs'][number], 'id' | 'failedAt' | 'attempts' | 'reason' | 'until' | 'receiver'>
+  Pick<JobList['jobs'][number], 'id' | 'failedAt' | 'attempts' | 'reason' | 'until' | 'receiver' | 'leasedAt'>
 
 const PAGE_JOBS = 100
 const REQUESTS_PER_LOAD_MAX = 20
