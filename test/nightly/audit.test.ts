@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { type Admin, Kafka, logLevel } from 'kafkajs'
 import { type AuditEntry, generateApiKey } from '../../src/edge/auth/index.ts'
 import { isAdministrative, type OperationName, OPERATIONS } from '../../src/edge/operations/index.ts'
-import { createScratchFolder } from '../support/broker-process.ts'
+import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { exchange, request, sqsOf } from '../support/front-ends.ts'
 import { kafkaPortOf } from '../support/kafka/wire-client.ts'
@@ -69,13 +69,12 @@ async function audited(act: () => Promise<unknown>): Promise<AuditEntry[]> {
   return entries
 }
 
-beforeAll(async () => {
+async function startCluster(...flags: string[]): Promise<void> {
   writeFileSync(keyFile, key, { mode: 0o600 })
   cluster = await ClusterProcesses.start(3, [
     '--admin-key-file',
     keyFile,
-    '--audit-file',
-    auditFile,
+    ...flags,
     ...'--access open --kafka-port 0 --push-allow 127.0.0.1'.split(' '),
   ])
   await perform('putAccess', { mode: 'required' })
@@ -87,7 +86,10 @@ beforeAll(async () => {
     logLevel: logLevel.NOTHING,
   }).admin()
   await kafka.connect()
-})
+}
+
+const initial = { key, names: { ...names } }
+beforeAll(() => startCluster('--audit-file', auditFile))
 
 afterAll(async () => {
   await kafka?.disconnect()
@@ -411,3 +413,48 @@ test.each(Object.entries(CASES) as [OperationName, Case][])(
       expect(await audited(() => perform(action, body, query))).toMatchObject(isAdministrative(rule) ? [unchanged] : [])
   },
 )
+
+/** Returns the listed changes, oldest first. */
+async function listChanges(): Promise<string[]> {
+  let changes: { transport: string; action: string; resource: object; changes?: object }[] = []
+  // Each broker sends its own entries before it reads.
+  for (const _ of cluster.up)
+    await pollUntilTrue(async () => (({ changes } = await perform('listChanges', undefined, '?limit=500')), true))
+  expect(JSON.stringify(changes)).not.toMatch(/hunter2|whsec_|naruhook_|naru_\w+_/)
+  return changes
+    .filter(({ resource }) => !/"(race|x)"/.test(JSON.stringify(resource)))
+    .map(({ transport, action, resource }) => `${transport} ${action} ${Object.keys(resource).join()}`)
+    .reverse()
+}
+
+test('lists every marked operation and no other, also after a restart and without an audit file', async () => {
+  const listed = await listChanges()
+  const actionsOver = (transport: string) =>
+    new Set(listed.filter((one) => one.startsWith(transport)).map((one) => one.split(' ')[1]))
+  const marked = Object.entries(OPERATIONS).flatMap(([name, { lists }]) => (lists ? name : []))
+  // The cases of these operations discard one job, or create their resource.
+  expect([...new Set(marked).symmetricDifference(actionsOver('http'))]).toEqual([
+    'discardRecords',
+    'putSchedule',
+    'putWebhook',
+  ])
+  expect(actionsOver('kafka')).toEqual(
+    new Set(['alterTopic', 'deleteGroup', 'trimTopic', 'addPartitions', 'deleteTopic']),
+  )
+  expect(actionsOver('sqs')).toEqual(new Set(['alterTopic', 'purgeQueue', 'deleteTopic']))
+  await kafka.disconnect()
+  await Promise.all([1, 2, 3].map((id) => cluster.kill(id)))
+  await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
+  expect(await listChanges()).toEqual(listed)
+
+  await cluster.end()
+  key = initial.key
+  Object.assign(names, initial.names)
+  await startCluster()
+  for (const [, , act] of OTHER_WAYS) await act()
+  for (const [action, { prepare, body, query, isIdempotent }] of Object.entries(CASES) as [OperationName, Case][]) {
+    await prepare?.()
+    for (let times = isIdempotent ? 2 : 1; times > 0; times--) await perform(action, body, query)
+  }
+  expect(await listChanges()).toEqual(listed)
+})

@@ -19,7 +19,7 @@ const test = testRequiring('curl', 'jq', 'python3')
 const SHELL_EXAMPLE_PATTERN = /(?<!-->\n)```sh\n([^]*?)```(?:\n\n```(?:json|text)\n([^]*?)```)?/g
 
 const guides = [...DOCUMENTATION_PAGES].filter(([page]) =>
-  /^docs\/(start|guides)\/|^docs\/(operations\/monitoring|reference\/record-counts)/.test(page),
+  /^docs\/(start|guides)\/|^docs\/(operations\/(monitoring|what-happened)|reference\/record-counts)/.test(page),
 )
 const scripts = [['README.md', readMarkedDocSection('first-minute')], ...guides]
   .map(([page, text]) => [page, [...text.matchAll(SHELL_EXAMPLE_PATTERN)]] as const)

@@ -3,6 +3,7 @@
 
 import { expect, test } from 'bun:test'
 import type { Broker } from '../../../src/core/broker/index.ts'
+import { JobDurations } from '../../../src/core/services/queues/job-durations.ts'
 import { MetricsRegistry } from '../../../src/edge/metrics/registry.ts'
 import {
   BROKER_SERIES_NAMES,
@@ -102,14 +103,17 @@ test("the first request for a queue's series returns the completed jobs and fail
   const queue = { topicId: 7, queue: 'send', createdAt: 0, totals: { completed: 500, failed: 40 } }
   const broker = {
     throughput: { topics: () => [], producedRecords: 0, fetchedRecords: 0 },
-    queues: { localQueues: () => [queue] },
+    queues: {
+      localQueues: () => [queue],
+      durationsOf: () => ({ waits: new JobDurations(), runs: new JobDurations() }),
+    },
   }
   const history = new StatsHistory(new MetricsRegistry(), broker as unknown as Broker)
   history.tick(10_000_000)
   queue.totals = { completed: 530, failed: 45 }
   history.tick(10_010_000)
   history.tick(10_020_000)
-  expect(history.since({ of: { kind: 'queue', name: '7/send' }, sinceMs: 0 }, 10_020_000)).toEqual({
+  expect(history.since({ of: { kind: 'queue', name: '7/send' }, sinceMs: 9_000_000 }, 10_020_000)).toMatchObject({
     fromMs: 10_010_000,
     stepMs: 10_000,
     series: { completedPerS: [3, 0], failedPerS: [0.5, 0] },

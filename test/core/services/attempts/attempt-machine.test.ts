@@ -15,6 +15,7 @@ const stream = (name: string, kind = 'attempts'): string => `${kind}/${'a'.repea
 class MachineRig {
   logBytes = 0
   isDeleted = false
+  isDiskLow = false
   now = 1_000
   readonly machine = this.create()
   /** The latest record of each key, in log order. */
@@ -22,7 +23,11 @@ class MachineRig {
   #offset = 0
 
   create(): AttemptMachine {
-    return new AttemptMachine({ isTopicDeleted: () => this.isDeleted, logBytes: () => this.logBytes })
+    return new AttemptMachine({
+      isTopicDeleted: () => this.isDeleted,
+      logBytes: () => this.logBytes,
+      isDiskLow: () => this.isDiskLow,
+    })
   }
 
   submit(command: AttemptCommand) {
@@ -57,6 +62,27 @@ class MachineRig {
     }
   }
 }
+
+test('completions never evict failures, and changes of settings never evict deletions', () => {
+  const rig = new MachineRig()
+  const kept = [stream('q'), stream('q', 'deletions')]
+  for (const name of kept) rig.add(name, 300, 8_000)
+  for (let i = 0; i < 300; i++) {
+    rig.add(stream(`q${i}`, 'completions'), 200)
+    rig.add(stream('q', 'changes'), 200)
+  }
+  expect(rig.times(kept)).toHaveLength(600)
+  expect(rig.times([stream('q', 'changes')]).length).toBeWithin(1_000, 30_000)
+})
+
+test('only changes are stored while the disk is low, and completions are the first to yield to a long log', () => {
+  const rig = new MachineRig()
+  const addEach = () => ['completions', 'attempts', 'deletions'].map((kind) => rig.add(stream('q', kind), 1))
+  rig.logBytes = limits.ATTEMPT_LOG_BYTES_MAX * 0.6
+  expect(addEach()).toMatchObject([{ dropped: [0] }, { dropped: [] }, { dropped: [] }])
+  Object.assign(rig, { logBytes: 0, isDiskLow: true })
+  expect(addEach()).toMatchObject([{ dropped: [0] }, { dropped: [0] }, { dropped: [] }])
+})
 
 test('a flood evicts its own oldest entries, and not those of a quiet queue', () => {
   const rig = new MachineRig()

@@ -282,7 +282,8 @@ describe('push credentials', () => {
     expect(fetched.map(({ offset, key }) => [offset, key?.split('/')[0]])).toEqual([
       [1, 'place'],
       [2, 'totals'],
-      [4, 'queue'],
+      [3, 'endings'],
+      [5, 'queue'],
     ])
     expect(JSON.stringify(fetched)).not.toMatch(/whsec|Bearer/)
   })

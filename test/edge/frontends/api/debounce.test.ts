@@ -50,6 +50,24 @@ test('a change replaces the pending record and restarts the delay, and the id is
   expect(rig.broker.schedules.debouncedCount).toBe(0)
 })
 
+test('a reminder with a delivery time can be moved, cancelled and booked again under one id', () => {
+  const rig = new BrokerRig().start().create('t')
+  const book = (value: number, inMs: number) =>
+    change(rig, value, { delayMs: null, delayMaxMs: null, deliverAt: Math.ceil(rig.broker.nowMs()) + inMs })
+  book(1, 5_000)
+  rig.run(rig.broker.schedules.cancel(topicIdOf(rig), { id: '~debounce-user' }))
+  expect(rig.broker.schedules.count).toBe(0)
+  book(2, 5_000)
+  book(3, 20_000)
+  rig.pass(19_000)
+  expect(rig.values('t')).toEqual([])
+  rig.pass(2_000)
+  book(4, 60_000)
+  book(5, 1_000)
+  rig.pass(2_000)
+  expect(rig.values('t')).toEqual(['3', '5'])
+})
+
 /** Restores a backup of all topics into a new broker whose clock shows the same time. */
 function restoreBackup(rig: BrokerRig): BrokerRig {
   const backup = 'test'
@@ -175,7 +193,7 @@ test('rejects invalid debounce fields, and any debounce id below feature level 7
     ...['', 'a/b', 'x'.repeat(201), 7, null].map((debounce) => [{ debounce }]),
     ...[9_999, -1, '1m', 1e12].map((delayMaxMs) => [{ delayMaxMs }]),
     [{ delayMs: null }],
-    [{ delayMs: null, deliverAt: rig.broker.nowMs() }],
+    [{ delayMs: null, deliverAt: rig.broker.nowMs() + 30_000 }],
     [{}, {}],
   ]
   for (const records of invalid)

@@ -26,7 +26,7 @@ describe('queue delivery', () => {
     const keys = rig.log
       .filter(({ value }) => value !== null)
       .map(({ key }) => Buffer.from(key!).toString().split('/')[0])
-    expect(keys).toEqual(['queue', 'place', 'totals'])
+    expect(keys).toEqual(['queue', 'place', 'endings', 'totals'])
   })
 
   test('redelivers a released record immediately without counting an attempt', () => {

@@ -1,0 +1,170 @@
+// A job that no worker has finished must never read as completed. `test/sim/ledger/endings.ts` combines the usual exits.
+
+import { expect, spyOn, test } from 'bun:test'
+import { RecordSlicer } from '../../../../../src/core/services/redelivery/index.ts'
+import {
+  type EndingRange,
+  isExactCause,
+  limitRanges,
+  overlayRanges,
+  toRangeList,
+} from '../../../../../src/core/services/queues/machine/ending-ranges.ts'
+import { fc } from '../../../../fast-check.ts'
+import { withLimits } from '../../../../sim/small-limits.ts'
+import { JOBS_QUEUE, QueueRig } from '../queue-rig.ts'
+
+const start = (config = {}) => new QueueRig().start().create('jobs', 1, config)
+const stateOf = (rig: QueueRig) => rig.broker.queues.localQueue(rig.describe())!
+const rangesOf = (rig: QueueRig) =>
+  stateOf(rig)
+    .partitions.get(0)!
+    .endings!.ranges.map((range) => range.slice(0, 3))
+const causeAt = (list: readonly EndingRange[], offset: number) =>
+  list.find(([from, until]) => from <= offset && offset < until)?.[2]
+const tagged = (...tags: string[]) => tags.map((tag) => ({ value: tag, tags: [tag] }))
+const cancel = (rig: QueueRig, offset: number) =>
+  rig.run(rig.broker.queues.cancel({ ...JOBS_QUEUE, job: { partition: 0, offset } }))
+
+function answers(rig: QueueRig, ...offsets: number[]) {
+  return offsets.map((offset) => {
+    const found = rig.run(rig.broker.queues.jobs.findAt(JOBS_QUEUE, { partition: 0, offset }))
+    if ('kind' in found) throw new Error(found.kind)
+    return found.job?.ending?.why ?? found.job?.ending?.cause ?? found.job?.state
+  })
+}
+
+test('overlaying and limiting ranges uncovers no offset, and gives none a wrong cause', () => {
+  const lists = fc
+    .array(
+      fc.tuple(fc.nat(40), fc.nat(6), fc.constantFrom('purged', 'expired', 'unreadable'), fc.constantFrom(0, 9_000)),
+    )
+    .map((ranges) => toRangeList(ranges.map(([from, count, cause, at]) => [from, from + count, cause, at])))
+  fc.assert(
+    fc.property(lists, lists, fc.integer({ min: 1, max: 6 }), fc.nat(40), (bottom, top, countMax, logStart) => {
+      const list = overlayRanges(bottom, top)
+      const limited = limitRanges(list, countMax, logStart)
+      expect(limited).toHaveLength(Math.min(list.length, countMax))
+      for (let offset = 0; offset < 50; offset++) {
+        expect(causeAt(list, offset)).toBe((causeAt(top, offset) ?? causeAt(bottom, offset))!)
+        const cause = causeAt(limited, offset)
+        if (cause === undefined || isExactCause(cause)) expect(cause).toBe(causeAt(list, offset) as never)
+      }
+    }),
+  )
+})
+
+test('merges the ranges of deleted records before the closest ones', () => {
+  const list = [0, 100, 200, 202].map((from): EndingRange => [from, from + 1, 'discarded', 0])
+  expect(limitRanges(list, 3, 0)).toEqual([list[0], list[1], [200, 203, 'overflow', 0]])
+  expect(limitRanges(list, 3, 150)).toEqual([[0, 101, 'overflow', 0], list[2], list[3]])
+})
+
+test('stores nothing for acknowledgements, and one range for any number of ack=now receives', () => {
+  const rig = start().put({ tags: ['a'] })
+  rig.produce('jobs', tagged('a', 'a'))
+  rig.settle(rig.receive(1))
+  const { endings } = stateOf(rig).partitions.get(0)!
+  rig.settle(rig.receive(1))
+  expect(stateOf(rig).partitions.get(0)!.endings).toBe(endings)
+  for (const tags of [['b', 'a'], ['b'], ['a', 'b', 'a']]) {
+    rig.produce('jobs', tagged(...tags))
+    rig.receive(9, { isDone: true, waitMs: 1_000 })
+  }
+  expect(rangesOf(rig)).toEqual([[2, 8, 'delivered']])
+  expect(answers(rig, 1, 2, 3)).toEqual(['completed', 'filtered', 'delivered'])
+})
+
+test('tells the purged jobs of a block from its completed and cancelled ones', () => {
+  const rig = start().put().add(5)
+  rig.settle([rig.receive(3)[1]])
+  cancel(rig, 3)
+  rig.run(rig.broker.queues.purge(JOBS_QUEUE))
+  expect(answers(rig.restart(), 0, 1, 2, 3, 4)).toEqual(['purged', 'completed', 'purged', 'cancelled', 'purged'])
+})
+
+test('does not take a forgotten cancellation for a completion', () =>
+  withLimits({ QUEUE_CANCELLED_SPANS_MAX: 1 }, () => {
+    const rig = start().put().add(1_100)
+    cancel(rig, 1)
+    for (const count of [1_000, 50]) rig.settle(rig.receive(count))
+    cancel(rig, 1_099)
+    expect(answers(rig, 0, 1, 1_099)).toEqual(['completed', 'overflow', 'cancelled'])
+  }))
+
+test('covers the trimmed jobs, which a backup may still have', () => {
+  const rig = start().put().add(5)
+  cancel(rig, 1)
+  rig.settle(rig.receive(3))
+  rig.run(rig.broker.trim('jobs', 0, 4))
+  rig.pass(60_000)
+  expect(rangesOf(rig)).toEqual([
+    [1, 2, 'unreadable'],
+    [3, 4, 'unreadable'],
+  ])
+})
+
+test('covers the compacted jobs, which another replica may still have', () => {
+  const rig = start({ cleanup: 'compact', segmentMs: 1_000 }).add(3)
+  rig.pass(120_000)
+  rig.put()
+  expect(rig.receive().map(({ offset }) => offset)).toEqual([2])
+  expect(rangesOf(rig).map(([from, until]) => [from, until])).toEqual([[0, 2]])
+})
+
+test('covers a batch that the queue has skipped as corrupt, and that is readable later', () => {
+  const rig = start().put().add(2).add(1)
+  using _ = spyOn(RecordSlicer.prototype, 'take').mockImplementationOnce(function (this: RecordSlicer) {
+    this.corruptUntilOffset = 2
+    return { offsets: [], keyHashes: [], batches: [], expired: [], bytes: 0 }
+  })
+  rig.settle(rig.receive())
+  expect(answers(rig, 0, 1, 2)).toEqual(['unreadable', 'unreadable', 'completed'])
+})
+
+test('knows the jobs that every set of tags has selected, and no record that a waiting receiver has skipped', () => {
+  const rig = start().put({ tags: ['a'] })
+  rig.produce('jobs', tagged('a', 'b'))
+  rig.settle(rig.receive())
+  void rig.receiving(1, { waitMs: 2_000 })
+  rig.pass(10)
+  rig.produce('jobs', tagged('b'))
+  rig.pass(10)
+  rig.put({ tags: ['a', 'b'] }).pass(3_000)
+  rig.produce('jobs', tagged('b'))
+  rig.settle(rig.receive(1, { waitMs: 1_000 }))
+  expect(answers(rig, 0, 1, 2, 3)).toEqual(['completed', 'tags-changed', 'tags-changed', 'completed'])
+})
+
+test('distrusts the endings from before a data loss in the state of the queue', () => {
+  const rig = start().put().add(2)
+  rig.settle(rig.receive(1))
+  Object.defineProperty(stateOf(rig), 'stateLossEpoch', { value: 7 })
+  rig.settle(rig.receive(1))
+  expect(answers(rig, 0, 1)).toEqual(['data-loss', 'completed'])
+})
+
+test('forgets the endings of offsets that new records reuse', () => {
+  const rig = start().put().add(3)
+  rig.run(rig.broker.queues.purge(JOBS_QUEUE))
+  const { name } = stateOf(rig)
+  const coordinator = rig.broker.queues.coordinators.localCoordinator(`${name.topicId}/q`)!
+  rig.run(coordinator.submit({ kind: 'truncate', ...name, partition: 0, from: 3, end: 1 }))
+  rig.settle(rig.receive(1))
+  expect(answers(rig, 0, 1, 2)).toEqual(['purged', 'completed', 'waiting'])
+  using _ = spyOn(coordinator, 'rewindIfTruncated').mockResolvedValue('unknown')
+  expect(answers(rig, 1)).toEqual(['unavailable'])
+})
+
+test('stores no endings below feature level 13, and leaves none to a successor of the queue', () => {
+  const rig = new QueueRig({ settings: { raisePolicy: 'hold' } }).startAtLevel(12).create('jobs').put().add(2)
+  rig.receive(1, { isDone: true })
+  rig.put({ tags: ['a'] }).put({ tags: [] })
+  expect([stateOf(rig).partitions.get(0)!.endings, stateOf(rig).record!.constantTags]).toEqual([null, undefined])
+  rig.run(rig.broker.member.upgrade({ kind: 'upgrade-cluster', level: 13, isDryRun: false }))
+  rig.settle(rig.receive(1))
+  expect(answers(rig, 0, 1)).toEqual(['upgrade', 'completed'])
+  rig.run(rig.broker.queues.delete(JOBS_QUEUE))
+  expect(rig.broker.queues.stateBytes).toBe(0)
+  rig.settle(rig.put().receive(1))
+  expect(answers(rig, 0)).toEqual(['completed'])
+})

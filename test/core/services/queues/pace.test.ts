@@ -1,0 +1,109 @@
+// Tests what a queue reports about its speed: the times of its jobs, and what limits it.
+
+import { expect, test } from 'bun:test'
+import type { QueueLimit, QueueSettings } from '../../../../src/core/services/queues/index.ts'
+import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from './queue-rig.ts'
+
+const WORKER = { receiver: { name: 'w1', transport: 'http' } } as const
+const failure = (delayMs: number) => ({ kind: 'nack', delayMs, isDead: false, reason: null }) as const
+const about = (ms: number) => expect.closeTo(ms, -2.5)
+const start = (settings: Partial<QueueSettings> = {}) => new QueueRig().start().create('jobs').put(settings)
+
+function findJob(rig: QueueRig, offset: number) {
+  const found = rig.run(rig.broker.queues.jobs.findAt(JOBS_QUEUE, { partition: 0, offset }))
+  if ('kind' in found) throw new Error(found.kind)
+  return found.job!
+}
+
+const LIMITS: [QueueLimit, Partial<QueueSettings>, (rig: QueueRig, held: ReceivedQueueRecord[]) => unknown][] = [
+  ['paused', { paused: true }, (rig) => rig.run(rig.broker.queues.setPaused(JOBS_QUEUE, false))],
+  ['results', { results: 'results' }, (rig) => rig.create('results', 1, { keyIndex: 'on' })],
+  ['in-flight', { inFlightMax: 1, ratePerS: 1_000 }, (rig) => rig.put({ inFlightMax: 5 })],
+  ['rate', { ratePerS: 0.1, inFlightMax: 5 }, (rig) => rig.put({ ratePerS: null })],
+  ['key-order', { order: 'key', ratePerS: 1_000 }, (rig, held) => rig.settle(held)],
+  ['key-rate', { fair: true, ratePerKeyPerS: 0.1, inFlightPerKeyMax: 5 }, (rig) => rig.put({ ratePerKeyPerS: null })],
+  [
+    'key-in-flight',
+    { fair: true, inFlightPerKeyMax: 1, ratePerKeyPerS: 1_000 },
+    (rig) => rig.put({ inFlightPerKeyMax: 5 }),
+  ],
+]
+
+test.each(LIMITS)('reports the limit %s, and delivers once that limit is lifted', (limit, settings, lift) => {
+  const rig = start(settings).add(3)
+  const held = rig.receive(1)
+  rig.pass(100)
+  expect(rig.receive(1)).toEqual([])
+  expect(rig.describe().limitedBy).toBe(limit)
+  void rig.receiving(1, { waitMs: 5_000 })
+  rig.pass(4_500)
+  expect(rig.describe().limitedBy).toBe(limit)
+  rig.pass(1_000)
+  lift(rig, held)
+  expect(rig.receive(1, { waitMs: 10_000 })).toHaveLength(1)
+})
+
+test('blames the workers while no receiver waits, whatever limits are set', () => {
+  const rig = start({ ratePerS: 1, inFlightMax: 5 })
+  expect(rig.describe().limitedBy).toBeNull()
+  expect(rig.add(2).describe().limitedBy).toBe('no-receivers')
+  const first = rig.receive(1)
+  rig.receive(1)
+  rig.pass(10_000)
+  expect(rig.describe().limitedBy).toBe('workers')
+  rig.settle(first)
+  rig.pass(10_000)
+  expect(rig.describe().limitedBy).toBe('no-receivers')
+  const second = rig.receive(1)
+  expect(rig.describe().limitedBy).toBeNull()
+  rig.settle(second, failure(60_000))
+  expect(rig.describe().limitedBy).toBe('backoff')
+})
+
+test('measures the wait of first attempts and the run of successes', () => {
+  const rig = start().add(2)
+  rig.pass(3_000)
+  rig.add(1).pass(1_000)
+  const [first, second, third] = rig.receive(3, WORKER)
+  const leasedAt = about(rig.clock.now())
+  rig.pass(2_000)
+  expect(rig.describe().receivers).toMatchObject({ waitMs: about(3_000), runMs: undefined, oldestLeasedAt: leasedAt })
+  expect(findJob(rig, 0)).toMatchObject({ leasedAt })
+  rig.settle([first, second])
+  rig.settle([first])
+  rig.settle([third], failure(0))
+  const retried = rig.receive(1, WORKER)
+  rig.pass(5_000)
+  rig.settle(retried)
+  expect(rig.describe().receivers).toMatchObject({
+    waitMs: about(3_000),
+    runMs: about(3_000),
+    oldestLeasedAt: undefined,
+  })
+  rig.restart()
+  expect(findJob(rig, 1)).toMatchObject({
+    attempts: 1,
+    ending: { waitMs: about(4_000), runMs: about(2_000), receiver: 'w1' },
+  })
+  expect(findJob(rig, 2)).toMatchObject({ attempts: 2, ending: { waitMs: undefined, runMs: about(5_000) } })
+  expect(rig.run(rig.broker.queues.jobs.listCompleted(JOBS_QUEUE, 10))).toMatchObject(
+    [2, 1, 0].map((offset) => ({ offset })),
+  )
+})
+
+test('omits the times of a lease from before a restart', () => {
+  const rig = start().add(2)
+  const held = rig.receive(1)
+  rig.restart().receive(1)
+  expect(rig.describe().receivers.oldestLeasedAt).toBeUndefined()
+  rig.settle(held)
+  expect(rig.describe().receivers).toMatchObject({ runMs: undefined, oldestLeasedAt: expect.any(Number) })
+  expect(findJob(rig, 0).ending).toEqual({ cause: 'completed', at: expect.any(Number) })
+})
+
+test('keeps the outcome after the details have left the history', () => {
+  const rig = start().add(1)
+  rig.submit({ kind: 'alter-topic', name: 'jobs', config: { retentionMs: -1 } })
+  rig.settle(rig.receive(1))
+  expect(findJob(rig.restart(30 * 86_400_000), 0).ending).toEqual({ cause: 'completed' })
+})

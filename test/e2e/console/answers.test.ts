@@ -1,0 +1,191 @@
+// Plants everyday incidents in a cluster without an audit file, and explains each from the CLI and from the console.
+
+import { expect } from 'bun:test'
+import axe from 'axe-core'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Browser, Page } from 'playwright-core'
+import { pollUntilTrue } from '../../support/broker-process.ts'
+import { startChromium } from '../../support/chromium.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
+import { request } from '../../support/front-ends.ts'
+import { suiteRequiring } from '../../support/requirements.ts'
+import { expectAccessibleLayout } from './accessible-layout.ts'
+
+const { afterAll, beforeAll, test } = suiteRequiring('chromium')
+
+const QUEUES = '/v1/topics/orders/queues'
+const ACTIONS = ['read', 'write', 'create', 'alter', 'delete', 'consume', 'monitor', 'operate']
+const keys = { alice: '', operator: '', reader: '' }
+let cluster: ClusterProcesses
+let browser: Browser
+let page: Page
+let turn = 0
+
+/** Each request goes to the next broker. */
+async function call(method: string, path: string, body?: unknown, key = keys.alice) {
+  const response = await request({ broker: cluster.broker(1 + (turn++ % 3)), key }, method, path, body)
+  const text = await response.text()
+  if (!response.ok) throw new Error(`${response.status} ${text}`)
+  return JSON.parse(text)
+}
+
+async function receive(queue: string): Promise<string> {
+  const headers = { authorization: `Bearer ${keys.alice}`, 'naru-receiver': 'packer' }
+  const response = await fetch(`${cluster.urlOf(1)}${QUEUES}/${queue}/receive?wait=30s&limit=1`, {
+    method: 'POST',
+    headers,
+  })
+  return JSON.parse(await response.text()).records[0].receipt
+}
+
+async function cli(...args: string[]): Promise<string> {
+  const keyFile = join(cluster.folder, 'alice.key')
+  writeFileSync(keyFile, keys.alice, { mode: 0o600 })
+  const { out, err } = await cluster.broker(2).cli(...args, '--key-file', keyFile)
+  return out + err
+}
+
+async function signIn(key: string): Promise<void> {
+  await page?.close()
+  page = await browser.newPage({ reducedMotion: 'reduce' })
+  page.setDefaultTimeout(60_000)
+  await page.addInitScript(axe.source)
+  await page.goto(cluster.urlOf(3))
+  await page.locator('input[type=password]').fill(key)
+  await page.keyboard.press('Enter')
+  await page.locator('input[type=password]').waitFor({ state: 'detached' })
+}
+
+async function expectView(view: string, ...texts: (string | RegExp)[]): Promise<void> {
+  await page.goto(`${cluster.urlOf(3)}/#/${view}`)
+  for (const text of texts) await page.getByText(text).first().waitFor()
+}
+
+beforeAll(async () => {
+  ;[cluster, browser] = await Promise.all([ClusterProcesses.start(3), startChromium()])
+  const everything = { topics: ['*'], groups: ['*'], cluster: true }
+  const grants = {
+    alice: { ...everything, actions: [...ACTIONS, 'access'] },
+    operator: { ...everything, actions: ACTIONS },
+    reader: { topics: ['*'], actions: ['read'] },
+  }
+  const first = cluster.broker(1)
+  for (const name of ['alice', 'operator', 'reader'] as const)
+    keys[name] = (await first.setUp<{ key: string }>('POST', '/v1/keys', { name, grants: [grants[name]] })).key
+  for (const topic of ['orders', 'invoices']) await first.setUp('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+  for (const queue of ['ship', 'mail', 'audit'])
+    await first.setUp('PUT', `${QUEUES}/${queue}`, { backoffMs: [0], leaseMs: 600_000 })
+  await first.setUp('PUT', '/v1/groups/billing/members/m', { topics: ['orders'] })
+  await call('PUT', '/v1/access', { mode: 'required' })
+  const order = (n: number) => ({ key: `order-${n}`, value: { order: n }, headers: { 'job-id': `job-${n}` } })
+  await call('POST', '/v1/topics/orders/records', [order(1234)])
+  await call('POST', `${QUEUES}/ship/nack`, { receipts: [await receive('ship')], reason: 'carrier timeout' })
+  await call('POST', `${QUEUES}/ship/ack`, { receipts: [await receive('ship')] })
+  await call('DELETE', '/v1/groups/billing/members/m')
+  await call('POST', '/v1/groups/billing/offsets/reset', { to: 'latest', topic: 'orders' })
+  await call('POST', '/v1/topics/orders/records', [1235, 1236].map(order))
+  await call('POST', `${QUEUES}/mail/purge`, undefined, keys.operator)
+  await call('PUT', `${QUEUES}/audit`, { inFlightMax: 1 })
+  await receive('audit')
+  await call('DELETE', '/v1/topics/invoices', undefined, keys.operator)
+  await signIn(keys.alice)
+})
+
+afterAll(async () => {
+  await browser?.close()
+  await cluster?.end()
+})
+
+test('tells what happened to an order', async () => {
+  const story =
+    /queue audit.*in-flight.*queue mail.*purged.*queue ship.*attempts +2.*completed.*packer.*carrier timeout.*billing: passed/s
+  for (const selection of ['--key=order-1234', '--id=job-1234', '--contains=1234', '--record=0:0'])
+    expect(await cli('explain', 'orders', selection)).toMatch(story)
+  expect(await cli('explain', 'orders', '--id=job-1235')).toContain('billing: not passed')
+  expect(await cli('explain', 'orders', '--id=job-9')).toContain('set results on the queue')
+  expect(JSON.parse(await cli('queue', 'jobs', 'orders', 'ship', '--state=completed'))).toMatchObject({
+    id: 'job-1234',
+    attempts: 2,
+  })
+  await expectView('topics/orders?find=job:job-1234', 'order-1234')
+  await expectView('topics/orders?at=0.0', 'Purged', /attempt 2 · ran .* by packer/, 'carrier timeout', /^Passed/)
+  await expectAccessibleLayout(page, 'record-life')
+  await expectView('queues/orders/ship/completed', 'job-1234', 'packer')
+  await expectAccessibleLayout(page, 'completed')
+  await expectView('queues/orders/mail/completed?at=0.1', 'was purged before')
+})
+
+test('tells why a queue is slow', async () => {
+  expect(await cli('queue', 'describe', 'orders', 'audit')).toMatch(
+    /mean wait: .*longest run so far: .*raise inFlightMax/s,
+  )
+  await expectView('queues/orders/audit/in-flight', 'raise inFlightMax', 'Longest run began')
+  await expectAccessibleLayout(page, 'limited-queue')
+  await expectView('', 'in-flight limit')
+})
+
+test('tells who has changed what, and omits requests that change nothing or concern one job', async () => {
+  for (const _ of cluster.up) {
+    await call('PUT', `${QUEUES}/audit`, { inFlightMax: 1 })
+    await call('POST', `${QUEUES}/audit/purge?dryRun=true`)
+    await call('POST', '/v1/groups/billing/offsets/reset', { to: 'earliest', dryRun: true })
+    await call('POST', `${QUEUES}/ship/cancel`, { id: 'job-1236' })
+    expect(await call('DELETE', '/v1/topics/orders', undefined, keys.reader).catch(String)).toContain('403')
+  }
+  for (const _ of cluster.up) await call('GET', '/v1/changes')
+  const { changes } = await call('GET', '/v1/changes', undefined, keys.operator)
+  expect(changes.map(({ keyName, summary }: Record<string, string>) => `${keyName} ${summary}`)).toEqual([
+    'operator deleted the topic',
+    'alice changed the queue: inFlightMax → 1',
+    'operator purged the queue (3 removed)',
+    'alice reset offsets: orders/0 → 1',
+  ])
+  expect(await cli('cluster', 'changes', '--topic=invoices')).toMatch(/^TIME.*\n.* operator .*deleted the topic\n$/)
+  await expectView('topics/invoices', 'deleted the topic')
+  await expectView('queues/orders/mail/changes', 'purged the queue')
+  await expectView('groups/billing', 'reset offsets: orders')
+  await expectView('cluster/changes', 'created the API key')
+  await expectAccessibleLayout(page, 'changes')
+})
+
+test('shows the events about keys only with the access permission', async () => {
+  const eventsFor = async (key: string) =>
+    JSON.stringify(await call('GET', '/v1/events?broker=1&limit=1000', undefined, key))
+  expect(await eventsFor(keys.alice)).toContain('access-changed')
+  expect(await eventsFor(keys.operator)).not.toContain('access-changed')
+})
+
+test('a chart tells loading from failure', async () => {
+  const failing = Promise.withResolvers<void>()
+  await page.route('**/history?since=24h', (route) => failing.promise.then(() => route.fulfill({ status: 500 })))
+  await expectView('queues/orders/ship/completed', '1 day')
+  await page.getByText('1 day').click()
+  await page.locator('.chart').getByText('Loading…').first().waitFor()
+  failing.resolve()
+  await page.getByText('The chart failed to load').first().waitFor()
+})
+
+test('says what a key may not see', async () => {
+  await signIn(keys.reader)
+  await expectView('groups', 'Your key may not see any consumer groups')
+  await expectView('topics/orders/changes', 'Your key may not see who has changed what')
+})
+
+test('keeps the charts, outcomes and changes when all brokers restart', async () => {
+  await page.close()
+  const hasChart = async () =>
+    /"runMs":\[[nul,]*\d/.test(JSON.stringify(await call('GET', `${QUEUES}/ship/history?since=24h`)))
+  await pollUntilTrue(Date.now() + 60_000, hasChart)
+  await Promise.all([1, 2, 3].map((id) => cluster.stop(id)))
+  await Promise.all([1, 2, 3].map((id) => cluster.startBroker(id)))
+  await pollUntilTrue(Date.now() + 60_000, hasChart)
+  await pollUntilTrue(
+    Date.now() + 60_000,
+    async () => (await call('GET', `${QUEUES}/ship/job?id=job-1234`)).job.ending.receiver === 'packer',
+  )
+  await pollUntilTrue(
+    Date.now() + 60_000,
+    async () => (await call('GET', '/v1/changes?topic=invoices')).changes.length === 1,
+  )
+})
