@@ -1875,6 +1875,26 @@ export type Queue = {
      */
     isUnattended: boolean;
     /**
+     * What keeps the queue from delivering its jobs faster. Absent if nothing does.
+     */
+    limitedBy?: 'paused' | 'purging' | 'reordering' | 'partition' | 'results' | 'endpoint' | 'backoff' | 'no-receivers' | 'in-flight' | 'rate' | 'memory' | 'key-order' | 'key-rate' | 'key-in-flight' | 'workers';
+    /**
+     * A sentence for people that explains `limitedBy` and names its remedy.
+     */
+    limitDetail?: string;
+    /**
+     * Mean time from the append of a job to its first delivery, over the latest minute with deliveries. Absent after an hour without any, and after a failover.
+     */
+    waitMs?: number;
+    /**
+     * Mean time from the delivery of a job to its acknowledgement, measured like `waitMs`.
+     */
+    runMs?: number;
+    /**
+     * Time when the longest-running job was delivered. Absent if none is in flight, or one was delivered before a failover.
+     */
+    oldestLeasedAt?: string;
+    /**
      * The ten keys with the most unfinished jobs. Present when a single fair or key-ordered queue is requested.
      */
     busiestKeys?: Array<QueueKey>;
@@ -2251,6 +2271,10 @@ export type JobList = {
          * Time when a dead job failed for the last time, in Unix milliseconds. Stored from feature level 8.
          */
         failedAt?: number;
+        /**
+         * Time when `receiver` got a job in flight, in Unix milliseconds.
+         */
+        leasedAt?: number;
     }>;
     /**
      * Pagination token to pass as `after` for the next page. Null on the last page. An earlier page can be short or empty, because one request reads a limited part of the topic.
@@ -2403,7 +2427,7 @@ export type JobSearch = {
          */
         state: 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'finished';
         /**
-         * Number of delivery attempts so far, or 0 if neither the queue nor a result has it any longer.
+         * Number of delivery attempts so far, or 0 if that is no longer known.
          */
         attempts: number;
         /**
@@ -2427,9 +2451,14 @@ export type JobSearch = {
          */
         failedAt?: number;
         /**
-         * How a finished job ended, if known. `completed` needs a results topic. Discarded and purged jobs count as `cancelled`.
+         * Time when `receiver` got a job in flight, in Unix milliseconds.
+         */
+        leasedAt?: number;
+        /**
+         * A summary of `ending`, if it is one of these. Discarded and purged jobs count as `cancelled`.
          */
         outcome?: 'completed' | 'cancelled' | 'expired';
+        ending?: JobEnding;
     } | null;
     /**
      * The newest job with this id that is not due yet, if there is one. Requires feature level 10.
@@ -2473,6 +2502,48 @@ export type JobSearch = {
      * True if the job was not found, but the search reached its limit or could not read a partition.
      */
     searchTruncated: boolean;
+    /**
+     * True if `history` is empty because it cannot be read at the moment.
+     */
+    historyUnavailable?: boolean;
+    /**
+     * If the record was not found, what may have deleted it and which setting would keep it.
+     */
+    hint?: string;
+};
+
+/**
+ * How a finished job ended.
+ */
+export type JobEnding = {
+    /**
+     * How the job left the queue. It is `completed` only if a worker acknowledged the job.
+     */
+    cause: 'completed' | 'cancelled' | 'delivered' | 'discarded' | 'dead-lettered' | 'purged' | 'expired' | 'skipped' | 'filtered' | 'unknown';
+    /**
+     * Why the cause is `unknown`.
+     */
+    why?: 'upgrade' | 'data-loss' | 'overflow' | 'key-backlog' | 'unreadable' | 'tags-changed' | 'unavailable';
+    /**
+     * An explanation for people.
+     */
+    detail: string;
+    /**
+     * Time of the ending in Unix milliseconds, if it is known.
+     */
+    at?: number;
+    /**
+     * Time from the append to the delivery, for a job that recently completed in its first attempt.
+     */
+    waitMs?: number;
+    /**
+     * Time from the last delivery to the acknowledgement, for a recently completed job.
+     */
+    runMs?: number;
+    /**
+     * Name of the receiver of a recently completed job.
+     */
+    receiver?: string;
 };
 
 export type Attempt = {
@@ -2537,6 +2608,89 @@ export type Attempt = {
          */
         response?: string;
     };
+};
+
+export type CompletedJobList = {
+    /**
+     * The jobs, newest first. A busy queue lists only a sample.
+     */
+    jobs: Array<{
+        /**
+         * Topic of the record. Present when the request reads more than one topic.
+         */
+        topic?: string;
+        /**
+         * Partition of the record.
+         */
+        partition: number;
+        /**
+         * Offset of the record.
+         */
+        offset: number;
+        /**
+         * Timestamp of the record in Unix milliseconds: the value set by the producer, or else the time when the broker received it.
+         */
+        timestamp?: number;
+        /**
+         * Time when the broker appended the record, in Unix milliseconds.
+         */
+        appendedAt?: number;
+        /**
+         * Key of the record, if it has one that is valid UTF-8.
+         */
+        key?: string;
+        /**
+         * Key of the record in base64, if it is binary.
+         */
+        keyBase64?: string;
+        /**
+         * Value of the record, if it is JSON or text.
+         */
+        value?: unknown;
+        /**
+         * Value of the record in base64, if it is binary.
+         */
+        valueBase64?: string;
+        /**
+         * Full size of the value in bytes. Present if the value was truncated because of the `preview` parameter.
+         */
+        valueBytes?: number;
+        /**
+         * First part of a value that was truncated because of the `preview` parameter. For a JSON value, this field holds the start of the JSON text.
+         */
+        valuePreview?: string;
+        /**
+         * Base64-encoded first part of a binary value that was truncated because of the `preview` parameter.
+         */
+        valuePreviewBase64?: string;
+        /**
+         * Present if the record is a tombstone, which has no value.
+         */
+        tombstone?: true;
+        /**
+         * Headers of the record, as string names and values.
+         */
+        headers?: {
+            [key: string]: string;
+        };
+        /**
+         * Tags of the record.
+         */
+        tags?: Array<string>;
+        /**
+         * Time to live in milliseconds, counted from when the record is appended.
+         */
+        ttlMs?: number;
+        /**
+         * Id of the job. Like the fields of the record, it is absent if the record was deleted or not read.
+         */
+        id?: string;
+        /**
+         * Number of delivery attempts.
+         */
+        attempts: number;
+        ending: JobEnding;
+    }>;
 };
 
 export type DeadReasons = {
@@ -4146,6 +4300,77 @@ export type EventList = {
      * Id of the last event returned. Pass it as `after` to get newer events.
      */
     after: string;
+};
+
+export type ChangePage = {
+    /**
+     * The changes on this page, newest first.
+     */
+    changes: Array<Change>;
+    /**
+     * Pagination token to pass as `after` for the next page. Null on the last page.
+     */
+    after: string | null;
+};
+
+export type Change = {
+    /**
+     * Time when the request ended.
+     */
+    time: string;
+    /**
+     * Identity of the caller, such as `key:<id>`.
+     */
+    principal: string;
+    /**
+     * Name of the caller's API key at that time.
+     */
+    keyName?: string;
+    /**
+     * Network address of the caller.
+     */
+    address: string;
+    /**
+     * Protocol of the request.
+     */
+    transport: 'http' | 'websocket' | 'sqs' | 'kafka';
+    /**
+     * Id of the operation in this API, such as `deleteTopic`, whatever the transport.
+     */
+    action: string;
+    /**
+     * Names of the changed resource, such as `topic` and `queue`.
+     */
+    resource: {
+        [key: string]: string | number;
+    };
+    /**
+     * The changed settings or offsets. Null stands for a default or an unknown value. A long list is truncated.
+     */
+    changes?: {
+        [key: string]: {
+            /**
+             * The old value, or null.
+             */
+            from?: unknown;
+            /**
+             * The new value, or null.
+             */
+            to?: unknown;
+        };
+    };
+    /**
+     * Number of jobs, records or offsets that the request had affected when it ended.
+     */
+    count?: number;
+    /**
+     * `unknown` means that the request failed, but may have taken effect.
+     */
+    outcome: 'done' | 'unknown';
+    /**
+     * The change in words, for people.
+     */
+    summary: string;
 };
 
 export type BrokerSettings = {
@@ -8797,11 +9022,19 @@ export type FindJobData = {
          */
         queue: string;
     };
-    query: {
+    query?: {
         /**
-         * Id of the job, such as its `job-id` header.
+         * Id of the job, such as its `job-id` header. Pass either `id` or `record`.
          */
-        id: string;
+        id?: string;
+        /**
+         * Position of a record as `PARTITION:OFFSET`. It also finds a record that the tags of the queue exclude.
+         */
+        record?: string;
+        /**
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value with `GET /v1/topics/{topic}/partitions/{partition}/records/{offset}`.
+         */
+        preview?: string;
     };
     url: '/v1/topics/{topic}/queues/{queue}/job';
 };
@@ -8855,6 +9088,81 @@ export type FindJobResponses = {
 };
 
 export type FindJobResponse = FindJobResponses[keyof FindJobResponses];
+
+export type ListCompletedJobsData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: {
+        /**
+         * Maximum number of jobs to return.
+         */
+        limit?: number;
+        /**
+         * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value with `GET /v1/topics/{topic}/partitions/{partition}/records/{offset}`.
+         */
+        preview?: string;
+    };
+    url: '/v1/topics/{topic}/queues/{queue}/completed';
+};
+
+export type ListCompletedJobsErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type ListCompletedJobsError = ListCompletedJobsErrors[keyof ListCompletedJobsErrors];
+
+export type ListCompletedJobsResponses = {
+    /**
+     * The most recently completed jobs.
+     */
+    200: CompletedJobList;
+};
+
+export type ListCompletedJobsResponse = ListCompletedJobsResponses[keyof ListCompletedJobsResponses];
 
 export type ListDeadReasonsData = {
     body?: never;
@@ -10776,6 +11084,73 @@ export type ResendRecordResponses = {
 };
 
 export type ResendRecordResponse = ResendRecordResponses[keyof ResendRecordResponses];
+
+export type GetQueueHistoryData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the topic.
+         */
+        topic: string;
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: {
+        /**
+         * Time range to return, counted back from now. Data points are 10 seconds apart for up to an hour, and otherwise 5 minutes.
+         */
+        since?: string;
+    };
+    url: '/v1/topics/{topic}/queues/{queue}/history';
+};
+
+export type GetQueueHistoryErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found.
+     */
+    404: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+};
+
+export type GetQueueHistoryError = GetQueueHistoryErrors[keyof GetQueueHistoryErrors];
+
+export type GetQueueHistoryResponses = {
+    /**
+     * The series `completedPerS`, `failedPerS`, `waitMs` and `runMs` of each broker.
+     */
+    200: Stats;
+};
+
+export type GetQueueHistoryResponse = GetQueueHistoryResponses[keyof GetQueueHistoryResponses];
 
 export type GetQueueStatsData = {
     body?: never;
@@ -13023,6 +13398,76 @@ export type ListEventsResponses = {
 };
 
 export type ListEventsResponse = ListEventsResponses[keyof ListEventsResponses];
+
+export type ListChangesData = {
+    body?: never;
+    path?: never;
+    query?: {
+        /**
+         * Return only the changes of this topic and of its queues and webhooks. The topic need not exist.
+         */
+        topic?: string;
+        /**
+         * Return only the changes of queues with this name, and those of `topic` itself if it is given.
+         */
+        queue?: string;
+        /**
+         * Return only the changes of this consumer group.
+         */
+        group?: string;
+        /**
+         * Pagination token: the `after` value of the previous page.
+         */
+        after?: string;
+        /**
+         * Maximum number of changes to return. A page before the last can have fewer.
+         */
+        limit?: number;
+    };
+    url: '/v1/changes';
+};
+
+export type ListChangesErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `partition-offline`: Partition is offline. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+};
+
+export type ListChangesError = ListChangesErrors[keyof ListChangesErrors];
+
+export type ListChangesResponses = {
+    /**
+     * One page of changes.
+     */
+    200: ChangePage;
+};
+
+export type ListChangesResponse = ListChangesResponses[keyof ListChangesResponses];
 
 export type GetSettingsData = {
     body?: never;
