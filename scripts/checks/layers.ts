@@ -621,6 +621,7 @@ const LAYERS: readonly Layer[] = [
         'core/services/transactions',
         'core/services/queues',
         'core/services/changes',
+        'core/services/attempts',
         'core/broker',
         'edge/wire',
         'edge/auth',

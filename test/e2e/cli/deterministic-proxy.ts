@@ -36,6 +36,8 @@ const FIXED_FIELD_VALUES: Readonly<Record<string, unknown>> = {
   outBytesPerS: 512,
   lagMs: 95_000,
   ageMs: 2_500,
+  waitMs: 40,
+  runMs: 1_200,
   series: {
     inBytesPerS: [3 * MIB],
     outBytesPerS: [512],

@@ -28,6 +28,7 @@ const READ_ONLY_COMMANDS = [
   'naru cluster status',
   'naru cluster health',
   'naru cluster events',
+  'naru cluster changes --group billing',
   'naru cluster moves',
   'naru cluster balance --dry-run',
   'naru cluster upgrade --dry-run',
@@ -54,6 +55,7 @@ const OTHER_COMMANDS = [
   'naru queue records jobs send --state leased',
   'naru queue jobs jobs send --state in-flight | jq -cM "{offset, state, attempts}"',
   'naru queue job jobs send job-1',
+  'naru explain orders --record 0:1',
   'naru queue reasons jobs send',
   'naru queue result jobs send job-1',
   'naru queue retry jobs send',
@@ -238,6 +240,7 @@ function normalizeOutput(line: string, printed: string): string {
     .replaceAll(ERASED_PROGRESS_PATTERN, '')
     .replaceAll(/http:\/\/127[\d.:]+/g, 'ADDRESS')
     .replaceAll(/(?:whsec|naruhook)_\S+/g, 'SECRET')
+    .replaceAll(/(?<=longest run so far: ).*/g, 'AGE')
     .replaceAll(/request [\w-]+\)/g, 'request ID)')
     .replaceAll(/"receipt":"[^"]+"/g, '"receipt":"RECEIPT"')
     .replaceAll(/\b[a-z0-9]{20}\b/g, 'ID')

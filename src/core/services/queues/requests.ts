@@ -14,8 +14,7 @@ import type {
   DeliveryReceipt,
   QueueSettlement,
 } from './machine/commands.ts'
-import type { JobFate } from './inspection/job-ending.ts'
-import type { QueueLimit } from './inspection/queue-limit.ts'
+import type { JobFate, QueueLimit } from './explanations.ts'
 import type { QueueReceivers, ReceiverId } from './receiver-tracker.ts'
 import type { CoordinatorRefusal } from '../coordinator/index.ts'
 import type { FetchStart, FetchRefusal } from '../../data/contracts/index.ts'

@@ -64,7 +64,8 @@ export function addJobCommands(
     .option('--record <partition:offset>', 'select the job by its position instead', parseRecordLocation)
     .action(async (topic: string, queue: string, id: string | undefined, { record, ...options }: CancelOptions) => {
       if ((id === undefined) === (record === undefined)) throw new UsageError('pass either the id of a job or --record')
-      const path = `${queuePath(topic, queue)}/job?${new URLSearchParams(record ? { record: `${record.partition}:${record.offset}` } : { id: id! })}`
+      const query = new URLSearchParams(record ? { record: `${record.partition}:${record.offset}` } : { id: id! })
+      const path = `${queuePath(topic, queue)}/job?${query}`
       const text = await new ApiClient(options).call<string>('GET', path, undefined, String)
       const [found, exact] = [JSON.parse(text), parseJsonLossless(text)] as JobSearch[]
       if (found.job !== null || found.result !== null || found.delayed !== undefined)

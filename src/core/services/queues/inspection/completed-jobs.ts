@@ -10,7 +10,7 @@ import { readRecordsAtOffsets } from '../../redelivery/index.ts'
 import { identifyJob } from '../job-identity.ts'
 import type { QueueView } from '../machine/commands.ts'
 import type { QueueServiceRefusal, RecordLocation } from '../requests.ts'
-import type { JobEnding } from './job-ending.ts'
+import type { JobEnding } from '../explanations.ts'
 
 export interface CompletionReaderContext {
   readonly attempts: AttemptHistory

@@ -3,32 +3,11 @@
 import { tagsOf } from '../../redelivery/index.ts'
 import { RecordReader } from '../../../storage/record/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
-import { EXACT_CAUSES, isExactCause, type RangeCause, VAGUE_CAUSES } from '../machine/ending-ranges.ts'
+import { isExactCause, type RangeCause } from '../machine/ending-ranges.ts'
 import { endingsOf } from '../machine/endings.ts'
 import { jobStateOf, skipReasonOf } from '../machine/job-state.ts'
-import type { JobState } from '../machine/commands.ts'
+import type { JobEnding, JobFate } from '../explanations.ts'
 import type { QueueState } from '../machine/queue.ts'
-
-export const ENDING_CAUSES = ['completed', 'cancelled', ...EXACT_CAUSES, 'filtered', 'unknown'] as const
-export const UNKNOWN_ENDING_REASONS = [...VAGUE_CAUSES, 'tags-changed', 'unavailable'] as const
-
-export interface JobEnding {
-  readonly cause: (typeof ENDING_CAUSES)[number]
-  /** Present if and only if the cause is `unknown`. */
-  readonly why?: (typeof UNKNOWN_ENDING_REASONS)[number]
-  readonly at?: number | undefined
-  readonly waitMs?: number | undefined
-  readonly runMs?: number | undefined
-  readonly receiver?: string | undefined
-}
-
-/** A job is `finished` if the queue no longer tracks it. Only then does it have an ending. */
-export interface JobFate {
-  readonly state: JobState | 'finished'
-  readonly ending?: JobEnding
-  /** The total in which the job is counted. It can be known although the ending is not. */
-  readonly outcome?: 'completed' | 'cancelled' | 'expired' | undefined
-}
 
 interface StoredJob {
   readonly partition: number

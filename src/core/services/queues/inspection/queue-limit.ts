@@ -1,29 +1,10 @@
 // Decides what keeps a queue from delivering its waiting jobs faster.
 
+import { QUEUE_LIMITS, type QueueLimit } from '../explanations.ts'
 import type { QueuePartition } from '../machine/queue-partition.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { QueueReceivers } from '../receiver-tracker.ts'
 import type { DeliveryHold, QueueTurns } from '../scheduling/queue-turns.ts'
-
-/** If several apply, the first is reported. */
-export const QUEUE_LIMITS = [
-  'paused',
-  'purging',
-  'reordering',
-  'partition',
-  'results',
-  'endpoint',
-  'backoff',
-  'no-receivers',
-  'in-flight',
-  'rate',
-  'memory',
-  'key-order',
-  'key-rate',
-  'key-in-flight',
-  'workers',
-] as const
-export type QueueLimit = (typeof QUEUE_LIMITS)[number]
 
 /** What the coordinator knows about a queue's deliveries. */
 export interface DeliveryConditions {

@@ -16,7 +16,6 @@ const COLUMNS: readonly TableColumn<Change>[] = [
   { title: 'Time', cell: ({ time }) => formatDateTime(Date.parse(time)).slice(0, -4) },
   {
     title: 'Who',
-    kind: 'prose',
     cell: ({ keyName, principal }) => <span title={principal}>{escapeBidiControls(keyName ?? principal)}</span>,
   },
   {

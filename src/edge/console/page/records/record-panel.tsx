@@ -1,6 +1,7 @@
 // The detail panel for one record. It uses the listed record if possible, and otherwise fetches it, as when the page is
 // opened from a link.
 
+import type { ComponentChildren } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath } from '../api/urls.ts'
@@ -12,22 +13,23 @@ import { Icon } from '../parts/icon.tsx'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { linkWithQuery } from '../router.ts'
 import { fetchShownRecord } from './merged-reader.ts'
-import { RecordLife } from './record-life.tsx'
 import { linkToRecord, TagBadge } from './record-table.tsx'
 import { RecordValueViewer } from './record-value.tsx'
 
 /** Values larger than this are loaded only on request. */
 const AUTO_LOAD_BYTES_MAX = 256 * 1024
 
-interface RecordPanelProps {
+export interface RecordPanelProps {
   readonly topic: string
   /** The record's partition and offset, as formatted by `formatRecordPosition`. */
   readonly at: string
   readonly rows: readonly ConsoleRecord[]
   readonly onCopy: (record: ConsoleRecord) => void
+  /** Shows what the topic's queues and groups have done with the record. */
+  readonly renderLife: (place: { topic: string; partition: number; offset: number }) => ComponentChildren
 }
 
-export function RecordPanel({ topic, at, rows, onCopy }: RecordPanelProps) {
+export function RecordPanel({ topic, at, rows, onCopy, renderLife }: RecordPanelProps) {
   const [partition, offset] = at.split('.').map(Number)
   const index = rows.findIndex((row) => formatRecordPosition(row) === at)
   const listed: ConsoleRecord | undefined = rows[index]
@@ -65,7 +67,7 @@ export function RecordPanel({ topic, at, rows, onCopy }: RecordPanelProps) {
           own.problem === null && <p>There is no record at this offset.</p>
         )
       ) : (
-        <Detail topic={topic} record={record} onCopy={onCopy} onLoad={load} />
+        <Detail topic={topic} record={record} onCopy={onCopy} renderLife={renderLife} onLoad={load} />
       )}
     </aside>
   )
@@ -80,20 +82,20 @@ function AdjacentRecordLink({ row, name, sign }: { row: ConsoleRecord | undefine
   )
 }
 
-interface DetailProps extends Pick<RecordPanelProps, 'topic' | 'onCopy'> {
+interface DetailProps extends Pick<RecordPanelProps, 'topic' | 'onCopy' | 'renderLife'> {
   readonly record: ConsoleRecord
   /** Loads the full value. */
   readonly onLoad: () => void
 }
 
-function Detail({ topic, record, onCopy, onLoad }: DetailProps) {
+function Detail({ topic, record, onCopy, onLoad, renderLife }: DetailProps) {
   const { partition, offset } = record
   const stored = apiPath`v1/topics/${topic}/partitions/${partition}/records/${offset}`
   return (
     <>
       <RecordMetadataList record={record} />
       <RecordValueViewer record={record} stored={stored} onLoad={onLoad} />
-      {!topic.startsWith('__') && <RecordLife place={{ topic, partition, offset }} />}
+      {!topic.startsWith('__') && renderLife({ topic, partition, offset })}
       <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />
       {isAllowedOnTopic('write', topic) && record.valueBytes === undefined && (
         <p>

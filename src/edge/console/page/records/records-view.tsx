@@ -11,7 +11,7 @@ import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { buildRouteLink, currentRoute } from '../router.ts'
 import { ChooseColumnsButton } from './field-columns.tsx'
 import { PublishPanel } from './publish-panel.tsx'
-import { RecordPanel } from './record-panel.tsx'
+import { RecordPanel, type RecordPanelProps } from './record-panel.tsx'
 import { RecordTable } from './record-table.tsx'
 import { RecordToolbar } from './record-toolbar.tsx'
 import { EmptyRecordList } from './no-records.tsx'
@@ -19,7 +19,7 @@ import { DroppedRecordsHint, LiveTailStatus } from './live-status.tsx'
 import { SearchStatus } from './search-status.tsx'
 import { type RecordListState, type RecordQuery, useRecords } from './use-records.ts'
 
-export function RecordsView({ topic }: { topic: Topic }) {
+export function RecordsView({ topic, renderLife }: { topic: Topic } & Pick<RecordPanelProps, 'renderLife'>) {
   const query = parseRecordQuery(topic.topic, currentRoute.value.query)
   const { browsed, tail, search, loadMore, reload } = useRecords(query)
   const opened = currentRoute.value.query.get('at')
@@ -76,7 +76,9 @@ export function RecordsView({ topic }: { topic: Topic }) {
       {isPublishing ? (
         <PublishPanel topic={topic} draft={draft} onPublished={() => tail === null && reload()} />
       ) : (
-        opened !== null && <RecordPanel topic={topic.topic} at={opened} rows={rows} onCopy={setDraft} />
+        opened !== null && (
+          <RecordPanel topic={topic.topic} at={opened} rows={rows} onCopy={setDraft} renderLife={renderLife} />
+        )
       )}
     </div>
   )

@@ -17,6 +17,7 @@ import { ConnectionExamples } from './connect.tsx'
 import { TopicKeysTab } from './keys-tab.tsx'
 import { TopicPartitionsTab } from './partitions.tsx'
 import { ScheduledRecordsTab } from '../records/scheduled.tsx'
+import { RecordLife } from './record-life.tsx'
 import { TopicGroupsTab } from './topic-groups.tsx'
 import { TopicSettingsTab } from './topic-settings.tsx'
 
@@ -106,7 +107,7 @@ function TabContent(props: Omit<TopicScreenProps, 'topic'> & { topic: Topic; onC
     case 'connect':
       return <ConnectionExamples topic={topic.topic} />
     default:
-      return <RecordsView topic={topic} />
+      return <RecordsView topic={topic} renderLife={(place) => <RecordLife place={place} />} />
   }
 }
 
