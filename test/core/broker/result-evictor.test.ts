@@ -79,9 +79,12 @@ test.each([
   const rig = start(PER_PARTITION)
   rig.produce('out', [{ key: 'jobs:q:42', value }])
   rig.pass(10)
-  Object.defineProperty(rig.broker.image, 'levelRaisedAt', { value: rig.broker.nowMs() })
+  const upgradedAt = rig.broker.nowMs()
   runJobs(rig, 95, 0)
-  rig.pass(65_000)
+  // The first completion creates the attempt history, which replaces the image.
+  rig.pass(15_000)
+  Object.defineProperty(rig.broker.image, 'levelRaisedAt', { value: upgradedAt })
+  rig.pass(50_000)
   expect(statsOf(rig, 'out').records).toBe(records)
 })
 
