@@ -8,8 +8,6 @@ export const EXPECTED_FAILURES: Record<'conformance' | 'client' | 'client-python
     'executable > the broker serves the OpenAPI document from the repository and has a route for each documented operation':
       'It expects the exact document of its own version, which rules out additions.',
   },
-  client: {
-    'every public call has an entry': 'It expects the exact exports of its own version, which rules out additions.',
-  },
+  client: {},
   'client-python': {},
 }
