@@ -28,7 +28,7 @@ export function stringifyRequest(body: unknown): string {
     }
     if (value === Infinity && UNLIMITED.has(name)) return UNLIMITED.get(name)
     const becomesNull =
-      typeof value === 'number' ? !Number.isFinite(value) : value === null && this[name] instanceof Date
+      typeof value === 'number' ? !Number.isFinite(value) : value === null && Number.isNaN(this[name]?.valueOf())
     return becomesNull ? String(this[name]) : value
   })
 }
