@@ -19,11 +19,12 @@ const PRIMITIVES: readonly [ts.TypeFlags, string][] = [
 
 export async function extractClient(folder: string): Promise<ClientSurface> {
   const manifest = (await Bun.file(join(folder, 'package.json')).json()) as {
-    exports: { '.': { types: string; default: string } }
+    exports: { '.': { types: string | { default: string }; default: string } }
   }
   const entry = manifest.exports['.']
+  const types = join(folder, typeof entry.types === 'string' ? entry.types : entry.types.default)
   const values: object = await import(join(folder, entry.default))
-  const program = ts.createProgram([join(folder, entry.types)], {
+  const program = ts.createProgram([types], {
     strict: true,
     target: ts.ScriptTarget.ESNext,
     module: ts.ModuleKind.NodeNext,
@@ -32,7 +33,7 @@ export async function extractClient(folder: string): Promise<ClientSurface> {
   const checker = program.getTypeChecker()
   const converter = new TypeConverter(program)
   const surface: ClientSurface = { clientValues: {}, clientTypes: {}, clientSchemas: converter.schemas }
-  const module = checker.getSymbolAtLocation(program.getSourceFile(join(folder, entry.types))!)!
+  const module = checker.getSymbolAtLocation(program.getSourceFile(types)!)!
   for (const exported of checker.getExportsOfModule(module)) {
     const { name } = exported
     const symbol = (exported.flags & SymbolFlags.Alias) === 0 ? exported : checker.getAliasedSymbol(exported)
