@@ -1,0 +1,96 @@
+// Tests the options and failures of a producer in a request-scoped host. test/client/hosts tests its cancellations.
+
+import { afterAll, afterEach, beforeEach, expect, test } from 'bun:test'
+import { KeyStore, Producer, type ProducerOptions } from '../../src/client/index.ts'
+import { waitUntil } from '../support/broker-process.ts'
+import { BrokerFixture } from './broker-fixture.ts'
+import { diskLowResponse, FaultyProxy } from './faulty-proxy.ts'
+
+const fixture = await BrokerFixture.start()
+const { broker } = fixture
+const proxy = new FaultyProxy(() => fixture.url)
+let topic: string
+
+beforeEach(() => {
+  topic = crypto.randomUUID()
+  proxy.fault = () => null
+  Reflect.set(globalThis, 'EdgeRuntime', 'test')
+})
+afterEach(() => Reflect.deleteProperty(globalThis, 'EdgeRuntime'))
+afterAll(() => Promise.all([fixture.end(), proxy.end()]))
+
+const create = (options: Partial<ProducerOptions> = {}) =>
+  new Producer({ brokers: proxy.url, onWarning() {}, ...options })
+const range = (length: number) => Array.from({ length }, (_, n) => n)
+const failureOf = (call: Promise<unknown>) => call.catch((error) => error)
+
+test.each<Partial<ProducerOptions>>([
+  {},
+  { acks: '0' },
+  { acks: '1' },
+  { idempotence: false },
+  { compression: 'gzip' },
+  { batchBytes: 500 },
+  { bufferBytes: 500 },
+  { lingerMs: 3_600_000 },
+])('stores added records once and in order through lost responses, with %j', async (options) => {
+  const producer = create(options)
+  proxy.fault = (_, nth) => (nth % 4 === 0 ? { kind: 'lose-answer' } : null)
+  for (const value of range(60)) {
+    await producer.add(topic, { value, ...(value % 20 < 2 && { partition: 0 }) })
+    expect(producer.metrics.bufferedBytes).toBeLessThan(options.bufferBytes ?? Infinity)
+  }
+  await producer.close()
+  await waitUntil(async () => (await broker.readValues(topic)).length >= 60)
+  expect(await broker.readValues(topic)).toEqual(range(60))
+  expect(producer.metrics).toMatchObject({ recordsAccepted: 60, recordsAcknowledged: 60, bufferedBytes: 0 })
+})
+
+test('returns the position of each record, and sends one request for each chosen partition', async () => {
+  await broker.setUp('PUT', `/v1/topics/${topic}`, { partitions: 2 })
+  const producer = create()
+  const sent = await Promise.all(range(6).map((value) => producer.send(topic, { value, partition: value % 2 })))
+  expect(sent.map(({ partition, offset }) => offset * 2 + partition)).toEqual(range(6))
+  expect(producer.metrics.batchesAcknowledged).toBe(2)
+})
+
+test('sends an added record without a flush, and a full batch without lingering', async () => {
+  await create({ lingerMs: 3_600_000, batchBytes: 1 }).send(topic, { value: 0 })
+  await create().add(topic, { value: 1 })
+  await waitUntil(async () => (await broker.readValues(topic)).length === 2)
+})
+
+test('creates no topic if createTopics is false', async () => {
+  for (const partition of [undefined, 0])
+    expect(await failureOf(create({ createTopics: false }).send(topic, { value: 1, partition }))).toMatchObject({
+      code: 'unknown-topic',
+      outcome: 'none',
+    })
+})
+
+test.each(['none', 'unknown'])('reports a timeout with the outcome %s, and recovers', async (outcome) => {
+  const producer = create({ deliveryTimeoutMs: 1_000 })
+  proxy.fault = () => (outcome === 'none' ? { kind: 'refuse', response: diskLowResponse() } : { kind: 'lose-answer' })
+  void producer.add(topic, { value: 0 })
+  for (const call of [producer.send(topic, { value: 1 }), producer.flush()].map(failureOf))
+    expect(await call).toMatchObject({ code: 'delivery-timeout', outcome })
+  proxy.fault = () => null
+  await waitUntil(() => producer.send(topic, { value: 2 }).then(() => true))
+})
+
+test('a slow request is neither repeated nor overtaken', async () => {
+  await broker.setUp('PUT', `/v1/topics/${topic}`, { config: { keyIndex: 'on' } })
+  const [producer, store] = [create(), new KeyStore({ brokers: proxy.url, topic })]
+  for (const write of [
+    (value: number) => producer.send(topic, { key: 'k', value }),
+    (value: number) => store.put('k', value),
+  ]) {
+    proxy.seen = 0
+    proxy.fault = (_, nth) => (nth === 0 ? { kind: 'delay', ms: 1_000 } : null)
+    const first = write(0)
+    await waitUntil(() => proxy.seen === 1)
+    await Promise.all([first, write(1)])
+    expect(proxy.seen).toBe(2)
+  }
+  expect(await broker.readValues(topic)).toEqual([0, 1, 0, 1])
+})
