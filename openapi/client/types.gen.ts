@@ -1447,6 +1447,10 @@ export type GroupJoin = {
      */
     from?: 'earliest' | 'latest' | 'none';
     /**
+     * Time at which the group starts in each topic that is new to it, such as `@-24h` or `@2026-12-24T08:00:00Z`. It has no effect on a topic in which the group has offsets or another member. A future time starts at the end.
+     */
+    startAt?: string;
+    /**
      * Delivery guarantee. With `at-most-once`, the broker commits offsets before it sends the records. Must be the same for all members.
      */
     delivery?: 'at-least-once' | 'at-most-once';
@@ -1741,6 +1745,10 @@ export type GroupReset = {
      * If true, report the result without changing anything.
      */
     dryRun?: boolean;
+    /**
+     * Create the group if it does not exist. A new group requires `topic`.
+     */
+    create?: boolean;
 } | {
     /**
      * New position: an offset, `earliest`, `latest`, a negative count such as `-10` (the last 10 records), or a time such as `@-1h` (one hour ago) or `@2026-12-24T08:00:00Z`.
@@ -1758,6 +1766,10 @@ export type GroupReset = {
      * If true, report the result without changing anything.
      */
     dryRun?: boolean;
+    /**
+     * Create the group if it does not exist. A new group requires `topic`.
+     */
+    create?: boolean;
 };
 
 export type QueuePage = {

@@ -1,4 +1,6 @@
-"""Pages a history backwards."""
+"""Pages a history backwards, and starts a group at a time."""
+
+import time
 
 import pytest
 from naru_client import Admin
@@ -19,3 +21,11 @@ def test_pages_join_to_the_history_of_a_key_although_responses_end_early(stage, 
     assert [record.value for record in stage.reader(cursor=pages[0].cursor, follow=False)] == [25]
     with pytest.raises(ValueError, match="oldest"):
         admin.history(stage.topic, before=pages[-1].before)
+
+
+def test_a_new_group_starts_at_a_time(stage):
+    stage.create_topic(3)
+    time.sleep(0.01)
+    (sent,) = stage.produce([3])
+    with stage.member(from_=f"@{sent.appended_at}") as consumer:
+        assert next(iter(consumer)).value == 3

@@ -124,10 +124,7 @@ const MEMBER: Cases<Omit<ConsumerOptions, keyof typeof READER>> & Partial<Cases<
   onAssigned: CALLBACK,
   onRevoked: CALLBACK,
   onLost: CALLBACK,
-  from: [
-    ['none', 'latest'],
-    ['-10', '@-1h'],
-  ],
+  from: [['none', 'latest', '@-1h'], ['-10']],
   cursor: [[], ['0.1']],
   partition: [[], [0]],
   recordKeys: [[], [['ann']]],

@@ -1,4 +1,4 @@
-// Pages a history backwards through every broker of a cluster.
+// Pages a history backwards, and starts groups at a time, through every broker of a cluster.
 
 import { afterAll, expect, test } from 'bun:test'
 import { Admin, Consumer, history, Producer } from '../../src/client/index.ts'
@@ -52,4 +52,44 @@ test('the client and the command line page through large records of a resized to
     expect(value).toEqual({ n: 25 })
     break
   }
+})
+
+test('a new group starts where a fetch from its time starts, and a later join does not move it', async () => {
+  await admin.createTopic('orders', { partitions: 3 })
+  const sendRound = async (value: number) => {
+    const sent = await Promise.all(range(3).map((partition) => producer.send('orders', { partition, value })))
+    await Bun.sleep(50)
+    return `@${Math.min(...sent.map(({ appendedAt }) => appendedAt))}`
+  }
+  const times = [await sendRound(0), await sendRound(1), await sendRound(2)]
+  const broker = cluster.broker(1)
+  const { records } = await broker.call('GET', `/v1/topics/orders/records?from=${times[1]}`)
+  const fetched = records.map(({ value }) => value).sort()
+  expect(fetched).toEqual([1, 1, 1, 2, 2, 2])
+  const consume = async (group: string, ...flags: string[]) =>
+    (await broker.cli('consume', 'orders', '--group', group, ...flags)).out.trim().split('\n').map(Number).sort()
+
+  for (const [n, brokers] of urls.entries())
+    for (const transport of ['websocket', 'poll'] as const) {
+      const group = `${transport}-${n}`
+      for (const from of [times[1], times[2], '@-1h']) {
+        await using consumer = new Consumer({ brokers, topics: 'orders', group, from, transports: [transport] })
+        await consumer.open()
+      }
+      expect(await consume(group), group).toEqual(fetched)
+    }
+  expect(await consume('command', '--from', times[1])).toEqual(fetched)
+
+  const reset = (...flags: string[]) => broker.cli('group', 'reset', 'prepared', '--to', times[1], '--yes', ...flags)
+  expect((await reset('--topic', 'orders', '--create', '--dry-run')).code).toBe(0)
+  for (const flags of [['--create'], ['--topic', 'orders']]) expect((await reset(...flags)).code).toBe(1)
+  expect((await reset('--topic', 'orders', '--create')).code).toBe(0)
+  expect(await consume('prepared')).toEqual(fetched)
+
+  await broker.call('PUT', '/v1/groups/running/members/a', { topics: ['orders'] })
+  await broker.call('PUT', '/v1/groups/running/members/b', { topics: ['orders'], startAt: times[2] })
+  for (const member of ['a', 'b']) await broker.call('DELETE', `/v1/groups/running/members/${member}`)
+  expect(await consume('running')).toHaveLength(9)
+  const invalid = new Consumer({ brokers: urls, topics: 'orders', group: 'invalid', from: '@yesterday' })
+  expect(await invalid.open().catch(String)).toContain('must be a time')
 })

@@ -65,7 +65,8 @@ class _Consumer:
             raise ValueError("cursor, record_keys and follow=False cannot be used with group")
         else:
             timeouts = {"sessionMs": session_ms, "pollMs": poll_ms, "rebalanceMs": rebalance_ms}
-            settings = without_none({"topics": names, "from": from_, "tags": tags, **timeouts})
+            start = {"startAt" if str(from_).startswith("@") else "from": from_}
+            settings = without_none({"topics": names, **start, "tags": tags, **timeouts})
             self._feed = GroupFeed(connection, group, settings, prefetch_records)
         self._topic = names[0]
         self._follows = follow

@@ -39,8 +39,8 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptio
    * or an offset (with `partition`). Default: `earliest`. On a single topic with a key index, `state` delivers the
    * newest record of each key, calls `onStateComplete`, and then delivers the changes.
    *
-   * With `group`, it applies only to partitions that have no committed offset, and must be `earliest`, `latest` or
-   * `none`. With `none`, such a partition causes an error.
+   * With `group`, it applies only to partitions that have no committed offset, and must be `earliest`, `latest`,
+   * `@time` or `none`. With `none`, such a partition causes an error.
    */
   from?: string | undefined
   /** Resumes from a saved `consumer.cursor`. Cannot be used with `group`, or with a `from` other than `state`. */
@@ -186,8 +186,10 @@ function readText(value: unknown): string | undefined {
 const ANY_VALUE = rule.where('any value', () => true)
 
 function checkStartPosition({ from = 'earliest', group, partition }: ConsumerOptions): void {
-  if (group !== undefined && !['earliest', 'latest', 'none'].includes(from))
-    throw new TypeError(`With "group", the "from" option must be 'earliest', 'latest' or 'none', got "${from}"`)
+  if (group !== undefined && !['earliest', 'latest', 'none'].includes(from) && !from.startsWith('@'))
+    throw new TypeError(
+      `With "group", the "from" option must be 'earliest', 'latest', '@time' or 'none', got "${from}"`,
+    )
   if (group === undefined && from === 'none') throw new TypeError(`The "from" option can be 'none' only with "group"`)
   if (partition === undefined && /^\d+$/.test(from))
     throw new TypeError(`The "from" option is the offset ${from}, which requires the "partition" option`)

@@ -8,7 +8,7 @@ import type { GroupMember, MemberChannel } from '../consumer/group-member.ts'
 import type { PendingCommit, GroupPartition, Membership } from '../consumer/membership.ts'
 import { NaruError } from '../naru-error.ts'
 import { StopController, type StopSignal } from '../stop.ts'
-import { bufferResponseRecords, type ConsumerTransportContext, bufferOffsetResets } from './feed.ts'
+import { bufferResponseRecords, type ConsumerTransportContext, bufferOffsetResets, groupStartField } from './feed.ts'
 import { requestWithRetries } from '../request-retries.ts'
 
 const POLL_WAIT_S = 20
@@ -147,7 +147,7 @@ export async function throwIfMemberReplaced(
 }
 
 function joinSettingsOf({ topics, from, tags }: ConsumerTransportContext, { settings }: Membership): object {
-  return { topics, from, ...(tags === null ? null : { tags }), ...settings }
+  return { topics, ...groupStartField(from), ...(tags === null ? null : { tags }), ...settings }
 }
 
 function urlOf({ group, member }: Membership): string {

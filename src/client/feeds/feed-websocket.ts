@@ -14,6 +14,7 @@ import type { BrokerHangDetector } from '../hang-detector.ts'
 import {
   bufferBatch,
   type ConsumerTransportContext,
+  groupStartField,
   RecordExceedsFrameSizeError,
   resumePosition,
   type ReceivedRecords,
@@ -280,7 +281,7 @@ class WebSocketSession {
         member: membership.member,
         ...(membership.settings.static === undefined && { sessionMs: SOCKET_SESSION_MS }),
         ...membership.settings,
-        from: this.#context.from,
+        ...groupStartField(this.#context.from),
         ...(this.#asksToKeepMember && { keepMember: true }),
       }
     }

@@ -136,3 +136,8 @@ export function resumePosition({ inbox, from, followsState }: ConsumerTransportC
 } {
   return inbox.cursor === null ? { from } : { cursor: inbox.cursor, ...(followsState && { from }) }
 }
+
+/** Returns the start position as the field of a group member's join. */
+export function groupStartField(from: string): { from: string } | { startAt: string } {
+  return from.startsWith('@') ? { startAt: from } : { from }
+}

@@ -21,7 +21,7 @@ export const FETCH_FROM_LATEST_REQUEST: FetchRequest = {
 export interface ConsumerOffsetBounds {
   readonly logStartOffset: number
   readonly highWatermark: number
-  /** The offset at which a `latest` consumer starts. `leaderEpoch` is the epoch of the preceding record. */
+  /** The offset of the start position, by default `latest`. `leaderEpoch` is the epoch of the preceding record. */
   readonly nextOffset: number
   readonly leaderEpoch: number | null
   /** The offset after the last consumable record. Lag is measured against it. */
@@ -33,10 +33,15 @@ export async function fetchOffsetBounds(
   host: FetchSessionDependencies,
   topicId: TopicId,
   partition: number,
+  start = FETCH_FROM_LATEST_REQUEST.start,
 ): Promise<ConsumerOffsetBounds | FetchRefusal> {
   const route = host.route(topicId)
   if (route?.has(partition) !== true) return { kind: 'loading' }
-  const position = await host.positionIn(route, partition, { ...FETCH_FROM_LATEST_REQUEST, topics: [route.topic.name] })
+  const position = await host.positionIn(route, partition, {
+    ...FETCH_FROM_LATEST_REQUEST,
+    topics: [route.topic.name],
+    start,
+  })
   if (!('reader' in position)) return position
   const { offset: nextOffset, reader, problem } = position
   const { startOffset: logStartOffset, highWatermark, visibleEnd } = reader
@@ -47,23 +52,27 @@ export async function fetchOffsetBounds(
 
 /**
  * Fetches the end offset of every partition of these topics that another broker leads. The result is keyed by `<topic
- * id>/<partition>`. See `JoinCommand.ends`.
+ * id>/<partition>`. See `JoinCommand.ends`. With `startAtMs`, it fetches the offset of every partition at that time.
  */
-export async function fetchRemoteEndOffsets(
+export async function fetchInitialOffsets(
   host: FetchSessionDependencies,
   topics: GroupTopicLookup,
   names: readonly string[],
+  startAtMs?: number,
 ): Promise<ReadonlyMap<string, PartitionEndOffset> | GroupServiceRefusal> {
+  const start = startAtMs === undefined ? undefined : ({ kind: 'time', ms: startAtMs } as const)
   const ends = new Map<string, PartitionEndOffset>()
   for (const name of names) {
     const topic = topics.topicNamed(name)
     if (topic === null) continue
-    const elsewhere = topic.partitions.filter((partition) => topics.endOffset(topic.id, partition) === null)
-    const found = await Promise.all(elsewhere.map((partition) => fetchOffsetBounds(host, topic.id, partition)))
+    const needed = topic.partitions.filter(
+      (partition) => start !== undefined || topics.endOffset(topic.id, partition) === null,
+    )
+    const found = await Promise.all(needed.map((partition) => fetchOffsetBounds(host, topic.id, partition, start)))
     for (const [i, end] of found.entries()) {
       if ('kind' in end) return { kind: 'unreadable', refusal: end }
       const { nextOffset, leaderEpoch } = end
-      ends.set(`${topic.id}/${elsewhere[i]}`, { nextOffset, leaderEpoch })
+      ends.set(`${topic.id}/${needed[i]}`, { nextOffset, leaderEpoch })
     }
   }
   return ends

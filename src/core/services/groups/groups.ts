@@ -57,7 +57,7 @@ import { type CommittedOffsetSource, GroupLagTracker } from './group-lag.ts'
 import { createGroupTopicLookup } from './group-topics.ts'
 import { GroupMetrics } from './group-metrics.ts'
 import { MemberPoll, type MemberPollDependencies, type PollWatcher } from './member-poll.ts'
-import { fetchOffsetBounds, fetchRemoteEndOffsets } from './end-offsets.ts'
+import { fetchOffsetBounds, fetchInitialOffsets } from './end-offsets.ts'
 import { listGroupPositions, resolveResetOffsets, addRemoteEndOffsets, countLagRecords } from './group-positions.ts'
 import { fitsInReply, type ReadOffsetsRequest, type StoredOffsets } from './stored-offsets.ts'
 import { RemoteEndCache } from './remote-end-cache.ts'
@@ -293,16 +293,26 @@ export class GroupService implements CoordinatorServiceLifecycle {
       const topic = this.#unreadableRemoteTopic(this.#routes.image.topicNamed(name)?.id)
       if (topic !== null) return { kind: 'held-elsewhere', group: request.group, topic }
     }
-    const from = request.from ?? coordinator?.groups.get(request.group)?.settings.from
+    const { from = coordinator?.groups.get(request.group)?.settings.from, startAtMs } = request
+    // A restarted member must not depend on a lookup by time, which may need the archive.
+    const topics = startAtMs === undefined ? request.topics : await this.#topicsWithoutOffsets(request)
     const ends =
-      from === 'latest' && this.#routes.forwardsPerPartition
-        ? await fetchRemoteEndOffsets(this.#fetchPath, this.#topics, request.topics)
+      startAtMs !== undefined || (from === 'latest' && this.#routes.forwardsPerPartition)
+        ? await fetchInitialOffsets(this.#fetchPath, this.#topics, topics, startAtMs)
         : null
     if (ends !== null && 'kind' in ends) return ends
     for (;;) {
       const reply = await this.#submit({ kind: 'join', ...request, ...(ends === null ? null : { ends }) }, true)
       if (reply.kind !== 'pinning') return reply as MembershipResult
     }
+  }
+
+  async #topicsWithoutOffsets({ group, topics }: Omit<JoinCommand, 'kind'>): Promise<string[]> {
+    const reply = await this.#request({ kind: 'describe', group }, 'described')
+    const known = new Set<TopicId | undefined>(
+      reply.kind === 'described' ? reply.offsets.map(({ topicId }) => topicId) : [],
+    )
+    return topics.filter((name) => !known.has(this.#topics.topicNamed(name)?.id))
   }
 
   /**
@@ -574,7 +584,10 @@ export class GroupService implements CoordinatorServiceLifecycle {
   /** Resets the offsets of a group without members. A dry run returns the new offsets without committing them. */
   async reset(request: OffsetResetRequest): Promise<{ places: readonly PartitionResetResult[] } | GroupServiceRefusal> {
     const { group } = request
+    if (request.create === true && !this.#isValidName(group))
+      return { kind: 'invalid-name', field: 'group', name: group }
     const reply = await this.#request({ kind: 'describe', group }, 'described')
+    if (reply.kind === 'unknown-group' && request.create === true) return this.#resetPositions([], request)
     if (reply.kind !== 'described') return reply
     const members = reply.group.members.size
     if (members > 0) return { kind: 'group-not-empty', group, members }
@@ -584,6 +597,14 @@ export class GroupService implements CoordinatorServiceLifecycle {
     }
     const { isMeant = () => true } = request
     const known = listGroupPositions(this.#routes, this.#topics, reply).filter(({ topic }) => isMeant(topic))
+    return this.#resetPositions(known, request)
+  }
+
+  async #resetPositions(
+    known: Parameters<typeof resolveResetOffsets>[1],
+    request: OffsetResetRequest,
+  ): Promise<{ places: readonly PartitionResetResult[] } | GroupServiceRefusal> {
+    const { group } = request
     if (request.only === null && known.length === 0) return { kind: 'nothing-to-reset', group }
     const places = await resolveResetOffsets(this.#fetchPath, known, request)
     if ('kind' in places) return places

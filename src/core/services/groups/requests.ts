@@ -107,6 +107,8 @@ export interface OffsetResetRequest {
   only: readonly { readonly topicId: TopicId; readonly partitions: readonly number[] | null }[] | null
   /** Selects the topics to reset if `only` is null. By default, every topic is selected. */
   isMeant?: (topic: string) => boolean
+  /** Whether to create the group if it does not exist. */
+  create?: boolean
   dryRun: boolean
 }
 

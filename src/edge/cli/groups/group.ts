@@ -21,6 +21,7 @@ interface ResetOptions extends GroupOptions {
   topic?: string
   partition?: number
   dryRun?: boolean
+  create?: true
   yes?: boolean
 }
 
@@ -71,6 +72,7 @@ export function addGroupCommand(program: Command): void {
       'limit the change to this partition of the topic given in --topic',
       parseNonNegativeIntegerOption,
     )
+    .option('--create', 'create the group if it does not exist (requires --topic)')
     .option('--dry-run', 'show the new offsets without committing them')
     .option(...SKIP_CONFIRMATION_OPTION)
     .addHelpText(
@@ -198,6 +200,7 @@ async function reset(name: string, options: ResetOptions): Promise<void> {
   const body = {
     to,
     dryRun,
+    create: options.create,
     ...(topic === undefined ? null : { topic }),
     ...(partition === undefined ? null : { partition }),
   }

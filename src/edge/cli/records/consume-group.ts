@@ -218,7 +218,7 @@ class ConsumingMember {
     const { topic, from, tags } = this.#options
     await this.#remote.call('PUT', this.#memberPath(), {
       topics: [topic],
-      ...(from === undefined ? null : { from }),
+      ...(from === undefined ? null : { [from.startsWith('@') ? 'startAt' : 'from']: from }),
       ...(tags === undefined ? null : { tags: tags.split(',') }),
     })
     this.#isMember = true

@@ -47,7 +47,7 @@ export function addConsumeCommand(program: Command): void {
         'an offset (requires --partition), -N (the last N records of each partition), ' +
         'last:N (the last N records that match --record-key or --tags) ' +
         'or @time (such as @-24h for 24 hours ago). With --group, this option applies only to partitions without a ' +
-        'committed offset, and must be earliest, latest or none (fail if no offset is committed)',
+        'committed offset, and must be earliest, latest, @time or none (fail if no offset is committed)',
       'earliest',
     )
     .option(

@@ -72,6 +72,7 @@ const CALLS = {
       topics: listOf(isString),
       by: optional(isString),
       from: optional(isStartPolicy),
+      startAtMs: optional(isCount),
       delivery: optional(isGuarantee),
       assignor: optional(oneOf('sticky', 'range', 'leader')),
       tags: optional(listOf(isString)),

@@ -12,6 +12,7 @@ import {
   StartPositionTextSchema,
 } from '../schemas/text-patterns.ts'
 import { PartitionNumberSchema, TopicNameSchema } from '../schemas/topics.ts'
+import { GroupStartTimeSchema } from './start-time.ts'
 
 const ESTIMATED_LAG_DESCRIPTION =
   'True if the lag is an upper bound, because there are too many unread records to count exactly. The lag then ' +
@@ -81,6 +82,7 @@ const MemberState = z
 export const GroupJoinRequestSchema = z.strictObject({
   topics: z.array(z.string()),
   from: StartPositionSchema.optional(),
+  startAt: z.string().optional(),
   delivery: Delivery.optional(),
   tags: z.array(Tag).optional(),
   assignor: Assignor.optional(),
@@ -128,6 +130,7 @@ export const GroupJoinOpenApiSchema = z
       'Start position for partitions without a committed offset. With `none`, reading such a partition fails ' +
         'with the error `no-position`. Must be the same for all members.',
     ),
+    startAt: GroupStartTimeSchema,
     delivery: Delivery.default('at-least-once').describe(
       'Delivery guarantee. With `at-most-once`, the broker commits offsets before it sends the records. Must be ' +
         'the same for all members.',
@@ -336,11 +339,17 @@ export type OffsetsDeletedView = z.output<typeof OffsetsDeletedSchema>
 
 const DryRun = z.boolean().optional().describe('If true, report the result without changing anything.')
 
+const CreateGroup = z
+  .boolean()
+  .optional()
+  .describe('Create the group if it does not exist. A new group requires `topic`.')
+
 export const OffsetResetRequestSchema = z.strictObject({
   to: z.union([z.string(), Offset]),
   topic: z.string().optional(),
   partition: PartitionNumberSchema.optional(),
   dryRun: DryRun,
+  create: CreateGroup,
 })
 
 export const OffsetResetOpenApiSchema = z
@@ -357,6 +366,7 @@ export const OffsetResetOpenApiSchema = z
           'Reset only this topic. By default, resets all topics that the group subscribes to or has offsets for.',
         ),
       dryRun: DryRun,
+      create: CreateGroup,
     }),
     z.strictObject({
       to: z
@@ -368,6 +378,7 @@ export const OffsetResetOpenApiSchema = z
       topic: z.string().describe('Topic of the partition to reset.'),
       partition: PartitionNumberSchema.describe('Reset only this partition of `topic`.'),
       dryRun: DryRun,
+      create: CreateGroup,
     }),
   ])
   .openapi('GroupReset')

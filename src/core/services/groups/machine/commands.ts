@@ -131,6 +131,8 @@ export interface JoinCommand extends Partial<GroupSettings>, CallerIdentity {
    * latest`.
    */
   ends?: ReadonlyMap<string, PartitionEndOffset>
+  /** The time at which the group starts in the topics that are new to it. `ends` then has the offsets at that time. */
+  startAtMs?: number
 }
 
 /** The end offset of a partition as consumers see it. */

@@ -233,9 +233,9 @@ async function resetOffsets(
   if (to.kind === 'offset' && given.partition === undefined) {
     return problemResponse(Problem.at('/to', 'resetting to an offset requires the "topic" and "partition" fields'))
   }
-  const { dryRun = false } = given
+  const { dryRun = false, create = false } = given
   const isMeant = (topic: string): boolean => caller.mayOnTopic('describe', topic)
-  const done = await path.broker.groups.reset({ group, to, only, isMeant, dryRun })
+  const done = await path.broker.groups.reset({ group, to, only, isMeant, dryRun, create })
   if ('kind' in done) return groupErrorResponse(path, done)
   const offsets = done.places.map(({ topic, partition, before, nextOffset }) => ({
     topic,

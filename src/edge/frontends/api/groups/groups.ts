@@ -6,6 +6,7 @@ import type { GroupServiceRefusal, MembershipResult } from '../../../../core/ser
 import { retryTopicsOf } from '../../../../core/services/redelivery/index.ts'
 import type { AuthenticatedCaller } from '../../../auth/index.ts'
 import {
+  parseGroupStartTime,
   Problem,
   parseJsonWithSchema,
   MemberGenerationSchema,
@@ -214,12 +215,15 @@ async function joinGroup(path: ControlPathDeps, { address, caller, body }: Contr
   if (given instanceof Problem) return problemResponse(given)
   const denied = authorizePart(caller, 'joinGroup', 'topics', { topics: given.topics })
   if (denied !== null) return problemResponse(denied)
+  const { startAt, ...settings } = given
+  const start = parseGroupStartTime(startAt, path.broker)
+  if (start instanceof Problem) return problemResponse(start)
   const { group, member } = address
   return membershipResponse(
     path,
     caller,
     member,
-    await path.groups.join({ group, member, ...omitUndefined(given), ...principalField(path, caller) }),
+    await path.groups.join({ group, member, ...omitUndefined(settings), ...start, ...principalField(path, caller) }),
   )
 }
 

@@ -3,6 +3,7 @@
 import { z } from '@hono/zod-openapi'
 import { limits } from '../../../../core/foundation/base/index.ts'
 import {
+  GroupStartTimeSchema,
   Problem,
   ResourceNameSchema,
   TopicNameSchema,
@@ -25,6 +26,7 @@ export const groupSubscribeFields = {
       'Name of this member in the group. If another client later joins with the same name, that client ' +
         'replaces this member.',
     ),
+  startAt: z.string().optional(),
   delivery: z
     .enum(['at-least-once', 'at-most-once'])
     .optional()
@@ -81,6 +83,7 @@ export const documentedGroupSubscribeFields = {
       'Start position for partitions without a committed offset. With `none`, such a partition causes the ' +
         'error `no-position`. All members of the group must use the same value.',
     ),
+  startAt: GroupStartTimeSchema,
   delivery: groupSubscribeFields.delivery,
   assignor: groupSubscribeFields.assignor,
   sessionMs: memberTimeoutFields.sessionMs,
@@ -131,6 +134,7 @@ interface SubscribeInput {
 
 const GROUP_ONLY_FIELDS = [
   'member',
+  'startAt',
   'delivery',
   'assignor',
   'sessionMs',

@@ -19,7 +19,13 @@ import {
   type SubscribeOp,
   type ProduceOp,
 } from '../schemas/client-ops.ts'
-import { fetchSessionCursor, Problem, refusalToProblem, servingBrokerIds } from '../../../wire/index.ts'
+import {
+  parseGroupStartTime,
+  fetchSessionCursor,
+  Problem,
+  refusalToProblem,
+  servingBrokerIds,
+} from '../../../wire/index.ts'
 import { openSubscriptionSession, type SubscriptionRequest, createSubscription } from '../open-subscription.ts'
 import type { ActiveSubscription } from '../subscription.ts'
 import type { SubscriptionOffsetReset } from '../feed/chunk-reader.ts'
@@ -488,10 +494,12 @@ export class SubscriptionSocket
   async #join(op: SubscribeOp, permit: Permit, join: Omit<JoinCommand, 'kind'>): Promise<void> {
     const error = validateNewSubscription(op, this.#subscriptions)
     if (error !== null) return this.#respond(op, error)
-    const { members } = this.#context
+    const { members, broker } = this.#context
+    const start = parseGroupStartTime(op.startAt, broker)
+    if (start instanceof Problem) return this.#respond(op, start)
     const member = new SocketGroupMember(
       op.id,
-      join,
+      { ...join, ...start },
       { credit: createInitialCredit(op), isUncommitted: op.isolation === 'uncommitted' },
       this,
       this.#context,

@@ -238,15 +238,15 @@ export interface PinnedEndOffsets {
 }
 
 /**
- * Resolves `from: latest` to the end offset of each partition when the group first subscribes to a topic. This applies
+ * Resolves `from: latest` or a start time to an offset in each partition when the group first subscribes to a topic. This applies
  * only to topics that are new to the group. Any other partition without an offset, such as one created later, is read
  * from its first record, so that no records are skipped.
  */
 export function pinEndOffsets(
   group: ConsumerGroupState,
   subscribed: readonly string[],
-  isLatestAlready: boolean,
-  ends: JoinCommand['ends'],
+  skipsSubscribed: boolean,
+  { ends, startAtMs }: JoinCommand,
   now: number,
   { topics }: GroupDecisionContext,
 ): PinnedEndOffsets | GroupRefusal {
@@ -255,12 +255,12 @@ export function pinEndOffsets(
     const topic = topics.topicNamed(name)
     // A topic with committed offsets is not new to the group.
     if (topic === null || group.offsets.has(topic.id)) continue
-    if (isLatestAlready && [...group.members.values()].some(({ record }) => record.topics.includes(name))) continue
+    if (skipsSubscribed && [...group.members.values()].some(({ record }) => record.topics.includes(name))) continue
     const { id: topicId, partitions, isOpening = false } = topic
     if (isOpening) return { kind: 'topic-opening', group: group.name, topic: name }
     if (records.length + partitions.length > limits.COMMIT_OFFSETS_MAX) return { records, isCut: true }
     for (const partition of partitions) {
-      const nextOffset = topics.endOffset(topicId, partition)
+      const nextOffset = startAtMs === undefined ? topics.endOffset(topicId, partition) : null
       const end =
         nextOffset === null
           ? ends?.get(`${topicId}/${partition}`)

@@ -75,9 +75,12 @@ export function decideJoin(
     return { records: [], reply, timers: renewSessionTimers(present.record, 0, true) }
   }
 
-  const isLatest = settings.from === 'latest'
-  const isLatestAlready = record.settings.from === 'latest'
-  const pins = isLatest ? pinEndOffsets(group, params.topics, isLatestAlready, join.ends, now, context) : NO_PINS
+  const hasStartTime = join.startAtMs !== undefined
+  const skipsSubscribed = hasStartTime || record.settings.from === 'latest'
+  const pins =
+    hasStartTime || settings.from === 'latest'
+      ? pinEndOffsets(group, params.topics, skipsSubscribed, join, now, context)
+      : NO_PINS
   if ('kind' in pins) return rejectGroupCommand(pins)
   if (pins.isCut) {
     const groupRecord =
