@@ -143,7 +143,7 @@ async function drain(parts: ShutdownParts, deadlineMs: number): Promise<void> {
   }))
   subscriptions.dismissClients()
   await wait(deadlineMs + LAST_SETTLEMENTS_MS, () => ({
-    'the other stopping brokers to finish': stops.lacksSuccessors,
+    'the other stopping brokers to finish': stops.isNeeded,
   }))
 }
 

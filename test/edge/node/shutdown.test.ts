@@ -22,6 +22,9 @@ function run({ isStandalone = false, featureLevel = 12, endMs = {}, ...settings 
     get lacksSuccessors() {
       return clock.monotonic() >= (endMs.successors ?? Infinity)
     },
+    get isNeeded() {
+      return this.lacksSuccessors
+    },
     get lacksQuorum() {
       return clock.monotonic() >= (endMs.quorum ?? Infinity)
     },

@@ -87,6 +87,16 @@ export class StopAnnouncements implements PeerListener {
     return this.#lacksMajority((state) => hasWork || state === 'staying')
   }
 
+  /** Whether this broker must stay for another stopping one, which would otherwise be left without a majority. */
+  get isNeeded(): boolean {
+    return this.#brokers
+      .entries()
+      .some(
+        ([nodeId, { state }]) =>
+          state === 'stopping' && (this.lacksSuccessors || this.#lacksMajority((other) => other === 'staying', nodeId)),
+      )
+  }
+
   /** Whether a request may wait or be retried for a partition's leader, which is null if it is unknown. */
   mayAwaitLeader(leader: number | null): boolean {
     if (this.#own.state === 'finished') return false
@@ -114,11 +124,11 @@ export class StopAnnouncements implements PeerListener {
     return this.#brokers.get(this.#deps.nodeId)!
   }
 
-  #lacksMajority(isCounted: (state: StopState) => boolean): boolean {
+  #lacksMajority(isCounted: (state: StopState) => boolean, withNodeId = this.#deps.nodeId): boolean {
     if (this.#own === STAYING) return false
     const voters = this.#deps.voters()
     const present = [...this.#brokers].filter(
-      ([nodeId, { state }]) => voters.includes(nodeId) && (nodeId === this.#deps.nodeId || isCounted(state)),
+      ([nodeId, { state }]) => voters.includes(nodeId) && (nodeId === withNodeId || isCounted(state)),
     )
     return 2 * present.length <= voters.length
   }
