@@ -224,6 +224,7 @@ export function createDataPaths(
     reads,
     timers,
     isReady,
+    awaitLeaderMove: () => member.awaitLeaderMove(),
     trims: new RemotePartitionAdmin(remoteDeps),
     hasLease: () => member.hasLease,
   })

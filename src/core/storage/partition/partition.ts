@@ -704,9 +704,12 @@ export class Partition extends ReadablePartition implements LogListener {
   async #deleteBelow(reason: DeletionReason, beforeOffset: number): Promise<TrimOutcome> {
     this.assertDeletable(reason, beforeOffset)
     assert(beforeOffset <= this.highWatermark, 'only what is committed is trimmed')
+    const wasLeading = this.isLeading
     const outcome = await this.#housekeeping.trim(beforeOffset, () => this.deletableEnd(reason))
     this.#keyIndex?.wakeAll()
     if (outcome === 'trimmed' && (this.inSync?.hasFollowers ?? false)) this.#onChange('appended')
+    // A leader that was replaced meanwhile must report its new start offset, or its successor cannot confirm the trim.
+    if (outcome === 'trimmed' && wasLeading && this.following !== null) this.#onChange('synced')
     return outcome
   }
 
