@@ -361,6 +361,32 @@ test.each(['local', 'forwarded'])('a request with acks=0 that fails after a %s a
   expect(stored.filter(({ value }: Json) => value === 'job')).toHaveLength(1)
 })
 
+test('a purge succeeds at every moment of a move of its coordinator', () => {
+  const cluster = start()
+  const { sim } = cluster
+  slowDisks(cluster, 5)
+  for (let n = 0; n < 15; n++) {
+    sim.finish(post(cluster, 1))
+    const purged = sim.sleep(2 * n).then(() => cluster.call('POST', 'topics/t/queues/q/purge'))
+    const moved = sim.sleep(20).then(() => moveAll(cluster, '__queues', (n % 3) + 1, 1))
+    expect(sim.finish(Promise.all([purged, moved]))[0]).toMatchObject({ ready: 0 })
+    sim.pass(100)
+  }
+})
+
+test('a trim succeeds at every moment of a move', () => {
+  const cluster = start()
+  const { sim } = cluster
+  sim.finish(cluster.call('POST', 'topics/t/records', Array(40).fill(JOB[0])))
+  slowDisks(cluster, 5)
+  for (let n = 1; n <= 40; n++) {
+    const trimmed = sim.sleep(n).then(() => cluster.call('POST', 'topics/t/trim', { partition: 0, beforeOffset: n }))
+    const moved = sim.sleep(20).then(() => moveLeader(cluster, (leaderOf(cluster) % 3) + 1))
+    expect(sim.finish(Promise.all([trimmed, moved]))[0]).toMatchObject({ logStartOffset: n })
+    sim.pass(100)
+  }
+})
+
 test('a leader ends its hold if no move follows, and does not hold again at once', () => {
   const cluster = start()
   const { sim } = cluster

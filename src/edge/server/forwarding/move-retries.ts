@@ -9,12 +9,24 @@ import {
   QueryParams,
   type RequestBodyReader,
 } from '../../http/index.ts'
+import type { OperationName } from '../../operations/index.ts'
 import { parseDurationMs } from '../../wire/index.ts'
 import type { Route } from '../route.ts'
 
 /** Ends the retries if leaders keep moving while the request fails for another reason. */
 const RETRY_TIMEOUT_MS = 5_000
 const MOVE_CODES: ReadonlySet<unknown> = new Set(['not-leader', 'not-coordinator', 'no-leader', 'loading'])
+/** The operations that take several commits at a queue's coordinator, and cannot be repeated after the first. */
+const STEPWISE_OPERATIONS = new Set<string | undefined>([
+  'putQueue',
+  'purgeQueue',
+  'setQueueOrder',
+  'cancelJob',
+  'retryNow',
+  'redrive',
+  'discardRecords',
+  'discardDead',
+] satisfies OperationName[])
 
 export class MoveRetrier {
   readonly #broker: Broker
@@ -23,6 +35,13 @@ export class MoveRetrier {
   constructor(broker: Broker, bodies: RequestBodyReader) {
     this.#broker = broker
     this.#bodies = bodies
+  }
+
+  /** Lets a local handler finish before a move, if its request could not be repeated afterwards. */
+  protect({ operation }: Route, handling: Response | Promise<Response>): Response | Promise<Response> {
+    return STEPWISE_OPERATIONS.has(operation?.id)
+      ? this.#broker.member.delayMovesFor(Promise.resolve(handling))
+      : handling
   }
 
   /** `response` is the result of the first attempt, which began at the monotonic time `startedMs`. */
