@@ -1,7 +1,8 @@
 import { expect, test } from 'bun:test'
 import openapi from '../../../openapi/openapi.json'
+import { ACTIONS } from '../../../src/edge/frontends/sqs/sqs-api.ts'
 import { repetitions } from '../../support/repetitions.ts'
-import { MOVED_REQUESTS, runEveryOperation, UNMOVED_OPERATIONS } from './every-operation.ts'
+import { MOVED_REQUESTS, runEveryOperation, SQS_REQUESTS, UNMOVED_OPERATIONS } from './every-operation.ts'
 
 test('every operation of the API meets a move, or has a reason not to', () => {
   const all = Object.values(openapi.paths).flatMap((methods) =>
@@ -9,6 +10,11 @@ test('every operation of the API meets a move, or has a reason not to', () => {
   )
   const unmoved = Object.values(UNMOVED_OPERATIONS).flatMap((ids) => ids.split(' '))
   expect(new Set([...MOVED_REQUESTS.map(([id]) => id), ...unmoved])).toEqual(new Set(all))
+})
+
+test('every SQS action meets a move, except those that are always rejected', () => {
+  const unmoved = new Set(ACTIONS.keys()).difference(new Set(SQS_REQUESTS.map(([action]) => action)))
+  expect([...unmoved]).toEqual(['AddPermission', 'RemovePermission'])
 })
 
 test.each(

@@ -1,4 +1,5 @@
-// Sends the example of every operation while all leaders and coordinators move. None may fail.
+// Sends the example of every HTTP operation and SQS action while all leaders and coordinators move. None may fail.
+// Kafka is absent, because its protocol announces a move with an error.
 
 import openapi from '../../../openapi/openapi.json'
 import { CLUSTER_REQUESTS } from '../../../scripts/generators/openapi/examples/cluster-requests.ts'
@@ -30,9 +31,46 @@ export const MOVED_REQUESTS = Object.entries({
   deleteTopic,
 }).filter(([id]) => !unmoved.includes(id))
 
+const REDRIVE = JSON.stringify({ deadLetterTargetArn: 'arn:aws:sqs:local:000000000000:dead', maxReceiveCount: 5 })
+const DEAD_LETTERS = { SourceArn: JSON.parse(REDRIVE).deadLetterTargetArn }
+const Q = { QueueUrl: 'sqs' }
+const HANDLE = { ReceiptHandle: '$ReceiptHandle' }
+const entriesOf = (entry: object, length = 1) => Array.from({ length }, (_, n) => ({ Id: `${n}`, ...entry }))
+
+/** One session of SQS requests. `$Name` stands for the field of that name in the latest response that had it. */
+export const SQS_REQUESTS = [
+  ['CreateQueue', { QueueName: 'dead' }],
+  ['CreateQueue', { QueueName: 'sqs' }],
+  ['SetQueueAttributes', { ...Q, Attributes: { RedrivePolicy: REDRIVE } }],
+  ['SendMessage', { ...Q, MessageBody: 'a' }],
+  ['ReceiveMessage', { ...Q, WaitTimeSeconds: 2 }],
+  ['ChangeMessageVisibility', { ...Q, ...HANDLE, VisibilityTimeout: 60 }],
+  ['DeleteMessage', { ...Q, ...HANDLE }],
+  ['SendMessageBatch', { ...Q, Entries: entriesOf({ MessageBody: 'b' }, 3) }],
+  ['ReceiveMessage', { ...Q, WaitTimeSeconds: 2 }],
+  ['ChangeMessageVisibilityBatch', { ...Q, Entries: entriesOf({ ...HANDLE, VisibilityTimeout: 60 }) }],
+  ['DeleteMessageBatch', { ...Q, Entries: entriesOf(HANDLE) }],
+  ['GetQueueAttributes', { ...Q, AttributeNames: ['All'] }],
+  ['GetQueueUrl', { QueueName: 'sqs' }],
+  ['TagQueue', { ...Q, Tags: { a: 'b' } }],
+  ['ListQueueTags', Q],
+  ['UntagQueue', { ...Q, TagKeys: ['a'] }],
+  ['ListQueues', {}],
+  ['ListDeadLetterSourceQueues', { QueueUrl: 'dead' }],
+  ['SendMessageBatch', { QueueUrl: 'dead', Entries: entriesOf({ MessageBody: 'c' }, 10) }],
+  [
+    'StartMessageMoveTask',
+    { ...DEAD_LETTERS, DestinationArn: 'arn:aws:sqs:local:000000000000:sqs', MaxNumberOfMessagesPerSecond: 1 },
+  ],
+  ['ListMessageMoveTasks', DEAD_LETTERS],
+  ['CancelMessageMoveTask', { TaskHandle: '$TaskHandle' }],
+  ['PurgeQueue', Q],
+  ['DeleteQueue', Q],
+] as const
+
 /** A move takes about this long, from the hold until the coordinators have loaded. */
 const MOVE_MS = 25
-const RESPONSE_MS_MAX = 3_000
+const RESPONSE_MS_MAX = 5_000
 
 /** Returns the failures. The seed selects the broker of each request, and its moment in the move. */
 export async function runEveryOperation(seed: number, print?: (line: string) => void): Promise<string[]> {
@@ -49,20 +87,34 @@ export async function runEveryOperation(seed: number, print?: (line: string) => 
   for (const broker of sim.brokers) broker.extraSyncMs = 3
   for (const nodeId of [2, 3]) sim.finish(drain(nodeId, 'leaders'))
   const failures: string[] = []
-  for (const [n, [id, { before = [], parameters, body }]] of MOVED_REQUESTS.entries()) {
-    const note = (error: Error): void => void failures.push(error.message)
-    const [from, to] = [1 + (n % 3), 1 + ((n + 1) % 3)]
-    for (const preparation of before) sim.finish(session.send(...preparation).catch(note))
+  const note = (error: Error): void => void failures.push(error.message)
+  let to = 1
+  const duringMove = async (id: string, send: () => Promise<unknown>): Promise<void> => {
+    const from = to
+    to = (to % 3) + 1
     sim.finish(drain(to, 'none'))
     sim.say(`${id} meets a move from ${from} to ${to}`)
-    const sent = sim.sleep(random.int(0, MOVE_MS)).then(() => session.send(id, { parameters, body }))
+    const sent = sim.sleep(random.int(0, MOVE_MS)).then(send)
     let isDone = false
     void Promise.all([drain(from, 'leaders'), sent.catch(note)]).then(() => (isDone = true))
-    // Some handlers yield to the real event loop.
+    // Some handlers pause on the real clock.
     for (const endMs = sim.world.now + RESPONSE_MS_MAX; !isDone && sim.world.now < endMs; sim.pass(MOVE_MS))
-      await new Promise(setImmediate)
+      await Bun.sleep(5)
     if (!isDone) failures.push(`${id} got no response`)
     sim.pass(MOVE_MS)
   }
+  for (const [id, { before = [], parameters, body }] of MOVED_REQUESTS) {
+    for (const preparation of before) sim.finish(session.send(...preparation).catch(note))
+    await duringMove(id, () => session.send(id, { parameters, body }))
+  }
+  const issued = {}
+  for (const [action, template] of SQS_REQUESTS)
+    await duringMove(action, async () => {
+      const json = JSON.parse(JSON.stringify(template).replace(/\$(\w+)/g, (_, name) => issued[name]))
+      const headers = { 'content-type': 'application/x-amz-json-1.0', 'x-amz-target': `AmazonSQS.${action}` }
+      const result = await cluster.call('POST', '/', json, headers).catch(({ message }) => ({ Failed: [message] }))
+      if (result.Failed?.length > 0) throw new Error(`${action}: ${JSON.stringify(result.Failed)}`)
+      Object.assign(issued, result, result.Messages?.[0])
+    })
   return [...failures, sim.outcome().failure ?? []].flat()
 }
