@@ -164,8 +164,11 @@ export class QueueRecordPrefetcher {
     this.session.keepsSetOrder = order === 'key'
     this.#tags = tags.length === 0 ? null : new Set(tags)
     this.session.dispatch(this.#tags && { keys: null, tags: this.#tags, storesPosition: true })
-    if (!haveSameTags(tags, this.#tagList ?? tags))
+    if (!haveSameTags(tags, this.#tagList ?? tags)) {
       for (const { reader, offset } of this.session.positions) this.#retaggedUntil.set(reader.partition, offset)
+      // A dispatched read omits the records that the earlier tags have excluded.
+      for (const position of this.#buffers.keys()) this.#releaseBuffer(position)
+    }
     this.#tagList = tags
     this.full.clear()
     for (const position of this.session.positions) {
