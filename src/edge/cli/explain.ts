@@ -9,10 +9,10 @@ import type {
   Record as StoredRecord,
 } from '../../../openapi/client/types.gen.ts'
 import { escapeControlChars } from '../../core/foundation/base/index.ts'
-import { ApiClient } from './api-client.ts'
+import { ApiClient, BrokerResponseError } from './api-client.ts'
 import { parseJsonLossless } from './exact-json.ts'
 import { parseNonNegativeIntegerOption } from './non-negative-integer.ts'
-import { CommandError, print, printJson, UsageError, warn } from './output.ts'
+import { CommandError, formatRecordCount, print, printJson, UsageError, warn } from './output.ts'
 import { formatJob } from './queues/job-report.ts'
 import { parseRecordLocation, type RecordLocation } from './queues/record-location.ts'
 import { searchTopic } from './records/search.ts'
@@ -41,7 +41,7 @@ interface RecordLife {
   readonly record: string
   readonly queues: readonly {
     readonly queue: string
-    readonly limitDetail: string | undefined
+    readonly note: string | undefined
     readonly search: string
   }[]
   readonly groups: readonly {
@@ -75,9 +75,14 @@ async function explain(name: string, options: ExplainOptions): Promise<void> {
   const path = `/v1/topics/${encodeURIComponent(name)}`
   const topic = { api, name, path, queues: (await api.call<QueueList>('GET', `${path}/queues`)).queues }
   const records = await findRecords(topic, options)
+  for (const { queue, expired = 0 } of records.length === 0 ? topic.queues : [])
+    if (expired > 0)
+      warn(
+        `${formatRecordCount(expired)} expired in queue ${queue}. To keep such jobs searchable, set deadLetterExpired`,
+      )
   if (records.length === 0)
     throw new CommandError(
-      'no such record was found. It may be delayed, or its TTL may have ended, in which case only --id and --record find it. ' +
+      'no such record was found. It may be delayed or behind an open transaction. If its TTL has ended, only --id and --record find it. ' +
         'Retention, keep=unfinished, deleteDone or a trim may also have deleted it. ' +
         `See naru topic describe ${name} and naru cluster changes --topic ${name}`,
     )
@@ -100,7 +105,11 @@ async function findRecords(
   const location = id === undefined ? record : await locateJob(topic, id)
   if (location !== undefined) {
     const path = `${topic.path}/partitions/${location.partition}/records?from=${location.offset}&limit=1&preview=${PREVIEW}`
-    const { records } = parseJsonLossless(await topic.api.call<string>('GET', path, undefined, String)) as {
+    const page = await topic.api.call<string>('GET', path, undefined, String).catch((error: unknown) => {
+      if (error instanceof BrokerResponseError && error.code === 'below-log-start') return '{"records":[]}'
+      throw error
+    })
+    const { records } = parseJsonLossless(page) as {
       records: object[]
     }
     const found = records
@@ -125,9 +134,10 @@ async function findRecords(
 /** A fetch hides a record whose TTL has ended, but a queue still finds it. */
 async function findExpired(topic: Topic, { partition, offset }: RecordLocation): Promise<string[]> {
   if (topic.queues.length === 0) return []
-  const { job } = parseJsonLossless(
+  const { job, hint } = parseJsonLossless(
     await searchJob(topic, topic.queues[0].queue, { record: `${partition}:${offset}` }),
   ) as JobSearch
+  if (hint !== undefined) throw new CommandError(`no such record was found. ${hint}`)
   return job === null ? [] : [JSON.stringify(job)]
 }
 
@@ -149,7 +159,12 @@ async function locateJob(topic: Topic, id: string): Promise<RecordLocation> {
 
 function searchJob({ api, path }: Topic, queue: string, selection: Record<string, string>): Promise<string> {
   const query = new URLSearchParams({ ...selection, preview: PREVIEW })
-  return api.call<string>('GET', `${path}/queues/${encodeURIComponent(queue)}/job?${query}`, undefined, String)
+  return api
+    .call<string>('GET', `${path}/queues/${encodeURIComponent(queue)}/job?${query}`, undefined, String)
+    .catch((error: unknown) => {
+      const isOld = error instanceof BrokerResponseError && error.code === 'unknown-parameter'
+      throw isOld ? new CommandError(`the broker that coordinates queue ${queue} must be upgraded first`) : error
+    })
 }
 
 async function readGroups({ api, name: topic }: Topic): Promise<GroupOffsets[]> {
@@ -167,11 +182,10 @@ async function readLife(topic: Topic, groups: readonly GroupOffsets[], record: s
   const { partition, offset } = JSON.parse(record) as StoredRecord
   return {
     record,
-    queues: await Array.fromAsync(topic.queues, async ({ queue, limitDetail }) => ({
-      queue,
-      limitDetail,
-      search: await searchJob(topic, queue, { record: `${partition}:${offset}` }),
-    })),
+    queues: await Array.fromAsync(topic.queues, async (view) => {
+      const search = await searchJob(topic, view.queue, { record: `${partition}:${offset}` })
+      return { queue: view.queue, search, note: findNote(view, JSON.parse(search) as JobSearch) }
+    }),
     groups: groups.map(({ group, offsets }) => {
       const nextOffset =
         offsets.find((one) => one.topic === topic.name && one.partition === partition)?.nextOffset ?? null
@@ -180,23 +194,34 @@ async function readLife(topic: Topic, groups: readonly GroupOffsets[], record: s
   }
 }
 
+/** Answers the question that the state of a job raises next. */
+function findNote(
+  { topic, queue, tags, limitDetail }: Topic['queues'][number],
+  { job }: JobSearch,
+): string | undefined {
+  if (job?.ending?.cause === 'purged')
+    return `To see who purged it: naru cluster changes --topic ${topic} --queue ${queue}`
+  if (job?.ending?.cause === 'filtered') return `The queue's tags: ${escapeControlChars(tags.join(', '))}`
+  return job?.state === 'waiting' ? limitDetail : undefined
+}
+
 function formatLife({ record, queues, groups }: RecordLife): string {
-  const { partition, offset, appendedAt, key, valuePreview } = JSON.parse(record) as StoredRecord
+  const { partition, offset, appendedAt, key, tags, valuePreview } = JSON.parse(record) as StoredRecord
   const { value = valuePreview } = parseJsonLossless(record) as StoredRecord
   const indent = (text: string): string => text.replace(/^(?=.)/gm, '  ')
   const facts = Object.entries({
     stored: new Date(appendedAt).toISOString(),
     key,
+    tags: tags?.join(', '),
     value: JSON.stringify(value) as string | undefined,
   })
   const lines = facts.map(([name, fact]) =>
     fact === undefined ? '' : `${name.padEnd(10)}${escapeControlChars(fact)}\n`,
   )
-  const jobs = queues.map(({ queue, limitDetail, search }) => {
+  const jobs = queues.map(({ queue, note, search }) => {
     const found = JSON.parse(search) as JobSearch
     const report = formatJob(found, parseJsonLossless(search) as JobSearch, ['record', 'added', 'value'])
-    const limit = found.job?.state === 'waiting' && limitDetail !== undefined ? `${limitDetail}\n` : ''
-    return `queue ${queue}\n${indent(report + limit)}`
+    return `queue ${queue}\n${indent(note === undefined ? report : `${report}${note}\n`)}`
   })
   const progress = groups.map(
     ({ group, nextOffset, hasPassed }) =>

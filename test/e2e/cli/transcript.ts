@@ -240,7 +240,7 @@ function normalizeOutput(line: string, printed: string): string {
     .replaceAll(ERASED_PROGRESS_PATTERN, '')
     .replaceAll(/http:\/\/127[\d.:]+/g, 'ADDRESS')
     .replaceAll(/(?:whsec|naruhook)_\S+/g, 'SECRET')
-    .replaceAll(/(?<=longest run so far: ).*/g, 'AGE')
+    .replaceAll(/(?<=oldest job in flight: ).*/g, 'AGE')
     .replaceAll(/request [\w-]+\)/g, 'request ID)')
     .replaceAll(/"receipt":"[^"]+"/g, '"receipt":"RECEIPT"')
     .replaceAll(/\b[a-z0-9]{20}\b/g, 'ID')

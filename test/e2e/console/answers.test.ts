@@ -118,11 +118,22 @@ test('tells what happened to an order', async () => {
 
 test('tells why a queue is slow', async () => {
   expect(await cli('queue', 'describe', 'orders', 'audit')).toMatch(
-    /mean wait: .*longest run so far: .*raise inFlightMax/s,
+    /mean wait: .*oldest job in flight: .*raise inFlightMax/s,
   )
   await expectView('queues/orders/audit/in-flight', 'raise inFlightMax', 'Longest run began')
   await expectAccessibleLayout(page, 'limited-queue')
   await expectView('', 'in-flight limit')
+})
+
+test('tells that an open transaction hides a job', async () => {
+  await call('PUT', '/v1/topics/refunds', { partitions: 1 })
+  await call('PUT', '/v1/topics/refunds/queues/pay', {})
+  const { transaction } = await call('POST', '/v1/transactions', { timeoutMs: 300_000 })
+  await call('POST', `/v1/topics/refunds/records?transaction=${transaction}`, { value: 1 })
+  await call('POST', '/v1/topics/refunds/records', { value: 2 })
+  expect(await call('GET', '/v1/topics/refunds/queues/pay')).toMatchObject({ limitedBy: 'transaction' })
+  expect(await cli('explain', 'refunds', '--record=0:1')).toContain('An open transaction hides')
+  await call('POST', `/v1/transactions/${transaction}/abort`)
 })
 
 test('tells who has changed what, and omits requests that change nothing or concern one job', async () => {

@@ -18,7 +18,7 @@ const VIEWS = {
   'cluster/broker-screen.tsx': 'cluster/1',
   'groups/group-screen.tsx': 'groups/billing',
   'overview/overview-screen.tsx': '',
-  'queues/queue-status-summary.tsx': 'queues/mail/send',
+  'queues/queue-charts.tsx': 'queues/mail/send',
   'topics/partitions.tsx': 'topics/orders/partitions',
 }
 
@@ -82,7 +82,7 @@ test('every source file with a chart has a view in this test', async () => {
 test.each(Object.entries(VIEWS))('the charts of %s draw their lines and labels in each theme', async (file, view) => {
   await using page = await browser.newPage({ colorScheme: 'light', reducedMotion: 'reduce' })
   page.setDefaultTimeout(WAIT_TIMEOUT_MS)
-  await page.route(/\/stats\b/, async (route) => {
+  await page.route(/\/(stats|history)\b/, async (route) => {
     const stats = fillWithWaves(await broker.call('GET', route.request().url().slice(broker.url.length)))
     await route.fulfill({ json: stats })
   })

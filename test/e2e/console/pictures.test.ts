@@ -133,7 +133,7 @@ async function serve(route: Route, unrecorded: Set<string>): Promise<void> {
 }
 
 async function record(path: string): Promise<string> {
-  const isStats = /\/stats\b/.test(path)
+  const isStats = /\/(stats|history)\b/.test(path)
   const body = isStats ? fillWithWaves(await broker.call('GET', path)) : await broker.call('GET', path)
   return JSON.stringify(body).replaceAll(data.folder, '/var/lib/naru')
 }

@@ -4,7 +4,7 @@
 
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import type { JobEnding } from '../../../src/core/services/queues/index.ts'
-import { JOBS_QUEUE, QueueRig } from '../../core/services/queues/queue-rig.ts'
+import { decodeDelivery, JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import { SimRandom } from '../random.ts'
 import { withLimits } from '../small-limits.ts'
@@ -101,9 +101,11 @@ class EndingSimulation {
     return [
       () => this.#cancel(),
       () => this.#retag(),
+      () => this.#retagDuringRead(),
       () => this.#expire(),
       () => this.#resize(),
       () => void rig.crash(),
+      () => this.#acknowledge(rig.receive(2), 'moved'),
       () =>
         this.#end(
           rig.receive(3, { isDone: true }).map(({ value }) => this.#jobs[Number(value)]),
@@ -132,12 +134,12 @@ class EndingSimulation {
     }
   }
 
-  #produce(): void {
+  #produce(tags?: readonly string[]): void {
     const random = this.#random
     const [partition, hasTtl] = [random.pick(this.#partitions), random.chance(0.25)]
-    const records = Array.from({ length: random.int(1, 8) }, () => {
+    const records = Array.from({ length: tags?.length ?? random.int(1, 8) }, (_, i) => {
       const offset = this.#jobs.filter((job) => job.partition === partition).length
-      const tag = random.pick(['a', 'a', 'b', 'c'])
+      const tag = tags?.[i] ?? random.pick(['a', 'a', 'b', 'c'])
       const value = String(
         this.#jobs.push({ partition, offset, tag, hasTtl, fate: 'pending', alternatives: new Set() }) - 1,
       )
@@ -168,6 +170,14 @@ class EndingSimulation {
     this.#rig.pass(1_000)
   }
 
+  #acknowledge(receipts: readonly ReceivedQueueRecord[], fate: 'completed' | 'moved'): void {
+    if (receipts.length > 0) this.#rig.settle(receipts, { kind: 'ack', isMoved: fate === 'moved' || undefined })
+    this.#end(
+      receipts.map(({ value }) => this.#jobs[Number(value)]),
+      fate,
+    )
+  }
+
   #cancel(): void {
     const unfinished = this.#whose('pending', 'dead')
     if (unfinished.length === 0) return
@@ -176,11 +186,24 @@ class EndingSimulation {
     if ('isCancelled' in result && result.isCancelled) this.#end([job], 'cancelled')
   }
 
-  #retag(): void {
-    this.#tags = this.#random.pick(TAG_SETS)
+  #retag(tags = this.#random.pick(TAG_SETS)): void {
+    this.#tags = tags
     this.#rig.put({ tags: this.#tags })
     this.#reasons.add('tags-changed')
     this.#noteFiltered()
+  }
+
+  /** A waiting receiver reads through the partition's dispatcher, and leaves the rest of that read buffered. */
+  #retagDuringRead(): void {
+    const rig = this.#rig
+    this.#retag(['a'])
+    this.#acknowledge(rig.receive(100), 'completed')
+    const waiting = rig.receiving(1, { waitMs: 500 })
+    rig.pass(10)
+    this.#produce(['a', ...Array<string>(14).fill('c'), 'a'])
+    this.#acknowledge(decodeDelivery(rig.run(waiting)), 'completed')
+    this.#retag([])
+    this.#work()
   }
 
   #expire(): void {

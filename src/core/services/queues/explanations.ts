@@ -33,6 +33,7 @@ export const QUEUE_LIMITS = [
   'results',
   'endpoint',
   'backoff',
+  'transaction',
   'no-receivers',
   'in-flight',
   'rate',

@@ -69,7 +69,7 @@ export class RecordSlicer {
   /** If the caller sets a list, the gaps are added to it. */
   gaps: RecordGap[] | null = null
   /** The skipped batches that lack some of their records, if `gaps` is set. Their gaps may lie at any offset. */
-  readonly sparseBatches: Pick<RecordGap, 'from' | 'until'>[] = []
+  readonly sparseBatches: RecordGap[] = []
   /** The offset after the last record or gap that was seen. */
   #seenEnd: number
   readonly fromOffset: number
@@ -162,7 +162,11 @@ export class RecordSlicer {
         // The records of a skipped batch are not decoded, so its missing offsets are taken to be the last ones.
         const recordsEnd = baseOffsetOf(batches, at) + recordCountOf(batches, at)
         if (this.gaps !== null && recordCountOf(batches, at) > 0 && recordsEnd <= lastOffsetOf(batches, at))
-          this.sparseBatches.push({ from: this.nextOffset, until: lastOffsetOf(batches, at) + 1 })
+          this.sparseBatches.push({
+            from: this.nextOffset,
+            until: lastOffsetOf(batches, at) + 1,
+            isExpired: isExpired && !takesExpired,
+          })
         if (isExpired && (tags === null || tagged !== null)) this.#noteGap(recordsEnd, true)
         this.#seenEnd = Math.max(this.#seenEnd, recordsEnd)
         this.#leaveBatch()

@@ -71,7 +71,7 @@ export function addJobCommands(
       if (found.job !== null || found.result !== null || found.delayed !== undefined)
         return options.json === true ? printJson(exact) : print(formatJob(found, exact))
       throw new CommandError(
-        found.searchTruncated
+        found.searchTruncated && !record
           ? 'the job was not found, but only a part of the topic was searched. Try naru queue jobs with --state and --search.'
           : `the queue has no job with this ${record ? 'position' : 'id'}${found.hint === undefined ? '' : `. ${found.hint}`}`,
       )

@@ -343,13 +343,15 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
 }
 
 /** Formats how long the jobs of a queue take, and what limits it. */
-function formatPace({ limitedBy, limitDetail, waitMs, runMs, oldestLeasedAt }: QueueView): string {
+function formatPace({ topic, queue, limitedBy, limitDetail, waitMs, runMs, oldestLeasedAt }: QueueView): string {
   const lines = [
     waitMs !== undefined && `mean wait: ${waitMs} ms`,
     runMs !== undefined && `mean run: ${runMs} ms`,
     oldestLeasedAt !== undefined &&
-      `longest run so far: ${formatAge(Math.max(0, Date.now() - Date.parse(oldestLeasedAt)))}`,
+      `oldest job in flight: delivered ${formatAge(Math.max(0, Date.now() - Date.parse(oldestLeasedAt)))} ago`,
     limitedBy !== undefined && `limited by: ${limitedBy}. ${limitDetail}`,
+    (limitedBy === 'endpoint' || limitedBy === 'backoff' || limitedBy === 'key-order') &&
+      `latest errors: naru queue attempts ${topic} ${queue} --details`,
   ].filter((line) => line !== false)
   return lines.length === 0 ? '' : `\n${lines.join('\n')}\n`
 }

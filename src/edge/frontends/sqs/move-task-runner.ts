@@ -145,7 +145,8 @@ async function moveSome(call: SqsCall, source: SqsQueue, move: SqsMoveTask & { m
       count++
     }
   } finally {
-    if (count > 0) await settle(call, source, receipts.slice(0, count), { kind: 'ack' })
+    const isMoved = hasFeature(call.broker.image, 'jobEndings')
+    if (count > 0) await settle(call, source, receipts.slice(0, count), { kind: 'ack', ...(isMoved && { isMoved }) })
     move.moved += count
     if (count < receipts.length) await settle(call, source, receipts.slice(count), { kind: 'release' })
   }

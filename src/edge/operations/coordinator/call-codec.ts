@@ -55,7 +55,7 @@ const isSettleRequest = strictObject({
   ...QUEUE_FIELDS,
   receipts: listOf(strictObject({ partition: isCount, offset: isCount, lease: isString })),
   settlement: unionByKind({
-    ack: { values: optional(listOf(isString)), isAnyLease: optional(oneOf(true)) },
+    ack: { values: optional(listOf(isString)), isAnyLease: optional(oneOf(true)), isMoved: optional(oneOf(true)) },
     release: {},
     nack: { delayMs: nullable(isCount), isDead: isBoolean, reason: nullable(isString), detail: optional(isString) },
     postpone: { delayMs: isCount },

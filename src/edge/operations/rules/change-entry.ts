@@ -12,6 +12,7 @@ type Change = readonly [name: string, values: { readonly from: unknown; readonly
 const RESOURCE_FIELDS = ['topic', 'partition', 'queue', 'group', 'schedule', 'webhook', 'key']
 /** These operations respond with 201 if they create their resource, which changes nothing that existed. */
 const DECLARATIONS: ReadonlySet<OperationName> = new Set(['putQueue', 'putSchedule', 'putWebhook'] as const)
+const DURATION_UNITS = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000 })
 const CHANGES_MAX = 24
 const VALUE_CHARS_MAX = 400
 
@@ -105,11 +106,16 @@ function shorten(value: unknown = null): unknown {
 export function summarizeChange({ action, changes = {}, count, outcome }: Omit<ChangeView, 'summary'>): string {
   // A later version may have listed an operation that this one lacks.
   const phrase = Object.hasOwn(OPERATIONS, action) ? OPERATIONS[action as OperationName].lists?.[1] : undefined
-  const format = (value: unknown): string =>
-    typeof value === 'string' ? value : value === null ? 'unset' : JSON.stringify(value)
   const values = Object.entries(changes).map(
-    ([name, { from, to }]) => `${name} ${from === null ? '' : `${format(from)} `}→ ${format(to)}`,
+    ([name, { from, to }]) => `${name} ${from === null ? '' : `${formatValue(name, from)} `}→ ${formatValue(name, to)}`,
   )
   const details = values.length > 0 ? `: ${values.join(', ')}` : count === undefined ? '' : ` (${count} removed)`
   return `${outcome === 'unknown' ? 'may have ' : ''}${phrase ?? action}${details}`
+}
+
+function formatValue(name: string, value: unknown): string {
+  if (typeof value === 'number' && name === 'pausedUntil') return new Date(value).toJSON()
+  if (typeof value === 'number' && value > 0 && name.endsWith('Ms'))
+    for (const [unit, ms] of DURATION_UNITS) if (value % ms === 0) return `${value} (${value / ms} ${unit})`
+  return typeof value === 'string' ? value : value === null ? 'unset' : JSON.stringify(value)
 }

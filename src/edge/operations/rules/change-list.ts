@@ -23,9 +23,11 @@ interface ChangeQuery {
 
 /** The subject of the changes that only a caller with the `access` permission may see. No topic has this name. */
 const ACCESS_SUBJECT = '(access)'
-/** A caller that moves a group's offsets forward again within this time is consuming, not resetting. */
+/** A caller is consuming, not resetting, once it has made this many commits without a pause of `CONSUMING_MS`. */
+const COMMITS_LISTED_MAX = 5
 const CONSUMING_MS = 10 * 60_000
-const COMMITTERS_MAX = 10_000
+const COMMITTERS_MAX = 5_000
+const OFFSETS_KEPT_MAX = 16
 /** A filtered page may be short, because it ends after this many reads. */
 const READS_PER_PAGE_MAX = 20
 
@@ -33,8 +35,11 @@ export class ChangeLister {
   readonly #broker: Broker
   readonly #events: EventLogger
   readonly #transport: ChangeView['transport']
-  /** The latest commit by principal and group, with the first of its offsets. Oldest first. */
-  readonly #commits = new Map<string, { readonly atMs: number; readonly first: ListedOffset | undefined }>()
+  /** The latest commit by principal and group, with some of its offsets. Oldest first. */
+  readonly #commits = new Map<
+    string,
+    { readonly atMs: number; readonly count: number; readonly offsets: readonly ListedOffset[] }
+  >()
 
   constructor(transport: ChangeView['transport'], broker: Broker, events: EventLogger) {
     this.#transport = transport
@@ -85,13 +90,16 @@ export class ChangeLister {
     const key = `${entry.principal} ${entry.resource['group']}`
     const nowMs = this.#broker.monotonicMs()
     const offsets = offsetsOf(entry)
-    const { atMs = -Infinity, first } = this.#commits.get(key) ?? {}
+    const earlier = this.#commits.get(key)
+    const run = earlier !== undefined && nowMs - earlier.atMs < CONSUMING_MS ? earlier : undefined
+    const count = (run?.count ?? 0) + 1
     this.#commits.delete(key)
-    this.#commits.set(key, { atMs: nowMs, first: offsets.at(0) })
+    this.#commits.set(key, { atMs: nowMs, count, offsets: offsets.slice(0, OFFSETS_KEPT_MAX) })
     if (this.#commits.size > COMMITTERS_MAX) this.#commits.delete(this.#commits.keys().next().value!)
     const movesBack = ({ topic, partition, previous, nextOffset }: ListedOffset): boolean =>
-      nextOffset < (previous ?? (topic === first?.topic && partition === first.partition ? first.nextOffset : 0))
-    return nowMs - atMs < CONSUMING_MS && !offsets.some(movesBack)
+      nextOffset <
+      (previous ?? run?.offsets.find((one) => one.topic === topic && one.partition === partition)?.nextOffset ?? 0)
+    return count > COMMITS_LISTED_MAX && !offsets.some(movesBack)
   }
 }
 

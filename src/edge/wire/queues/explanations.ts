@@ -11,6 +11,7 @@ const ENDINGS: Readonly<Record<Exclude<JobEnding['cause'], 'unknown'>, string>> 
   cancelled: 'The job was cancelled before a worker finished it.',
   discarded: 'The job was dead, and was then discarded.',
   'dead-lettered': 'The job failed for the last time, and was moved to the dead-letter topic.',
+  moved: 'An SQS move task has moved the message to another queue.',
   purged: 'The queue was purged before a worker finished the job.',
   expired: 'The TTL of the job ended before a worker finished it.',
   skipped: 'The queue was created to start after this record, so it never delivered the record.',
@@ -39,7 +40,8 @@ export function explainEnding({ cause, why, at }: JobEnding): string {
 /** Explains why a job that was sent may not be found. */
 export function explainMissingJob(
   keep: string | undefined,
-  { deleteDone, results }: DescribedQueue['settings'],
+  { deleteDone, results, tags }: DescribedQueue['settings'],
+  isById: boolean,
 ): string {
   const cleanup = keep === 'unfinished' ? 'keep=unfinished on the topic' : deleteDone ? 'deleteDone on the queue' : null
   const cause =
@@ -52,12 +54,14 @@ export function explainMissingJob(
       : keep === 'unfinished'
         ? 'set keep=both on the topic'
         : 'turn off deleteDone'
-  return `${cause} To look up jobs for longer, ${remedy}${results === null ? ', or set results on the queue' : ''}.`
+  const lacking = tags.length > 0 ? "this id or the queue's tags" : 'this id'
+  const search = isById ? `If it was sent without ${lacking}, search the topic for its key or value. ` : ''
+  return `${search}${cause} To look up jobs for longer, ${remedy}${results === null ? ', or set results on the queue' : ''}.`
 }
 
 /** States the cause of a limit and its remedy. */
 export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
-  const { ratePerS, ratePerKeyPerS, inFlightMax, inFlightPerKeyMax, push } = queue.settings
+  const { ratePerS, ratePerKeyPerS, inFlightMax, inFlightPerKeyMax } = queue.settings
   const sentences: Record<QueueLimit, string> = {
     paused: 'The queue is paused: resume it to deliver jobs.',
     purging: 'The queue is being purged: delivery resumes when the purge ends.',
@@ -65,10 +69,15 @@ export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
       'The queue is reading the keys of its jobs after a change of its order: delivery resumes when it has them.',
     partition: "A partition of the topic is unavailable: check the cluster's health.",
     results: 'The queue cannot store results: check its results topic.',
-    endpoint: 'The endpoint is down, or has asked the queue to wait: check the endpoint and the recent attempts.',
+    endpoint: 'The endpoint is down, or has asked the queue to wait: read its responses in the recent attempts.',
     backoff:
       'The remaining jobs have failed or were postponed, and wait for their next attempt: retry them now, or shorten backoffMs.',
-    'no-receivers': 'No worker is asking for jobs: start a worker.',
+    transaction:
+      'An open transaction hides the next records of a partition: commit or abort it, or wait for its timeout.',
+    'no-receivers':
+      queue.receivers.active.length === 0
+        ? 'No worker is asking for jobs: start a worker.'
+        : 'No worker has asked for a job in the last few seconds: start a worker, or let the workers wait for jobs instead of sleeping.',
     'in-flight': `The queue has reached its limit of ${inFlightMax} in flight: raise inFlightMax.`,
     rate: `The queue has reached its rate limit of ${ratePerS} per second: raise ratePerS.`,
     memory: 'The queue cannot track more jobs that are in flight, retrying or dead: finish, retry or discard them.',
@@ -76,10 +85,18 @@ export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
       'Jobs wait behind an earlier job with the same key, which is running or retrying: finish, retry or cancel that job.',
     'key-rate': `The waiting jobs' keys have reached their rate limit of ${ratePerKeyPerS} per second: raise ratePerKeyPerS.`,
     'key-in-flight': `The waiting jobs' keys have reached their limit of ${inFlightPerKeyMax} in flight: raise inFlightPerKeyMax.`,
-    workers:
-      push === null
-        ? 'All workers are busy: add workers, raise their concurrency or speed up the handler.'
-        : 'The queue is waiting for responses from the endpoint: raise the push concurrency or speed up the endpoint.',
+    workers: explainBusyWorkers(queue),
   }
   return sentences[limit]
+}
+
+function explainBusyWorkers({ settings: { push, order }, places }: DescribedQueue): string {
+  if (push !== null)
+    return 'The queue is waiting for responses from the endpoint: raise the push concurrency or speed up the endpoint.'
+  if (places.every(({ held }) => held.leased === 0))
+    return 'The workers hold no lease and are between two requests: add workers, or let them ask again sooner.'
+  // The queue learns the keys of the waiting jobs only when a worker asks for more.
+  return order === 'key'
+    ? 'All workers are busy: speed up the handler. More workers help only if the waiting jobs have other keys than the running ones.'
+    : 'All workers are busy: add workers, raise their concurrency or speed up the handler.'
 }

@@ -43,6 +43,20 @@ test.each(LIMITS)('reports the limit %s, and delivers once that limit is lifted'
   expect(rig.receive(1, { waitMs: 10_000 })).toHaveLength(1)
 })
 
+test('blames a blocked key although the worker polls rarely', () => {
+  const rig = start({ order: 'key' })
+  rig.produce(
+    'jobs',
+    ['a', 'b'].map((value) => ({ key: 'k', value })),
+  )
+  rig.settle(rig.receive(), failure(60_000))
+  rig.receive()
+  rig.pass(20_000)
+  expect(rig.describe().limitedBy).toBe('key-order')
+  rig.pass(60_000)
+  expect(rig.describe().limitedBy).toBe('no-receivers')
+})
+
 test('blames the workers while no receiver waits, whatever limits are set', () => {
   const rig = start({ ratePerS: 1, inFlightMax: 5 })
   expect(rig.describe().limitedBy).toBeNull()
@@ -52,7 +66,7 @@ test('blames the workers while no receiver waits, whatever limits are set', () =
   rig.pass(10_000)
   expect(rig.describe().limitedBy).toBe('workers')
   rig.settle(first)
-  rig.pass(10_000)
+  rig.pass(20_000)
   expect(rig.describe().limitedBy).toBe('no-receivers')
   const second = rig.receive(1)
   expect(rig.describe().limitedBy).toBeNull()

@@ -20,7 +20,7 @@ interface StoredJob {
 }
 
 /** The ranges of these causes contain only jobs. The others also span the records that the tags have excluded. */
-const JOB_ONLY_CAUSES: ReadonlySet<RangeCause | undefined> = new Set(['discarded', 'dead-lettered'] as const)
+const JOB_ONLY_CAUSES: ReadonlySet<RangeCause | undefined> = new Set(['discarded', 'dead-lettered', 'moved'] as const)
 /** The ranges of these causes may have replaced that of a discarded job, which is also marked as cancelled. */
 const ERASING_CAUSES: ReadonlySet<RangeCause | undefined> = new Set(['upgrade', 'data-loss', 'overflow'] as const)
 

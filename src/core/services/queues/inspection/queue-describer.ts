@@ -12,6 +12,8 @@ import type { DescribedQueue, QueuePartitionDescription } from '../requests.ts'
 import { type DeliveryConditions, findQueueLimit } from './queue-limit.ts'
 
 interface CountedPartition extends QueuePartitionDescription {
+  /** Whether records wait behind an open transaction. */
+  readonly hasHidden?: boolean
   /**
    * An offset within the batch that contains the oldest outstanding record. A record is outstanding if it is neither
    * acknowledged nor dead. Null if there is no such record.
@@ -158,6 +160,7 @@ export class QueueDescriber {
         ...position,
         backlog: unreadCount + deferredCount,
         isEstimate,
+        hasHidden: bounds.nextOffset < bounds.highWatermark,
         oldestOffset: firstLive ?? (unreadCount > 0 ? unread.firstOffset : null),
       }
     })

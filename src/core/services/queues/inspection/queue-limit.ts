@@ -20,13 +20,14 @@ interface Backlog {
   readonly backlog: number | null
   readonly deferredCount: number
   readonly isFull: boolean
+  readonly hasHidden?: boolean
   readonly held: { readonly ready: number; readonly waiting: number }
 }
 
 /** Tokens and free leases come and go, so a limit still counts for this long after it has made a receiver wait. */
 const HOLD_MEMORY_MS = 3_000
 /** Receivers that hold no job and have not asked for one in this time count as absent. */
-const SILENT_MS_MAX = 5_000
+const SILENT_MS_MAX = 15_000
 
 export function findQueueLimit(
   conditions: DeliveryConditions,
@@ -44,7 +45,8 @@ export function findQueueLimit(
     settings.ratePerKeyPerS !== null &&
     wasHeld('keys') &&
     (turns.wakeAtMs < Infinity || (settings.order !== 'key' && settings.inFlightPerKeyMax === null))
-  const areAllKeysBlocked = (): boolean =>
+  const areAllKeysBlocked =
+    settings.order === 'key' &&
     places.every(({ backlog, deferredCount }) => backlog === deferredCount) &&
     !queue.partitions.values().some((at) => hasUnblockedJob(queue, at))
   const applies: Record<QueueLimit, boolean> = {
@@ -55,11 +57,12 @@ export function findQueueLimit(
     results: hasWaiting && conditions.areResultsBlocked,
     endpoint: (hasWaiting || hasRetries) && conditions.isEndpointHeld,
     backoff: !hasWaiting && hasRetries,
-    'no-receivers': hasWaiting && !isRunning && isSilent && settings.push === null,
+    transaction: !hasWaiting && places.some(({ hasHidden }) => hasHidden === true),
+    'no-receivers': hasWaiting && !isRunning && isSilent && settings.push === null && !areAllKeysBlocked,
     'in-flight': hasWaiting && settings.inFlightMax !== null && (queue.leasableCount === 0 || wasHeld('in-flight')),
     rate: settings.ratePerS !== null && wasHeld('rate'),
     memory: places.some(({ isFull, backlog }) => isFull && backlog !== 0),
-    'key-order': hasWaiting && settings.order === 'key' && !isKeyRateHeld && (wasHeld('keys') || areAllKeysBlocked()),
+    'key-order': hasWaiting && settings.order === 'key' && !isKeyRateHeld && (wasHeld('keys') || areAllKeysBlocked),
     'key-rate': isKeyRateHeld,
     'key-in-flight': settings.inFlightPerKeyMax !== null && wasHeld('keys'),
     workers: hasWaiting && (isRunning || receivers.silentMs > 0),

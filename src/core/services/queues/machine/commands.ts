@@ -152,8 +152,8 @@ export interface RecordScan {
   readonly tags: readonly string[]
   /** Earlier tags have selected the records below this offset. */
   readonly retaggedUntil?: number | undefined
-  /** The offsets whose records were deleted or unreadable. Another replica or a backup may still have them. */
-  readonly missed: readonly Pick<Removal, 'from' | 'until'>[]
+  /** The offsets whose records were deleted, unreadable or expired. Another replica or a backup may still have them. */
+  readonly missed: readonly (Pick<Removal, 'from' | 'until'> & { readonly isExpired?: boolean })[]
 }
 
 /** Passes the queue records that were read again from `from`, which is the offset at which a deferred key resumes. */
@@ -172,8 +172,16 @@ export interface TruncateCommand extends QueueId {
 
 /** The action that a receiver takes on leased records. */
 export type QueueSettlement =
-  /** `values` has the JSON text of each receipt's result. With `isAnyLease`, a receipt stays valid after a redelivery. */
-  | { readonly kind: 'ack'; readonly values?: readonly string[] | undefined; readonly isAnyLease?: true | undefined }
+  /**
+   * `values` has the JSON text of each receipt's result. With `isAnyLease`, a receipt stays valid after a redelivery.
+   * With `isMoved`, the jobs have not run, but were copied to another queue.
+   */
+  | {
+      readonly kind: 'ack'
+      readonly values?: readonly string[] | undefined
+      readonly isAnyLease?: true | undefined
+      readonly isMoved?: true | undefined
+    }
   /**
    * Fails the delivery. The record is retried after `delayMs`, or after the queue's backoff if that is null. With
    * `isDead`, it becomes dead immediately. Only the attempt history keeps `detail`.

@@ -3,7 +3,15 @@
 import { assert, schema } from '../../../foundation/base/index.ts'
 
 /** Every job in such a range has ended in this way, unless it was cancelled. */
-export const EXACT_CAUSES = ['delivered', 'discarded', 'dead-lettered', 'purged', 'expired', 'skipped'] as const
+export const EXACT_CAUSES = [
+  'delivered',
+  'discarded',
+  'dead-lettered',
+  'moved',
+  'purged',
+  'expired',
+  'skipped',
+] as const
 /** Any job in such a range may have left without an acknowledgement. The cause says why no more is known. */
 export const VAGUE_CAUSES = ['upgrade', 'data-loss', 'overflow', 'key-backlog', 'unreadable'] as const
 

@@ -25,8 +25,13 @@ export function listLeaseExits(
   const exits = exitsOfRemovals(result.removals.filter(({ cause }) => cause !== 'purge'))
   for (const offset of result.forgotten) exits.push({ ...exitAt(partition, offset, 'unreadable'), erases: true })
   if (next !== null) {
-    for (const { from, until } of next.scan?.missed ?? [{ from: next.from, until: nextOffset }])
-      exits.push({ partition, from, until: Math.min(until, nextOffset), cause: 'unreadable' })
+    for (const { from, until, isExpired } of next.scan?.missed ?? [{ from: next.from, until: nextOffset }])
+      exits.push({
+        partition,
+        from,
+        until: Math.min(until, nextOffset),
+        cause: isExpired === true ? 'expired' : 'unreadable',
+      })
     // The range includes markers and other tags, so that a queue that only uses `ack=now` needs a single one.
     if (exits.length === 0 && deliversAll(queue, take, result.taken))
       return [{ partition, from: next.from, until: nextOffset, cause: 'delivered' }]

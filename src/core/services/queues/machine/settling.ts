@@ -90,6 +90,7 @@ export function decideSettleReceipts(
     return queue.keys.all.get(keyHash)!.leased + renewed <= settings.inFlightPerKeyMax
   }
   const completed: CompletedRun[] = []
+  const exits: QueueExit[] = []
   let settled = 0
   let cancelled = 0
   let count = 0
@@ -115,7 +116,8 @@ export function decideSettleReceipts(
     const isLateAck = isHeld && settlement.kind === 'ack'
     if (isLateAck || (unacknowledged?.state === 'leased' && (unacknowledged.lease === lease || isTaken))) {
       settled++
-      if (kind === 'ack') addCompleted(completed, receipts[count], unacknowledged.attempts)
+      if (kind === 'ack' && settlement.isMoved) exits.push(exitAt(partition, offset, 'moved'))
+      else if (kind === 'ack') addCompleted(completed, receipts[count], unacknowledged.attempts)
       const next = applySettlement(unacknowledged, settlement, settings, timer, context)
       draft.setOrEvict(partition, offset, next, context.has('deadEviction'))
       if (isFailure && !isInHistory) failures.push(describeFailure(queue, partition, offset, unacknowledged, next!))
@@ -131,7 +133,7 @@ export function decideSettleReceipts(
     completed: completed.length > 0 ? completed : undefined,
     ...failedField(queue, failures),
   } as const
-  return { records: draft.records(), reply, isLazy: kind === 'extend', counts }
+  return { records: draft.records(), reply, isLazy: kind === 'extend', counts, exits }
 }
 
 function addCompleted(runs: CompletedRun[], { partition, offset, lease }: DeliveryReceipt, attempt: number): void {

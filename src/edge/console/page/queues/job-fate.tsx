@@ -12,7 +12,7 @@ import {
   formatTimeUntil,
   timeZoneLabel,
 } from '../parts/format.ts'
-import { type QueueName, queuePath } from './queue-paths.ts'
+import { linkToQueue, type QueueName, queuePath } from './queue-paths.ts'
 import { JOB_STATES } from './queue-state.tsx'
 
 export type FoundJob = NonNullable<JobSearch['job']>
@@ -25,6 +25,7 @@ const ENDINGS: Readonly<Record<JobEnding['cause'], readonly [label: string, tone
   cancelled: ['Cancelled', 'warn'],
   discarded: ['Discarded', 'bad'],
   'dead-lettered': ['Dead-lettered', 'bad'],
+  moved: ['Moved', ''],
   purged: ['Purged', 'warn'],
   expired: ['Expired', 'warn'],
   skipped: ['Skipped', 'warn'],
@@ -45,7 +46,7 @@ export function useJobSearch(queue: QueueName, partition: number, offset: number
 
 export function JobStatusLine({ queue, job }: { queue: Queue; job: FoundJob }) {
   const { state, attempts, until, leasedAt, receiver } = job
-  if (state === 'finished') return <JobEndingLine job={job} />
+  if (state === 'finished') return <JobEndingLine queue={queue} job={job} />
   const facts = [
     attempts > 0 && `attempt ${attempts}${queue.attemptsMax === 0 ? '' : ` of ${queue.attemptsMax}`}`,
     until !== undefined && `${state === 'retrying' ? 'next attempt' : 'lease ends'} ${formatTimeUntil(until)}`,
@@ -62,7 +63,7 @@ export function JobStatusLine({ queue, job }: { queue: Queue; job: FoundJob }) {
   )
 }
 
-function JobEndingLine({ job: { ending, attempts, outcome, until } }: { job: FoundJob }) {
+function JobEndingLine({ queue, job: { ending, attempts, outcome, until } }: { queue: Queue; job: FoundJob }) {
   const { cause, detail, at, waitMs, runMs, receiver } = ending!
   // A cancellation can be known although its kind is not.
   const [label, tone] = ENDINGS[cause === 'unknown' ? (outcome ?? cause) : cause]
@@ -80,6 +81,8 @@ function JobEndingLine({ job: { ending, attempts, outcome, until } }: { job: Fou
         <strong class={tone}>{label}</strong> <span class="muted">{facts.filter(Boolean).join(' · ')}</span>
       </p>
       {(cause !== 'completed' || at === undefined) && <p class="hint">{detail}</p>}
+      {cause === 'filtered' && <p class="hint">The queue's tags: {escapeBidiControls(queue.tags.join(', '))}</p>}
+      {cause === 'purged' && <a href={linkToQueue(queue, 'changes')}>See who purged it</a>}
     </div>
   )
 }

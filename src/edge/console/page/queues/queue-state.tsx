@@ -36,6 +36,7 @@ const LIMIT_LABELS: Readonly<Record<NonNullable<Queue['limitedBy']>, string>> = 
   'key-order': 'key blocked',
   'key-rate': 'key rate limit',
   'key-in-flight': 'key limit',
+  transaction: 'open transaction',
   workers: 'workers busy',
 }
 

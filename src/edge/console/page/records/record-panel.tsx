@@ -64,7 +64,12 @@ export function RecordPanel({ topic, at, rows, onCopy, renderLife }: RecordPanel
         own === null ? (
           <LoadingIndicator />
         ) : (
-          own.problem === null && <p>There is no record at this offset.</p>
+          own.problem === null && (
+            <>
+              <p>There is no record at this offset.</p>
+              {!topic.startsWith('__') && renderLife({ topic, partition, offset })}
+            </>
+          )
         )
       ) : (
         <Detail topic={topic} record={record} onCopy={onCopy} renderLife={renderLife} onLoad={load} />

@@ -3,6 +3,7 @@
 
 import { useState } from 'preact/hooks'
 import type { GroupList, QueuePage, TopicList } from '../../../../../openapi/client/types.gen.ts'
+import { isAllowedOnCluster } from '../api/access.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { withQueryParams } from '../api/urls.ts'
 import { Dialog } from '../parts/dialog.tsx'
@@ -29,7 +30,8 @@ function pages(): readonly SearchResult[] {
     { kind: 'docs', name: 'Documentation', link: 'docs/manual' },
     { kind: 'docs', name: 'API reference', link: 'docs' },
   ]
-  return [...views, ...documents]
+  const changes = { kind: 'page', name: 'Changes (audit)', link: buildRouteLink(['cluster', 'changes']) }
+  return [...views, ...(isAllowedOnCluster('operate') ? [changes] : []), ...documents]
 }
 
 export function SearchPalette({ onClose }: { onClose: () => void }) {

@@ -211,19 +211,24 @@ async function findJob(
   )
   const out = new ByteWriter()
   if (job !== null) {
-    const extraFieldsAt = (offset: number): Uint8Array | null => (offset === job.offset ? encodeJobFields(job) : null)
+    // The queue forgets the attempts of a job that it no longer tracks.
+    const hasDied = job.ending?.cause === 'discarded' || job.ending?.cause === 'dead-lettered'
+    const shown = hasDied ? { ...job, attempts: job.attempts || (history.at(0)?.attempt ?? 0) } : job
+    const extraFieldsAt = (offset: number): Uint8Array | null => (offset === job.offset ? encodeJobFields(shown) : null)
     const part = { partition: job.partition, batches: [job.batch], extraFieldsAt }
     writeQueueRecords(new RecordsJsonWriter(broker.codec), out, [part], 'records', { previewBytes: query.preview })
   }
   const showsResult = result !== null && caller.mayOnTopic('read', result.topic) && isResultJson(result.text)
   const { delayed, settings } = found
+  const isById = typeof selection === 'string'
   const isMissing = job === null && delayed === undefined && found.isComplete
   const rest = JSON.stringify({
     history,
     searchTruncated: !found.isComplete,
     delayed,
     ...('kind' in attempts && { historyUnavailable: true }),
-    ...(isMissing && { hint: explainMissingJob(broker.image.topicNamed(topic)?.config.keep, settings) }),
+    ...(isMissing && { hint: explainMissingJob(broker.image.topicNamed(topic)?.config.keep, settings, isById) }),
+    ...(!isById && !found.isComplete && { hint: 'An open transaction hides the record until it commits or aborts.' }),
   })
   const text = `{"job":${decoder.decode(out.view()) || 'null'},"result":${showsResult ? result.text : 'null'},${rest.slice(1)}`
   const refusal = caller.chargeRead(Buffer.byteLength(text))

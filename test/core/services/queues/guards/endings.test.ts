@@ -11,7 +11,7 @@ import {
 } from '../../../../../src/core/services/queues/machine/ending-ranges.ts'
 import { fc } from '../../../../fast-check.ts'
 import { withLimits } from '../../../../sim/small-limits.ts'
-import { JOBS_QUEUE, QueueRig } from '../queue-rig.ts'
+import { decodeDelivery, JOBS_QUEUE, QueueRig } from '../queue-rig.ts'
 
 const start = (config = {}) => new QueueRig().start().create('jobs', 1, config)
 const stateOf = (rig: QueueRig) => rig.broker.queues.localQueue(rig.describe())!
@@ -125,10 +125,9 @@ test('knows the jobs that every set of tags has selected, and no record that a w
   const rig = start().put({ tags: ['a'] })
   rig.produce('jobs', tagged('a', 'b'))
   rig.settle(rig.receive())
-  void rig.receiving(1, { waitMs: 2_000 })
-  rig.pass(10)
   rig.produce('jobs', tagged('b'))
-  rig.pass(10)
+  void rig.restart().receiving(1, { waitMs: 2_000 })
+  rig.pass(200)
   rig.put({ tags: ['a', 'b'] }).pass(3_000)
   rig.produce('jobs', tagged('b'))
   rig.settle(rig.receive(1, { waitMs: 1_000 }))
@@ -167,4 +166,35 @@ test('stores no endings below feature level 13, and leaves none to a successor o
   expect(rig.broker.queues.stateBytes).toBe(0)
   rig.settle(rig.put().receive(1))
   expect(answers(rig, 0)).toEqual(['completed'])
+})
+
+test('a job that was moved to another queue has not completed', () => {
+  const rig = start().put().add(2)
+  rig.settle(rig.receive(1), { kind: 'ack', isMoved: true })
+  rig.settle(rig.receive(1))
+  expect(answers(rig.restart(), 0, 1)).toEqual(['moved', 'completed'])
+})
+
+test('wider tags select the records that the earlier tags have excluded from a buffered read', () => {
+  const rig = start().put({ tags: ['a'] })
+  const waiting = rig.receiving(1, { waitMs: 2_000 })
+  rig.pass(10)
+  rig.produce('jobs', tagged(...'abbbbbbbbbbbbbba'.split('')))
+  rig.run(waiting)
+  expect(rig.put({ tags: ['a', 'b'] }).receive(100)).toHaveLength(15)
+})
+
+test('a job that expires in a read that the tags have thinned out has expired', () => {
+  const rig = start().put({ tags: ['a'] })
+  const waiting = rig.receiving(1, { waitMs: 2_000 })
+  rig.pass(10)
+  rig.produce(
+    'jobs',
+    tagged(...'abbbbbbbbbbbbbba'.split('')).map((record) => ({ ...record, ttlMs: 1_000 })),
+  )
+  rig.settle(decodeDelivery(rig.run(waiting)))
+  rig.pass(1_500)
+  rig.produce('jobs', tagged('a'))
+  rig.settle(rig.receive(1, { waitMs: 1_000 }))
+  expect(answers(rig, 0, 1, 15, 16)).toEqual(['completed', 'filtered', 'expired', 'completed'])
 })
