@@ -1889,7 +1889,7 @@ export type Queue = {
     /**
      * What keeps the queue from delivering its jobs faster. Absent if nothing does.
      */
-    limitedBy?: 'paused' | 'purging' | 'reordering' | 'partition' | 'results' | 'endpoint' | 'backoff' | 'no-receivers' | 'in-flight' | 'rate' | 'memory' | 'key-order' | 'key-rate' | 'key-in-flight' | 'workers';
+    limitedBy?: 'paused' | 'purging' | 'reordering' | 'partition' | 'results' | 'endpoint' | 'backoff' | 'transaction' | 'no-receivers' | 'in-flight' | 'rate' | 'memory' | 'key-order' | 'key-rate' | 'key-in-flight' | 'workers';
     /**
      * A sentence for people that explains `limitedBy` and names its remedy.
      */
@@ -2531,7 +2531,7 @@ export type JobEnding = {
     /**
      * How the job left the queue. It is `completed` only if a worker acknowledged the job.
      */
-    cause: 'completed' | 'cancelled' | 'delivered' | 'discarded' | 'dead-lettered' | 'purged' | 'expired' | 'skipped' | 'filtered' | 'unknown';
+    cause: 'completed' | 'cancelled' | 'delivered' | 'discarded' | 'dead-lettered' | 'moved' | 'purged' | 'expired' | 'skipped' | 'filtered' | 'unknown';
     /**
      * Why the cause is `unknown`.
      */

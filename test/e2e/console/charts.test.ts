@@ -86,6 +86,11 @@ test.each(Object.entries(VIEWS))('the charts of %s draw their lines and labels i
     const stats = fillWithWaves(await broker.call('GET', route.request().url().slice(broker.url.length)))
     await route.fulfill({ json: stats })
   })
+  // The charts of a queue begin at its creation.
+  await page.route(/\/queues\/send(\?|$)/, async (route) => {
+    const queue = await broker.call('GET', '/v1/topics/mail/queues/send')
+    await route.fulfill({ json: { ...queue, createdAt: new Date(0).toISOString() } })
+  })
   await page.goto(`${broker.url}/#/${view}`)
   await page
     .locator('canvas')
