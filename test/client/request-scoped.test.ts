@@ -94,3 +94,13 @@ test('a slow request is neither repeated nor overtaken', async () => {
   }
   expect(await broker.readValues(topic)).toEqual([0, 1, 0, 1])
 })
+
+test.each([true, false])('every flush that waits for a failed batch rejects (request-scoped: %p)', async (isScoped) => {
+  if (!isScoped) Reflect.deleteProperty(globalThis, 'EdgeRuntime')
+  await broker.setUp('PUT', `/v1/topics/${topic}`, { config: { recordBytesMax: 1 } })
+  const producer = create()
+  const addAndFlush = async () => (await producer.add(topic, { value: 'too large' }), producer.flush())
+  for (const error of await Promise.all(range(10).map(() => failureOf(addAndFlush()))))
+    expect(error).toBeInstanceOf(Error)
+  await producer.flush()
+})
