@@ -472,7 +472,7 @@ export class Admin {
 
   /** Sends a request that changes nothing. */
   #read<Data>(send: Send<Data>): Promise<Data> {
-    return this.#request(send, { deadlineMs: Date.now() + this.#timeoutMs, hedgeAllowanceMs: 0 })
+    return this.#request(send, { deadlineMs: Date.now() + this.#timeoutMs, hedgeAllowanceMs: 0, isReadOnly: true })
   }
 
   #request<Data>(send: Send<Data>, options: Partial<RetryPolicy>): Promise<Data> {

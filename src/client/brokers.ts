@@ -29,6 +29,9 @@ const IDLE_AFTER_MS = 1_000
 /** Maximum number of nested causes that an error message includes. */
 const CAUSES_SHOWN_MAX = 3
 
+/** When each broker last responded. All clients of a process share its connections, and therefore these times. */
+const respondedAtMs = new Map<string, number>()
+
 export type BrokerResponse<Data> =
   { readonly kind: 'done'; readonly data: Data; readonly leaderUrl: string | null } | FailedRequest
 
@@ -68,6 +71,7 @@ export interface RequestOptions {
    * long poll may take. A request that is silent for much longer is repeated on another connection.
    */
   readonly hedgeAllowanceMs?: number | undefined
+  readonly isReadOnly?: boolean
 }
 
 /**
@@ -91,7 +95,6 @@ export function renewKey(key: ApiKeySource | RenewableKey | undefined): boolean 
 export abstract class BrokerRouter<Target> {
   readonly #urls: readonly string[]
   #urlIndex = 0
-  #respondedAtMs: number | null = null
   /** The broker URL from the latest leader hint. Requests go to it until it fails. */
   #hintedUrl: string | null = null
   /** Time of the last failure of each broker that is not in the configured list. */
@@ -121,11 +124,6 @@ export abstract class BrokerRouter<Target> {
   /** The URL for the next request: the hinted leader, or else the current entry of the configured list. */
   get url(): string {
     return this.#hintedUrl ?? this.#urls[this.#urlIndex]
-  }
-
-  /** Whether earlier requests have left connections, which may have died since. */
-  get #hasIdleConnections(): boolean {
-    return this.#respondedAtMs !== null && Date.now() - this.#respondedAtMs >= IDLE_AFTER_MS
   }
 
   /** Whether the current broker was selected by a leader hint instead of from the configured list. */
@@ -181,7 +179,8 @@ export abstract class BrokerRouter<Target> {
 
   /** After a pause, sends health checks until one has a response, so that the next request finds a live connection. */
   async replaceDeadConnections(stopping: StopSignal, timeoutMs: number): Promise<void> {
-    if (this.#hasIdleConnections && !isRequestScopedHost()) await checkConnection(this.url, stopping, timeoutMs)
+    const isIdle = Date.now() - (respondedAtMs.get(this.url) ?? Infinity) >= IDLE_AFTER_MS
+    if (isIdle && !isRequestScopedHost()) await checkConnection(this.url, stopping, timeoutMs)
   }
 
   /** Sends one request, and selects the broker for the next one. */
@@ -211,7 +210,7 @@ export abstract class BrokerRouter<Target> {
     const deadlineMs = options.isDefaultDeadline === true ? Infinity : options.deadlineMs
     const watchedUrl = detectsHang ? this.urlToMonitor(url) : null
     const result = await withRequestTimeout(timeoutMs, stopping, run, watchedUrl, deadlineMs)
-    if (result.response !== undefined) this.#respondedAtMs = Date.now()
+    if (result.response !== undefined) respondedAtMs.set(url, Date.now())
     return this.toResponse(result)
   }
 
@@ -221,8 +220,8 @@ export abstract class BrokerRouter<Target> {
     send: Send<Data, Target>,
   ): Promise<BrokerResponse<Data>> {
     const endMs = Date.now() + options.timeoutMs
-    const respondedBeforeMs = this.#respondedAtMs
-    const wasIdle = respondedBeforeMs === null || this.#hasIdleConnections
+    const respondedBeforeMs = respondedAtMs.get(url)
+    const wasIdle = respondedBeforeMs === undefined || Date.now() - respondedBeforeMs >= IDLE_AFTER_MS
     let hasResponded = false
     const observed: Send<Data, Target> = (call) => {
       const observe: Fetch = (request) => call.fetch(request).finally(() => (hasResponded = true))
@@ -239,16 +238,12 @@ export abstract class BrokerRouter<Target> {
           observed,
         ),
       // If a busy client gets other responses, the broker is slow, and a repeat would add to its load.
-      isSuspect: () => !hasResponded && (wasIdle || this.#respondedAtMs === respondedBeforeMs),
-      isFinal: (response, isRepeat) => response.kind === 'done' || (isRepeat && !response.error.retryable),
+      isSuspect: () => !hasResponded && (wasIdle || respondedAtMs.get(url) === respondedBeforeMs),
+      // The broker does not remember a rejected write, so its other copy could still be applied.
+      isFinal: (response) =>
+        response.kind === 'done' || (options.isReadOnly === true && response.error.problem !== null),
     })
-    const success = responses.find((response) => response?.kind === 'done')
-    if (success) return success
-    // A rejection of one request says nothing about the other.
-    if (responses.includes(null)) return this.toResponse({ error: new Error('the connection is silent') })
-    return (
-      responses.find((response) => response?.kind === 'failed' && response.error.outcome !== 'none') ?? responses[0]!
-    )
+    return responses.find((response) => response.kind === 'failed' && response.error.outcome !== 'none') ?? responses[0]
   }
 
   toResponse<Data>({ data, error, response }: Result<Data>): BrokerResponse<Data> {

@@ -9,25 +9,29 @@ import { StopController, type StopSignal } from './stop.ts'
 export const HEDGE_AFTER_MS = 2_000
 const PROBE_INTERVAL_MS = 400
 /** The number of health checks in each round. Each one that gets no response occupies another dead connection. */
-const PROBE_ROUNDS = [1, 4, 16, 32]
+const PROBE_ROUNDS = [1, 4, 16]
+const PROMPT_RESPONSE_MS = 1_000
+/** How long a broker gets only single health checks after it has answered one slowly. */
+const SLOW_BROKER_MS = 30_000
 
 /** The brokers that a request is probing. Other requests wait for their turn, which bounds the number of probes. */
 const searchedUrls = new Set<string>()
+const slowAtMs = new Map<string, number>()
 
 export interface Hedge<Result> {
   readonly url: string
   readonly afterMs: number
   readonly stopping: StopSignal
-  /** Sends the request. It must be harmless for the broker to receive it twice, even after later requests. */
+  /** Sends the request. Once one copy has succeeded, the other must be harmless, even after later requests. */
   attempt(stopping: StopSignal, isRepeat: boolean): Promise<Result>
   /** Whether the first request may be waiting on a dead connection. */
   isSuspect(): boolean
   /** Whether a result makes it pointless to wait for the other request. */
-  isFinal(result: Result, isRepeat: boolean): boolean
+  isFinal(result: Result): boolean
 }
 
-/** Returns one entry for each request that was sent. It is null if the request was abandoned. */
-export async function sendHedged<Result>(hedge: Hedge<Result>): Promise<(Result | null)[]> {
+/** Returns a final result, or else the result of each request that was sent. */
+export async function sendHedged<Result>(hedge: Hedge<Result>): Promise<Result[]> {
   const ended = new StopController()
   const end = (): void => ended.abort(hedge.stopping.reason)
   const results: (Result | null)[] = []
@@ -39,8 +43,8 @@ export async function sendHedged<Result>(hedge: Hedge<Result>): Promise<(Result 
       const send = async (): Promise<void> => {
         const index = results.push(null) - 1
         const result = (results[index] = await hedge.attempt(ended, index > 0))
-        if (!hedge.isFinal(result, index > 0) && results.includes(null)) return
-        resolve([...results])
+        if (!hedge.isFinal(result) && results.includes(null)) return
+        resolve(hedge.isFinal(result) ? [result] : (results as Result[]))
         end()
       }
       const repeat = async (): Promise<void> => {
@@ -68,22 +72,32 @@ export async function checkConnection(url: string, stopping: StopSignal, timeout
   ended.abort(null)
 }
 
-/** Resolves when a health check has a response, or `ended` aborts. A broker that hangs therefore gets no repeat. */
+/**
+ * Resolves when a health check has a prompt response, or `ended` aborts. A broker that hangs or is overloaded therefore
+ * gets no repeat.
+ */
 async function findLiveConnection(url: string, ended: StopSignal, onFailure = (): void => {}): Promise<void> {
-  const found = new StopController()
-  const stop = (): void => found.abort(null)
-  ended.addEventListener('abort', stop)
   while (searchedUrls.has(url) && !ended.aborted) await sleep(PROBE_INTERVAL_MS / 4, ended)
   if (ended.aborted) return
   searchedUrls.add(url)
-  for (const count of PROBE_ROUNDS) {
-    for (let i = 0; i < count && !found.aborted; i++) {
-      const probe = new AbortController()
-      ended.addEventListener('abort', () => probe.abort())
-      probeBroker(url, probe.signal).then(stop, onFailure)
-    }
-    await sleep(PROBE_INTERVAL_MS, found)
+  const found = new StopController()
+  ended.addEventListener('abort', () => found.abort(null))
+  for (let round = 0; !found.aborted; round++) {
+    const isSlow = Date.now() - (slowAtMs.get(url) ?? -Infinity) < SLOW_BROKER_MS
+    const isEager = !isSlow && round < PROBE_ROUNDS.length
+    for (let i = 0; i < (isEager ? PROBE_ROUNDS[round] : 1); i++)
+      isPrompt(url, ended).then((prompt) => prompt && found.abort(null), onFailure)
+    await sleep(isEager ? PROBE_INTERVAL_MS : HEDGE_AFTER_MS, found)
   }
-  await sleep(Infinity, found)
   searchedUrls.delete(url)
+}
+
+async function isPrompt(url: string, ended: StopSignal): Promise<boolean> {
+  const probe = new AbortController()
+  const startedMs = Date.now()
+  ended.addEventListener('abort', () => probe.abort())
+  await probeBroker(url, probe.signal)
+  if (Date.now() - startedMs < PROMPT_RESPONSE_MS) return true
+  slowAtMs.set(url, Date.now())
+  return false
 }

@@ -65,6 +65,7 @@ export async function history<T = unknown>(given: HistoryOptions): Promise<Histo
     deadlineMs: Date.now() + timeoutMs,
     isDefaultDeadline: true,
     hedgeAllowanceMs: 0,
+    isReadOnly: true,
   }
   const fetchRecords = (position: object): Promise<Fetched> => {
     const query = { ...position, limit, ticket, key: recordKeys, ...(tags.length > 0 && { tag: tags }) }

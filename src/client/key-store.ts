@@ -295,7 +295,12 @@ export class KeyStore<T = unknown> {
       const result = await client.request(request)
       return { ...result, data: result.response?.headers.get('etag') ?? undefined }
     }
-    return this.#writes.run([url], () => this.#request(send, 0, this.#stopping, uploadTimeMs(body?.length ?? 0)))
+    return this.#writes.run([url], () =>
+      this.#request(send, 0, this.#stopping, {
+        uploadMs: uploadTimeMs(body?.length ?? 0),
+        isConditional: ifMatch !== undefined || ifAbsent === true,
+      }),
+    )
   }
 
   /** Encodes every key as base64url, because a URL cannot hold all keys as text. */
@@ -308,7 +313,17 @@ export class KeyStore<T = unknown> {
     return { url: `${this.#url}/${segment}`, query: { keyEncoding: 'base64url' } }
   }
 
-  #request<Data>(send: Send<Data>, waitMs = 0, stopping: StopSignal = this.#stopping, uploadMs = 0): Promise<Data> {
+  #request<Data>(
+    send: Send<Data>,
+    waitMs = 0,
+    stopping: StopSignal = this.#stopping,
+    write?: { readonly uploadMs: number; readonly isConditional: boolean },
+  ): Promise<Data> {
+    const { uploadMs = 0, isConditional = false } = write ?? {}
+    // A false condition is an ordinary result, but a rejected repeat would have to wait for the first request.
+    const recovery = isConditional
+      ? { checksConnection: true }
+      : { hedgeAllowanceMs: waitMs + uploadMs, isReadOnly: write === undefined }
     const deadlineMs = Date.now() + waitMs + (this.#timeoutMs ?? TIMEOUT_MS + uploadMs)
     const isDefaultDeadline = this.#timeoutMs === undefined
     return requestWithRetries(
@@ -318,7 +333,7 @@ export class KeyStore<T = unknown> {
         timeoutMs: Infinity,
         deadlineMs,
         isDefaultDeadline,
-        hedgeAllowanceMs: waitMs + uploadMs,
+        ...recovery,
         owner: 'key store',
       },
       send,

@@ -7,7 +7,7 @@ import { NaruError } from './naru-error.ts'
 
 export interface RetryPolicy extends Pick<
   RequestOptions,
-  'stopping' | 'timeoutMs' | 'followsLeader' | 'isDefaultDeadline' | 'hedgeAllowanceMs'
+  'stopping' | 'timeoutMs' | 'followsLeader' | 'isDefaultDeadline' | 'hedgeAllowanceMs' | 'isReadOnly'
 > {
   /** No retry starts after this time, and an attempt in progress ends then. Default: none. */
   readonly deadlineMs?: number

@@ -1,4 +1,4 @@
-// Sends one record in one request. Calls share nothing, and leave no timer or request behind. The broker validates
+// Sends one record in one request. No call waits for another, or leaves work behind. The broker validates
 // the record, which keeps the bundle of a function small.
 
 import type { ProduceResponse } from '../../openapi/client/index.ts'
@@ -73,6 +73,7 @@ export async function send(
 ): Promise<Sent | ScheduledRecord> {
   const options = checkOptions(given, RULES, new ClientWarnings(given))
   if (options.key && options.ticket !== undefined) throw new TypeError('The "key" option cannot be used with "ticket"')
+  if (arguments[3] !== undefined) throw new TypeError('send() takes three arguments. Set a delay on the record')
   if (rule.name.read(topic) === undefined) throw new TypeError(`The topic must be ${rule.name.expected}`)
   if (record?.value === undefined && record?.tombstone !== true)
     throw invalidRecordError('put your data in the "value" field')
@@ -118,6 +119,7 @@ function post(
     stopping: new StopController(),
     bodyBytes: body.length,
     isReplacement,
+    tracing: options.tracing,
     requested(): void {},
   }
   const path = `/v1/topics/${topic}/records${ticket === undefined ? '' : `?ticket=${encodeURIComponent(ticket)}`}`

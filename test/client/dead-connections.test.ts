@@ -7,7 +7,7 @@ import { DisconnectingProxy } from '../support/disconnecting-proxy.ts'
 import { findFreePort } from '../support/free-port.ts'
 import { expectWithinTimeLimit } from '../support/time-limit.ts'
 import { BrokerFixture } from './broker-fixture.ts'
-import { diskLowResponse, FaultyProxy } from './faulty-proxy.ts'
+import { badGatewayResponse, diskLowResponse, FaultyProxy } from './faulty-proxy.ts'
 
 const fixture = await BrokerFixture.start()
 const { broker } = fixture
@@ -36,9 +36,29 @@ async function createStage(callName = '') {
   }
 }
 
-type Call = (stage: Awaited<ReturnType<typeof createStage>>, record: { key: string; value: number }) => Promise<unknown>
+type Stage = Awaited<ReturnType<typeof createStage>>
+
+/** Delays the first write, which reaches the broker even if its client has abandoned it. */
+function delayFirstWrite({ proxy, options }: Stage) {
+  const slow = new FaultyProxy(() => fixture.url)
+  proxy.target = Number(new URL(slow.url).port)
+  let late: Promise<Response> | undefined
+  slow.fault = (request) => {
+    if (late !== undefined || !/records|batches|keys|scheduled/.test(request.url)) return null
+    const { url, method, headers } = request
+    late = Promise.all([request.bytes(), Bun.sleep(3_500)]).then(([body]) =>
+      fetch(url.replace(options.brokers, fixture.url), { method, headers, body }),
+    )
+    return { kind: 'refuse', response: late as unknown as Response }
+  }
+  return { whenArrived: () => late!.then(() => slow.end()) }
+}
+
+type Call = (stage: Stage, record: { key: string; value: number }) => Promise<unknown>
 const WRITES: Record<string, Call> = {
   send: ({ options, topic }, record) => send(options, topic, record),
+  'send with a scheduleId': ({ options, topic }, record) =>
+    send(options, topic, { ...record, delayMs: 0, scheduleId: `${record.value}` }),
   'Producer.send': ({ producer, topic }, record) => producer.send(topic, record),
   'Producer.send with a key': ({ producer, topic }, record) =>
     producer.send(topic, { ...record, idempotencyKey: `${record.value}` }),
@@ -52,6 +72,9 @@ const OTHERS: Record<string, Call> = {
   'KeyStore.get': ({ store }) => store.get('k'),
   'Admin.createTicket': ({ admin, topic }) =>
     admin.createTicket({ topics: [topic] }).catch(({ problem }) => problem.code),
+  'KeyStore.put with a false condition': ({ store }) =>
+    store.put('k', 1, { ifAbsent: true }).catch(({ problem }) => problem.code),
+  'Admin.getTopic of a missing topic': ({ admin }) => admin.getTopic('missing').catch(({ problem }) => problem.code),
   'Admin.putQueue': ({ admin, topic }) => admin.putQueue(topic, 'q'),
   'Admin.putWebhook': ({ admin, topic }) => admin.putWebhook(topic, 'w'),
 }
@@ -77,37 +100,88 @@ test.concurrent.each(Object.entries(WRITES))(
   '%s is stored once and in order if its first request is only slow',
   async (name, call) => {
     using stage = await createStage(name)
-    const slow = new FaultyProxy(() => fixture.url)
-    stage.proxy.target = Number(new URL(slow.url).port)
-    let late: Promise<Response> | undefined
-    slow.fault = (request) => {
-      if (late !== undefined || !/records|batches|keys/.test(request.url)) return null
-      // The request reaches the broker although its client has abandoned it.
-      const { url, method, headers } = request
-      late = Promise.all([request.bytes(), Bun.sleep(3_000)]).then(([body]) =>
-        fetch(url.replace(stage.options.brokers, fixture.url), { method, headers, body }),
-      )
-      return { kind: 'refuse', response: late as unknown as Response }
-    }
+    const { whenArrived } = delayFirstWrite(stage)
     for (const value of [0, 1]) await call(stage, { key: 'k', value })
-    await late
+    await whenArrived()
     await waitUntil(async () => (await broker.readValues(stage.topic)).length >= 2)
     expect(await broker.readValues(stage.topic)).toEqual([0, 1])
-    await slow.end()
   },
 )
 
-test.concurrent('a rejected repeat does not claim that the silent request had no effect', async () => {
+const LATER = { key: 'k', value: 1, delayMs: HOUR_MS }
+const direct = (topic: string) => new KeyStore({ brokers: fixture.url, topic })
+/** In each sequence, a late copy of the first write would change what the last one has left. */
+const SEQUENCES: Record<string, (stage: Stage) => Promise<unknown>> = {
+  'Producer.cancel': ({ producer, topic }) =>
+    producer
+      .cancel(topic, 'x')
+      .catch(String)
+      .then(() => producer.schedule(topic, { ...LATER, scheduleId: 'x' })),
+  'Producer.cancel by debounce': ({ producer, topic }) =>
+    producer
+      .cancel(topic, '~debounce-x')
+      .catch(String)
+      .then(() => producer.schedule(topic, { ...LATER, debounce: 'x' })),
+  async 'Producer.schedule'({ producer, topic }) {
+    for (const value of [0, 1]) await producer.schedule(topic, { ...LATER, value, scheduleId: 'x' })
+  },
+  async 'send with debounce'({ options, topic }) {
+    for (const value of [0, 1]) await send(options, topic, { ...LATER, value, debounce: 'x' })
+  },
+  async 'a rejected send'({ options, topic, admin }) {
+    await admin.alterTopic(topic, { config: { recordBytesMax: 1 } })
+    await send(options, topic, { value: 'too large' }).catch(String)
+    await admin.alterTopic(topic, { config: { recordBytesMax: null } })
+  },
+  'KeyStore.delete': ({ store }) =>
+    store
+      .delete('k')
+      .catch(String)
+      .then(() => store.put('k', 1)),
+  async 'KeyStore.put with a false condition'({ store, topic }) {
+    await direct(topic).put('k', 0)
+    await store.put('k', 1, { ifAbsent: true }).catch(String)
+    await direct(topic).delete('k')
+  },
+}
+
+test.concurrent.each(Object.entries(SEQUENCES))('%s has no effect after it has returned', async (name, run) => {
+  using stage = await createStage(name)
+  const { whenArrived } = delayFirstWrite(stage)
+  const readState = () =>
+    Promise.all([broker.readAll(stage.topic), broker.call('GET', `/v1/topics/${stage.topic}/scheduled`)])
+  await run(stage)
+  const state = await readState()
+  await whenArrived()
+  expect(await readState()).toEqual(state)
+})
+
+test.concurrent('a rejected repeat does not claim that the first request had no effect', async () => {
   const proxy = new FaultyProxy(() => fixture.url)
-  const release = Promise.withResolvers<void>()
+  const first = Promise.withResolvers<Response>()
   const problem = { ...((await diskLowResponse().json()) as object), retryable: false }
-  proxy.fault = (_, nth) =>
-    nth === 0
-      ? { kind: 'hold-answer', until: release.promise }
-      : { kind: 'refuse', response: Response.json(problem, { status: 403 }) }
+  proxy.fault = ({ method }, nth) => {
+    if (nth > 0 && method === 'POST') first.resolve(badGatewayResponse())
+    return {
+      kind: 'refuse',
+      response: nth === 0 ? (first.promise as unknown as Response) : Response.json(problem, { status: 403 }),
+    }
+  }
   const error = await send({ brokers: proxy.url, timeoutMs: HOUR_MS }, 'doubtful', { value: 1 }).catch((one) => one)
   expect(error).toMatchObject({ code: 'disk-low', outcome: 'unknown' })
-  release.resolve()
+  await proxy.end()
+})
+
+test.concurrent('an overloaded broker gets no repeats, and few health checks', async () => {
+  const proxy = new FaultyProxy(() => fixture.url)
+  const methods: string[] = []
+  proxy.fault = ({ method }) => (methods.push(method), { kind: 'delay', ms: method === 'POST' ? 7_000 : 1_500 })
+  await broker.setUp('PUT', '/v1/topics/overloaded', {})
+  await Promise.all(
+    Array.from({ length: 20 }, () => send({ brokers: proxy.url, timeoutMs: HOUR_MS }, 'overloaded', { value: 1 })),
+  )
+  expect(methods.filter((method) => method === 'POST')).toHaveLength(20)
+  expect(methods.length).toBeLessThan(100)
   await proxy.end()
 })
 

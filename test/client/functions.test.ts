@@ -89,6 +89,12 @@ describe('send', () => {
     })
   })
 
+  test('rejects a delay in a fourth argument', async () => {
+    expect(
+      await failureOf(Reflect.apply(send, null, [{ brokers }, 'invalid', { value: 1 }, { delayMs: 1 }])),
+    ).toBeInstanceOf(TypeError)
+  })
+
   test('has exactly the permissions of its ticket', async () => {
     const key = generateApiKey(randomFillSync)
     writeFileSync(join(scratch.folder, 'key'), key, { mode: 0o600 })

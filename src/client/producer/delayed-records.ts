@@ -87,7 +87,7 @@ export function wasScheduledEarlier(error: unknown, { debounce }: DelayedRecord)
 
 /** Cancels a delayed record. Resolves once the record is guaranteed not to be delivered. */
 export async function cancelDelayedRecord(topic: string, id: string, context: DelayedWriteContext): Promise<void> {
-  await sendInOrder(context, [`${topic}/${id}`], (request) =>
+  await sendInOrder({ ...context, isReplacement: true }, [`${topic}/${id}`], (request) =>
     cancelScheduled({ ...request, path: { topic, scheduled: id } }),
   )
 }

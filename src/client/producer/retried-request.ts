@@ -5,6 +5,7 @@ import { NaruError } from '../naru-error.ts'
 import { requestWithRetries } from '../request-retries.ts'
 import { uploadTimeMs } from '../request-timeout.ts'
 import type { StopSignal } from '../stop.ts'
+import { runUntraced, type TracingOptions } from '../tracing.ts'
 
 export interface UploadTimeouts {
   readonly deliveryTimeoutMs: number
@@ -14,7 +15,7 @@ export interface UploadTimeouts {
   readonly extendsRequests: boolean
 }
 
-export interface RetriedRequestContext {
+export interface RetriedRequestContext extends TracingOptions {
   readonly brokers: BrokerSelector
   readonly settings: UploadTimeouts
   readonly stopping: StopSignal
@@ -47,7 +48,7 @@ export async function sendWithRetries<Data, Target>(
   try {
     return await requestWithRetries(brokers, policy, (request) => {
       context.requested(attempts++ > 0)
-      return send(request)
+      return context.tracing === false ? runUntraced(() => send(request)) : send(request)
     })
   } catch (cause) {
     if (!(cause instanceof NaruError) || !cause.retryable) throw cause

@@ -414,7 +414,13 @@ export class TopicSendQueues {
       const isNeeded = deadlines.length > 0 ? deadlines.some((ms) => ms > Date.now()) : this.#waiting.count > 0
       return !isNeeded && this.#route === null
     }
-    const policy = { stopping, timeoutMs: settings.requestTimeoutMs, shouldGiveUp, hedgeAllowanceMs: 0 }
+    const policy = {
+      stopping,
+      timeoutMs: settings.requestTimeoutMs,
+      shouldGiveUp,
+      hedgeAllowanceMs: 0,
+      isReadOnly: true,
+    }
     const topic = await requestWithRetries<Topic>(
       brokers,
       policy,

@@ -8,7 +8,7 @@ import type { RecordFieldSpans } from '../../core/storage/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
 import type { ProducedValueCheck } from '../schema.ts'
-import { addCurrentTrace, type TracingOptions } from '../tracing.ts'
+import { addCurrentTrace } from '../tracing.ts'
 import type { IgnoredInputCheck } from './ignored-input.ts'
 import type { ProducerRecord, RecordEncoder } from './record-encoder.ts'
 import { formatRecordJsonFields } from './record-text.ts'
@@ -20,7 +20,7 @@ import { type RetriedRequestContext, sendWithRetries } from './retried-request.t
  */
 export type ConsumedOffsets = TransactionOffsets
 
-export interface TransactionContext extends RetriedRequestContext, TracingOptions {
+export interface TransactionContext extends RetriedRequestContext {
   readonly encoder: RecordEncoder
   /** Maximum size of the buffered records of one transaction. */
   readonly bytesMax: number

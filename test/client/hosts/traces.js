@@ -53,6 +53,7 @@ await inNewTrace(async () => {
     headers: Object.fromEntries(Array.from({ length: 64 }, (_, n) => [`h${n}`, ''])),
   })
   await new Producer({ brokers, tracing: false }).send('headers', { value: 3, idempotencyKey: 'a' })
+  await send({ brokers, tracing: false }, 'headers', { value: 4 })
   await producer.send('headers', { value: new Uint8Array(1024 * 1024) })
 })
 const consumer = new Consumer({ brokers, topics: 'headers', from: '-1' })

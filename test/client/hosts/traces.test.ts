@@ -25,6 +25,6 @@ testRequiring('node', 'npm')(
     await waitUntil(async () => (await broker.call('GET', '/v1/topics/once/scheduled?count=true')).count === 0)
     expect(await broker.readValues('once')).toEqual(['transaction', 'send', 'stateless', 'delayed'])
     const parents = (await broker.readAll('headers')).map(({ headers }) => headers?.['traceparent'])
-    expect(parents).toEqual(['own', undefined, undefined, expect.stringMatching(/^00-/)])
+    expect(parents).toEqual(['own', undefined, undefined, undefined, expect.stringMatching(/^00-/)])
   },
 )
