@@ -113,7 +113,7 @@ export class GroupCoordinator implements TimerListener {
           groupCount,
           canStoreStartTime,
           onMemberExpired,
-          isDraining: () => context.waiting.isClosing,
+          isExcused: (group, member) => this.#isExcused(group, member),
         })),
       records: groupRecordCodec,
       isVerified: ({ kind }) => kind === 'group',
@@ -385,6 +385,12 @@ export class GroupCoordinator implements TimerListener {
   #wake(watcher: MembershipWatcher): void {
     watcher.isChanged = true
     this.#context.waiting.wake(watcher.waitList)
+  }
+
+  /** A member cannot reach a draining broker, and a broker that was paused answers a waiting request late. */
+  #isExcused(group: string, member: string): boolean {
+    const watchers = [...(this.#watchers.get(group) ?? [])]
+    return this.#context.waiting.isClosing || watchers.some(({ lastReported }) => lastReported.member.member === member)
   }
 
   #forget(watcher: MembershipWatcher): void {

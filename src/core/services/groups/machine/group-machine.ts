@@ -39,6 +39,7 @@ import {
   cancelGroupTimers,
   renewClassicSession,
   memberTimerChanges,
+  postponeSessionExpiry,
   cancelMemberTimers,
   scheduleGroupRefresh,
 } from './state/timers.ts'
@@ -63,15 +64,15 @@ export interface GroupMachineOptions {
   /** Whether the cluster's feature level allows group records to store the group's start time (`begunAt`). */
   canStoreStartTime: () => boolean
   onMemberExpired?: NonNullable<GroupDecisionContext['onMemberExpired']>
-  /** Whether the broker has sent its clients away before a stop. */
-  isDraining?: () => boolean
+  /** Whether the broker itself is the reason why a member has not renewed its session. */
+  isExcused?: (group: string, member: string) => boolean
   /** Lowers the maximum size of the records that one decision may change. Used only by the simulator. */
   draftBytesMax?: number
 }
 
 export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, GroupReply, GroupsView> {
   readonly #context: GroupDecisionContext
-  readonly #isDraining: (() => boolean) | undefined
+  readonly #isExcused: GroupMachineOptions['isExcused']
   readonly #groups = new Map<string, ConsumerGroupState>()
   #view: GroupsView = { groups: new Map() }
   /** Groups that have changed since the view was last built. */
@@ -79,8 +80,8 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
   /** The sum of `classicRecordBytes` and `subscriptionBytes` over all groups. */
   #classicBytes = 0
 
-  constructor({ draftBytesMax = GROUP_CHANGE_SET_BYTES_MAX, isDraining, ...options }: GroupMachineOptions) {
-    this.#isDraining = isDraining
+  constructor({ draftBytesMax = GROUP_CHANGE_SET_BYTES_MAX, isExcused, ...options }: GroupMachineOptions) {
+    this.#isExcused = isExcused
     this.#context = { ...options, draftBytesMax, classicBytes: () => this.#classicBytes }
   }
 
@@ -142,8 +143,8 @@ export class GroupMachine implements StateMachine<GroupCommand, GroupRecord, Gro
    * one.
    */
   decide(command: GroupCommand, now: number): GroupDecision {
-    // A member cannot reach a draining broker. The next coordinator starts its session again.
-    if (command.kind === 'session-expired' && this.#isDraining?.()) return { records: [], reply: { kind: 'timed' } }
+    if (command.kind === 'session-expired' && this.#isExcused?.(command.group, command.member))
+      return { records: [], reply: { kind: 'timed' }, timers: [postponeSessionExpiry(command)] }
     const group = this.#groups.get(command.group)
     if (group !== undefined && group.record !== null) {
       const decided = withoutOrphanedLosses(group, decideKnown(group, command, now, this.#context))

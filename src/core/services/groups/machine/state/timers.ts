@@ -9,6 +9,8 @@ import type { GroupStateRecord, MemberStateRecord } from './records.ts'
 
 type Change = TimerChange<GroupCommand>
 
+const EXPIRY_RECHECK_MS = 1_000
+
 /**
  * Restarts the session timer, extended by `waitMs`. Also restarts the poll timer if `isProgress` is set, as it is for
  * polls and commits.
@@ -36,6 +38,10 @@ export function memberTimerChanges(before: MemberStateRecord | null, now: Member
     else changes.push({ timer, afterMs: now.rebalanceMs, command: { kind: 'rebalance-expired', group, member } })
   }
   return changes
+}
+
+export function postponeSessionExpiry(command: Extract<GroupCommand, { kind: 'session-expired' }>): Change {
+  return { timer: sessionTimer(command), afterMs: EXPIRY_RECHECK_MS, command }
 }
 
 /** Cancels all timers of a removed member. */
@@ -104,7 +110,8 @@ function startPollTimer(record: MemberStateRecord, waitMs: number): Change {
   return { timer: pollTimer(record), afterMs: pollMs + waitMs, command: { kind: 'poll-expired', group, member } }
 }
 
-const sessionTimer = ({ group, member }: MemberStateRecord): string => `session/${group}/${member}`
+const sessionTimer = ({ group, member }: Pick<MemberStateRecord, 'group' | 'member'>): string =>
+  `session/${group}/${member}`
 const pollTimer = ({ group, member }: MemberStateRecord): string => `poll/${group}/${member}`
 const rebalanceTimer = ({ group, member }: MemberStateRecord): string => `rebalance/${group}/${member}`
 const classicSessionTimer = (group: string, member: string): string => `classic-session/${group}/${member}`
