@@ -50,7 +50,7 @@ export interface GroupOptions {
   assignor?: 'sticky' | 'range' | undefined
   /**
    * Session timeout. The broker removes a member that sends no heartbeat for this long. Default: 45 seconds. Without
-   * `sessionMs` and `static`, a member on a WebSocket has ten seconds to reconnect once a broker is available.
+   * `sessionMs` and `static`, a member on a WebSocket has ten seconds to reconnect after a restart of its broker.
    */
   sessionMs?: number | undefined
   /** Maximum time to process one record or batch before the broker removes the member. Default: 5 minutes. */

@@ -26,11 +26,8 @@ const SUBSCRIPTION_ID = 'records'
 const PROTOCOL = 'naru.v1.json'
 /** Timeout for opening the connection and receiving the welcome message. The same timeout applies to a ping. */
 const RESPONSE_TIMEOUT_MS = 10_000
-/**
- * The broker sends the heartbeats of a connected member, so its session runs only after that broker has stopped or
- * crashed. It allows for two of the longest pauses between attempts to reconnect.
- */
-const SOCKET_SESSION_MS = 10_000
+/** The time to reconnect after a broker has stopped. It allows for two of the longest pauses between attempts. */
+const RECONNECT_MS = 10_000
 /**
  * Frames of at least this size are freed after decoding, so that the next frame reuses their pages. This applies only to
  * Bun, because detaching a buffer makes V8 add checks to every typed array access in the process.
@@ -108,7 +105,11 @@ class WebSocketSession {
   #owedRecords = 0
   #owedBytes = 0
   #hasEnded = false
-  #asksToKeepMember = true
+  /** The fields of a join that are left out if the broker rejects them. They exist from versions 0.8.0 and 0.9.0. */
+  readonly #optionalFields = new Map<string, unknown>([
+    ['keepMember', true],
+    ['reconnectMs', RECONNECT_MS],
+  ])
   /** The partitions that the member owned before it connected, until the broker has listed those that it still has. */
   #carried: readonly GroupPartition[] = []
 
@@ -222,9 +223,9 @@ class WebSocketSession {
       case 'state-complete':
         return inbox.push({ kind: 'state-complete', cursor: message.cursor })
       case 'error':
-        // Brokers before 0.8.0 reject this field.
-        if (message.id === SUBSCRIPTION_ID && this.#asksToKeepMember && text.includes('keepMember')) {
-          this.#asksToKeepMember = false
+        for (const field of [...this.#optionalFields.keys()].reverse()) {
+          if (message.id !== SUBSCRIPTION_ID || !text.includes(field)) continue
+          this.#optionalFields.delete(field)
           return this.#subscribe()
         }
         return this.end(this.#failureOf(message.id, message.problem))
@@ -279,10 +280,9 @@ class WebSocketSession {
       position = {
         group: membership.group,
         member: membership.member,
-        ...(membership.settings.static === undefined && { sessionMs: SOCKET_SESSION_MS }),
         ...membership.settings,
         ...groupStartField(this.#context.from),
-        ...(this.#asksToKeepMember && { keepMember: true }),
+        ...Object.fromEntries(this.#optionalFields),
       }
     }
     const { records, bytes } = inbox.freeCapacity

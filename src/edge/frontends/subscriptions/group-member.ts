@@ -49,6 +49,8 @@ export class SocketGroupMember implements ActiveSubscription {
   readonly member: string
   /** True while the offsets of an at-most-once chunk are being committed. The chunk is lost unless it is sent. */
   isClaiming = false
+  /** The session that applies once the broker is known to have ended the connection. */
+  readonly #reconnectMs: number | undefined
   readonly #join: Omit<JoinCommand, 'kind'>
   readonly #credit: SubscriptionCredit | null
   readonly #isUncommitted: boolean
@@ -81,14 +83,22 @@ export class SocketGroupMember implements ActiveSubscription {
   constructor(
     name: string,
     join: Omit<JoinCommand, 'kind'>,
-    { credit, isUncommitted }: { credit: SubscriptionCredit | null; isUncommitted: boolean },
+    {
+      credit,
+      isUncommitted,
+      reconnectMs,
+    }: { credit: SubscriptionCredit | null; isUncommitted: boolean; readonly reconnectMs?: number | undefined },
     outlet: GroupMemberMessageSink,
     context: SubscriptionContext,
   ) {
     this.name = name
     this.group = join.group
     this.member = join.member
-    this.#join = join
+    this.#reconnectMs = join.sessionMs === undefined && join.static === undefined ? reconnectMs : undefined
+    // On a standalone broker, only a restart ends the heartbeats of a connected member, and a crash gives no notice. In
+    // a cluster, this broker could also freeze, and its client then needs the whole session to find that out.
+    const sessionMs = context.broker.isStandalone ? this.#reconnectMs : undefined
+    this.#join = sessionMs === undefined ? join : { ...join, sessionMs }
     this.#credit = credit
     this.#isUncommitted = isUncommitted
     this.#outlet = outlet
@@ -183,6 +193,13 @@ export class SocketGroupMember implements ActiveSubscription {
     if (this.#join.static !== undefined) return
     const ifGeneration = this.#joinedGeneration
     await this.#groups.join({ ...this.#join, sessionMs: limits.GROUP_SESSION_MS_MIN, ifGeneration })
+  }
+
+  /** Leaves the member in the group while this broker stops, so that its client can resume. */
+  async awaitRestart(): Promise<void> {
+    const { isStandalone, image } = this.#context.broker
+    if (this.#reconnectMs === undefined || isStandalone || !hasFeature(image, 'keptMembers')) return
+    await this.#groups.join({ ...this.#join, sessionMs: this.#reconnectMs, ifGeneration: this.#joinedGeneration })
   }
 
   /** Fences this member because another socket or polling client has joined under the same name. */

@@ -534,3 +534,14 @@ test('a session does not expire during a drain, in which its member cannot recon
   rig.pass(60_000)
   expect([...rig.broker.groups.localGroups()][0].members.size).toBe(1)
 })
+
+test('a connected member outlasts a pause of its broker that is longer than its session', () => {
+  const rig = createTwoPartitionRig()
+  joinGroup(rig, 'ann', { reconnectMs: 10_000 })
+  rig.pass(1_000)
+  rig.clock.stall()
+  rig.clock.pass(30_000)
+  rig.clock.goOn()
+  rig.pass(30_000)
+  expect(memberNames(rig)).toEqual(['ann'])
+})

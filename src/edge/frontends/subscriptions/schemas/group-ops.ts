@@ -65,6 +65,15 @@ export const groupSubscribeFields = {
         'connection ends, so that it can continue on another connection or over HTTP. It still leaves at once if it ' +
         'is connected without a proxy and its process or page ends. By default, it always leaves at once.',
     ),
+  reconnectMs: z
+    .int()
+    .min(limits.GROUP_SESSION_MS_MIN)
+    .max(limits.GROUP_SESSION_MS_MAX)
+    .optional()
+    .describe(
+      'How long the member has to reconnect after its broker has stopped, or after a standalone broker has restarted. ' +
+        'By default, and if `sessionMs` or `static` is set, it has its whole session.',
+    ),
 }
 
 /** The group fields as they appear in the API documentation, including all bounds. */
@@ -94,6 +103,7 @@ export const documentedGroupSubscribeFields = {
       'A member that joins with the same id during that time receives those partitions without a rebalance.',
   ),
   keepMember: groupSubscribeFields.keepMember,
+  reconnectMs: groupSubscribeFields.reconnectMs,
 }
 
 export const CommitOffsetsSchema = z
@@ -142,6 +152,7 @@ const GROUP_ONLY_FIELDS = [
   'rebalanceMs',
   'static',
   'keepMember',
+  'reconnectMs',
 ] as const
 const GROUP_START_POSITIONS: ReadonlySet<string> = new Set(['earliest', 'latest', 'none'])
 

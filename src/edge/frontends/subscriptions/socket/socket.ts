@@ -500,7 +500,7 @@ export class SubscriptionSocket
     const member = new SocketGroupMember(
       op.id,
       { ...join, ...start },
-      { credit: createInitialCredit(op), isUncommitted: op.isolation === 'uncommitted' },
+      { credit: createInitialCredit(op), isUncommitted: op.isolation === 'uncommitted', reconnectMs: op.reconnectMs },
       this,
       this.#context,
     )
@@ -605,12 +605,14 @@ export class SubscriptionSocket
   async #closeSubscription(subscription: ActiveSubscription, isLost = false): Promise<void> {
     this.#context.pulse.delete(subscription)
     subscription.close(isLost)
-    // During a broker shutdown, members keep their partitions so that their clients can resume after the restart.
-    if (!(subscription instanceof SocketGroupMember) || !this.#context.members.delete(subscription) || this.#isStopping)
-      return
+    if (!(subscription instanceof SocketGroupMember) || !this.#context.members.delete(subscription)) return
     const op = this.#openings.get(subscription)?.op
     const isKept = isLost && this.#mayReconnect && op?.op === 'subscribe' && op.keepMember === true
-    const ending = isKept ? subscription.awaitReconnection() : subscription.leave()
+    const ending = this.#isStopping
+      ? subscription.awaitRestart()
+      : isKept
+        ? subscription.awaitReconnection()
+        : subscription.leave()
     await ending.catch((error: unknown) => this.#context.onFailure(error))
   }
 
