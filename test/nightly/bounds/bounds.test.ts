@@ -29,6 +29,7 @@ const COMPANIONS: readonly [pattern: RegExp, field: string, value: unknown][] = 
   [/^cancelJob body.(partition|offset)/, 'body', POSITION],
   [/^cancelJob body.before/, 'body.before.0', POSITION],
   [/^(retryNow|redrive) body.records/, 'body', { records: [POSITION] }],
+  [/^findJob query.record/, 'query', {}],
   [/^listAttempts query.offset/, 'query.partition', 0],
   [/^heartbeat body.owned/, 'body.owned.0.topic', 'heartbeat'],
   [/^putSchedule body.every/, 'body.cron', undefined],
@@ -50,6 +51,7 @@ const LONG_POLL_MS = 100
 async function prepare(broker: BrokerProcess, { id, route, example }: BoundedOperation): Promise<Inputs> {
   const text = JSON.stringify(example).replaceAll(EXAMPLE_NAMES, `"${id}"`)
   const changes: Record<string, unknown> = { 'path.partition': 0, 'path.queue': 'q' }
+  if (id === 'findJob') changes['query.id'] = 'job'
   if (id === 'search') changes['query.key'] = 'order-1001'
   const topic = `/v1/topics/${id}`
   if (text.includes(`"${id}"`) && id !== 'createTopic') {
@@ -107,9 +109,8 @@ async function send(
   return { status: response.status, text: '' }
 }
 
-/** The first of several equal requests can create or delete something, so the others may conflict or miss it. */
-function resultOf({ status }: { status: number }): number | 'valid' {
-  return status < 400 || [404, 409, 410, 412].includes(status) ? 'valid' : status
+function resultOf({ status, text }: { status: number; text: string }): string {
+  return status < 400 ? `${status}` : `${status} ${/"code":"([\w-]+)"/.exec(text)?.[1]}`
 }
 
 /** Sends each bound of an operation through every broker, and adds unexpected responses to `failures`. */
@@ -133,9 +134,10 @@ async function sendBounds(cluster: ClusterProcesses, operation: BoundedOperation
     const sendTo = (nodeId: number) => send(cluster.broker(nodeId), operation, withBound(inputs, bound))
     const check = async (): Promise<void> => {
       let responses = await Promise.all(cluster.up.map(sendTo))
-      // Concurrent requests can refuse each other. With a timeout of zero, only a local leader can succeed.
+      // With a timeout of zero, only a local leader can succeed.
       const differ = (): boolean => isMaximum && new Set(responses.map(resultOf)).size > 1
       const hasCrashed = (): boolean => responses.some(({ status }) => status === 500)
+      // One of the concurrent requests may have created or deleted something. Repeats all find the same state.
       if (differ() && !hasCrashed()) responses = await Array.fromAsync(cluster.up, sendTo)
       if (!differ() && !hasCrashed()) return
       const input = `${field.slice(0, 50)}=${length === undefined ? JSON.stringify(value).slice(0, 30) : `${length} items`}`
