@@ -29,6 +29,9 @@ test('the client and the command line page through large records of a resized to
     until = /--until (\S+)/.exec(err)?.[1]
   }
   expect(printed).toEqual(range(25))
+  expect(
+    (await cluster.broker(1).cli('consume', 'rooms', '--from', 'last:3', '--until', 'latest', '--limit', '1')).err,
+  ).toBe('')
 
   const options = { topic: 'rooms', recordKeys: ['deck'], limit: 10 }
   const pages = [await history<{ n: number }>({ ...options, brokers: urls[0] })]
@@ -92,4 +95,16 @@ test('a new group starts where a fetch from its time starts, and a later join do
   expect(await consume('running')).toHaveLength(9)
   const invalid = new Consumer({ brokers: urls, topics: 'orders', group: 'invalid', from: '@yesterday' })
   expect(await invalid.open().catch(String)).toContain('must be a time')
+})
+
+test('the command line reads a resized topic to its end as a member of a new group', async () => {
+  const times: string[] = []
+  for (const value of range(3)) {
+    await (value === 0 ? admin.createTopic('grown') : admin.resizeTopic('grown', { count: value + 1 }))
+    times.push(`@${(await producer.send('grown', { value })).appendedAt}`)
+  }
+  for (const [n, from] of ['earliest', times[1], times[2]].entries()) {
+    const { out } = await cluster.broker(1).cli('consume', 'grown', '--group', `grown-${n}`, '--from', from)
+    expect(out.trim().split('\n').map(Number)).toEqual(range(3).slice(n))
+  }
 })

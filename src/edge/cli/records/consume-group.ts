@@ -110,7 +110,7 @@ class ConsumingMember {
 
   async consume(): Promise<void> {
     await this.#join()
-    await this.#warnIfTopicMissing()
+    const isResized = await this.#inspectTopic()
     for (let left = this.#options.limit; left > 0 && !this.#signal.aborted;) {
       const polled = await this.#poll(Math.min(left, this.#pollRecords))
       if (polled === null) continue
@@ -120,12 +120,15 @@ class ConsumingMember {
       if (!(await this.#whileAlive(() => this.#deliver(lines)))) return
       const count = countLines(lines)
       this.#resizePoll(count, performance.now() - startMs)
+      const hasWaitedInVain = this.#isSettling && count === 0
       this.#isSettling = lines.length === 0
       this.#cursor = headers.get('naru-cursor') ?? ''
+      // The partitions of a resized topic are assigned in sets, each after the commit of the one before.
+      const mayGainPartitions = isResized && (!hasWaitedInVain || this.#generation !== headers.get('naru-generation'))
       this.#generation = headers.get('naru-generation') ?? ''
       left -= count
       const isAtEnd = headers.get('naru-caught-up') === 'true' && headers.get('naru-member-state') === 'stable'
-      if (isAtEnd && !this.#options.follow) return warnIfBlockedByTransaction(headers)
+      if (isAtEnd && !mayGainPartitions && !this.#options.follow) return warnIfBlockedByTransaction(headers)
     }
   }
 
@@ -160,13 +163,16 @@ class ConsumingMember {
     }
   }
 
-  /** Warns about a missing topic, which a group accepts. */
-  async #warnIfTopicMissing(): Promise<void> {
+  /** Warns about a missing topic, which a group accepts. Returns whether the topic has partitions that have closed. */
+  async #inspectTopic(): Promise<boolean> {
     const { topic } = this.#options
-    await this.#remote.call('GET', `/v1/topics/${encodeURIComponent(topic)}`).catch((error: unknown) => {
-      if (error instanceof BrokerResponseError && error.code === 'unknown-topic')
-        warn(`topic "${topic}" does not exist`)
-    })
+    const view = await this.#remote
+      .call<{ partitions: { state: string }[] }>('GET', `/v1/topics/${encodeURIComponent(topic)}`)
+      .catch((error: unknown) => {
+        if (error instanceof BrokerResponseError && error.code === 'unknown-topic')
+          warn(`topic "${topic}" does not exist`)
+      })
+    return view?.partitions.some(({ state }) => state !== 'active') === true
   }
 
   /**

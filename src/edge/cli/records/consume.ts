@@ -145,7 +145,9 @@ async function consume(topic: string, options: ConsumeOptions): Promise<void> {
       warn('some records no longer exist; skipping them')
     left -= await printLines(response)
     const before = response.headers.get('naru-before')
-    if (before !== null) warn(`for older records, use --until ${before}`)
+    // The cursor would skip the rest of a page that --limit cuts.
+    if (before !== null && parseLimit(options) >= Number(options.from.slice('last:'.length)))
+      warn(`for older records, use --until ${before}`)
     const cursor = response.headers.get('naru-cursor')
     if (left <= 0 || cursor === null || response.headers.get('naru-state-complete') === 'true') return
     if (response.headers.get('naru-caught-up') === 'true') return warnIfBlockedByTransaction(response.headers)
