@@ -3,6 +3,8 @@
 import { afterAll, describe, expect, test } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { Webhook } from 'standardwebhooks'
 import { Admin, KeyStore, Producer, type PushedJob, send, verifyPush } from '../../src/client/index.ts'
@@ -203,6 +205,29 @@ describe('verifyPush', () => {
     await admin.testPush('pushed', 'q')
     expect(jobs.at(-1)!.trigger).toBe('test')
   })
+})
+
+test('with countAllAttempts, a function that drops its connection runs a job attemptsMax times', async () => {
+  let crashes = 0
+  await using endpoint = createServer((request, response) => {
+    if (Number(request.headers['naru-offset']) % 2 === 0) return void response.end()
+    crashes++
+    request.socket.destroy()
+  })
+  await new Promise<void>((resolve) => endpoint.listen(0, '127.0.0.1', resolve))
+  await broker.produce(
+    'crashing',
+    [0, 1, 2, 3].map((value) => ({ value })),
+  )
+  const push = {
+    url: `http://127.0.0.1:${(endpoint.address() as AddressInfo).port}`,
+    concurrency: 1,
+    countAllAttempts: true,
+  }
+  const admin = new Admin({ brokers })
+  await admin.putQueue('crashing', 'q', { push, attemptsMax: 2, backoffMs: [0] })
+  await waitUntil(async () => (await admin.getQueue('crashing', 'q')).jobs.dead === 2)
+  expect(crashes).toBe(4)
 })
 
 test('only standard fields reach Request', async () => {

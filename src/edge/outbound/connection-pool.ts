@@ -25,13 +25,14 @@ export type HttpExchangeResult =
 export interface HttpTransport {
   /**
    * Sends an encoded request. Resolves within `timeoutMs` and never rejects. A new connection must be established within
-   * `connectTimeoutMs`.
+   * `connectTimeoutMs`. With `isSentOnce`, the request gets a connection of its own, because a reused one can require a repeat.
    */
   exchange(
     destination: HttpDestination,
     request: Uint8Array,
     timeoutMs: number,
     connectTimeoutMs: number,
+    isSentOnce?: boolean,
   ): Promise<HttpExchangeResult>
 }
 
@@ -62,11 +63,12 @@ export class HttpConnectionPool implements HttpTransport {
     request: Uint8Array,
     timeoutMs: number,
     connectTimeoutMs: number,
+    isSentOnce = false,
   ): Promise<HttpExchangeResult> {
     const key = `${destination.address} ${destination.port} ${destination.tlsHost ?? ''}`
     const deadlineMs = performance.now() + timeoutMs
     // If the server closes an idle connection just as it is reused, the request is repeated on a new connection.
-    for (let connection = this.#takeIdle(key); ; connection = null) {
+    for (let connection = isSentOnce ? null : this.#takeIdle(key); ; connection = null) {
       if (connection === null) {
         const opened = await openConnection(destination, Math.min(connectTimeoutMs, deadlineMs - performance.now()))
         if (typeof opened === 'string') return { kind: 'unreachable', reason: opened }
@@ -74,7 +76,8 @@ export class HttpConnectionPool implements HttpTransport {
       }
       const result = await connection.exchange(request, deadlineMs - performance.now())
       if (result === CLOSED_WHILE_IDLE) continue
-      if (connection.isOpen) this.#putIdle(key, connection)
+      if (connection.isOpen && isSentOnce && request.length <= SMALL_REQUEST_BYTES_MAX) connection.close()
+      else if (connection.isOpen) this.#putIdle(key, connection)
       return result
     }
   }

@@ -80,7 +80,13 @@ export class HttpPushSender implements PushSender {
       const leftMs = deadlineMs - clock.monotonic()
       const isLast = tried === addresses.length
       const connectMs = isLast ? leftMs : Math.min(FALLBACK_TIMEOUT_MS, leftMs / 2)
-      const result = await this.#transport.exchange({ address: addresses[at], port, tlsHost }, bytes, leftMs, connectMs)
+      const result = await this.#transport.exchange(
+        { address: addresses[at], port, tlsHost },
+        bytes,
+        leftMs,
+        connectMs,
+        request.isSentOnce,
+      )
       if (result.kind === 'response') {
         const retryAfterMs = parseRetryAfterMs(result.retryAfter, clock.now())
         return { kind: 'response', status: result.status, retryAfterMs, ...(result.body && { body: result.body }) }

@@ -14,6 +14,8 @@ export interface PushSender {
 export interface PushRequest {
   readonly url: string
   readonly timeoutMs: number
+  /** Set if the sender must not repeat the request, even when its connection closes without a response. */
+  readonly isSentOnce?: boolean
   readonly format: 'value' | 'record' | 'cloudevents'
   readonly headers: readonly { readonly name: string; readonly value: string }[]
   /** The signing secrets. The request carries one signature for each. */

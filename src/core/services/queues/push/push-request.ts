@@ -18,11 +18,11 @@ const encoder = new TextEncoder()
 
 /** `record` must have push settings. */
 export function buildPushRequest(record: QueueSettingsRecord, pushed: PushedRecord, now: number): PushRequest {
-  const { url, timeoutMs, format } = record.settings.push!
+  const { url, timeoutMs, format, countAllAttempts: isSentOnce } = record.settings.push!
   const credentials = record.pushCredentials!
   const secrets = [credentials.secret]
   if (credentials.previous !== null) for (const { secret } of rotatedSecrets(credentials, now)) secrets.push(secret)
-  return { ...pushed, url, timeoutMs, format, headers: credentials.headers, secrets, queue: record.queue }
+  return { ...pushed, url, timeoutMs, format, isSentOnce, headers: credentials.headers, secrets, queue: record.queue }
 }
 
 /**
