@@ -419,7 +419,10 @@ async function listChanges(): Promise<string[]> {
   let changes: { transport: string; action: string; resource: object; changes?: object }[] = []
   // Each broker sends its own entries before it reads.
   for (const _ of cluster.up)
-    await pollUntilTrue(async () => (({ changes } = await perform('listChanges', undefined, '?limit=500')), true))
+    await pollUntilTrue(
+      Date.now() + 30_000,
+      async () => (({ changes } = await perform('listChanges', undefined, '?limit=500')), true),
+    )
   expect(JSON.stringify(changes)).not.toMatch(/hunter2|whsec_|naruhook_|naru_\w+_/)
   return changes
     .filter(({ resource }) => !/"(race|x)"/.test(JSON.stringify(resource)))

@@ -190,8 +190,8 @@ forEachTarget((target) => {
     await pollUntilTrue(Date.now() + 60_000, async () => (await latest()).Status !== 'RUNNING')
     expect(await latest()).toMatchObject({ Status: 'COMPLETED', ApproximateNumberOfMessagesMoved: 1 })
     expect(await dead.receive()).toEqual([])
-    const found = await native('GET', `${dead.name}/queues/${dead.name}/job?record=0:0`)
-    expect(found.text).not.toContain('"completed"')
+    const found = await sendRequest(target(), 'GET', `/v1/topics/${dead.name}/queues/${dead.name}/job?record=0:0`)
+    expect(found.text).toMatch(/"cause":"moved"|"job":null/)
   })
 
   test('a move task outlasts empty receives while messages are left', async () => {

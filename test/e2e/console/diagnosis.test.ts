@@ -151,7 +151,7 @@ test('a user searches the dead jobs, discards a selection and retries the jobs w
 
 test("a queue's chart shows the history that the broker has recorded", async () => {
   const stats = page.waitForResponse(
-    async (response) => response.url().endsWith('/send/stats') && /"failedPerS":\[\d/.test(await response.text()),
+    async (response) => response.url().includes('/send/history') && /"failedPerS":\[\d/.test(await response.text()),
   )
   await open('')
   await open('queues/mail/send')

@@ -181,7 +181,13 @@ test('the API and the CLI find a job by its id, and a caller waits for the outco
   expect((await list('q=ORDER/17')).jobs).toMatchObject([{ id }])
   const [unnamed] = (await list(`order=newest&after=${(await list('order=newest&limit=1')).after}`)).jobs
   expect((await find(unnamed.id)).job.value).toBe(1)
-  expect(await find('other')).toEqual({ job: null, result: null, history: [], searchTruncated: false })
+  expect(await find('other')).toEqual({
+    job: null,
+    result: null,
+    history: [],
+    searchTruncated: false,
+    hint: expect.stringContaining('retentionMs'),
+  })
 
   await call('POST', `${path}/redrive`, { records: [{ partition: 0, offset: 1 }] })
   expect(await store.waitForResult(job, { waitMs: 0 })).toBeNull()
