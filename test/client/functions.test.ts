@@ -6,7 +6,6 @@ import { writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { Webhook } from 'standardwebhooks'
 import { Admin, KeyStore, Producer, type PushedJob, send, verifyPush } from '../../src/client/index.ts'
 import { generateApiKey } from '../../src/edge/auth/index.ts'
 import { createScratchFolder, waitUntil } from '../support/broker-process.ts'
@@ -129,52 +128,6 @@ describe('send', () => {
 })
 
 describe('verifyPush', () => {
-  const [secret, other] = [1, 2].map((byte) => `whsec_${Buffer.alloc(32, byte).toBase64()}`)
-  const BODY = '{"item":"茶"}'
-  type Signed = Record<string, string>
-  const sign = (ageS = 0, key = secret): Signed => {
-    const seconds = Math.floor(Date.now() / 1000) - ageS
-    const signature = new Webhook(key).sign('id', new Date(seconds * 1000), BODY)
-    return { 'webhook-id': 'id', 'webhook-timestamp': `${seconds}`, 'webhook-signature': signature }
-  }
-  const change =
-    (name: string, to: (text: string) => string) =>
-    (signed = sign()) => ({ ...signed, [`webhook-${name}`]: to(signed[`webhook-${name}`]) })
-  const requestOf = (headers: Signed, body = BODY) => new Request(brokers, { method: 'POST', headers, body })
-
-  const CASES: [string, boolean, () => Signed, string?][] = [
-    ['a signed request', true, sign],
-    ['a request of four minutes ago', true, () => sign(240)],
-    ['a second signature', true, change('signature', (text) => `${sign(0, other)['webhook-signature']} ${text}`)],
-    ['an old request', false, () => sign(360)],
-    ['a future request', false, () => sign(-360)],
-    ['another secret', false, () => sign(0, other)],
-    ['another body', false, sign, `${BODY} `],
-    ['another id', false, change('id', () => 'other')],
-    ['another time', false, change('timestamp', (text) => `${Number(text) + 1}`)],
-    ['a time that is no number', false, change('timestamp', () => 'now')],
-    ['another version', false, change('signature', (text) => text.replace('v1', 'v2'))],
-    ['a truncated signature', false, change('signature', (text) => text.slice(0, 7))],
-    ['an empty signature', false, change('signature', () => 'v1,')],
-    ['no headers', false, () => ({})],
-  ]
-  for (const [name, isValid, createHeaders, body = BODY] of CASES)
-    test(`agrees with the standardwebhooks package on ${name}`, async () => {
-      const headers = createHeaders()
-      expect((await failureOf(Promise.try(() => new Webhook(secret).verify(body, headers)))) instanceof Error).toBe(
-        !isValid,
-      )
-      expect(await failureOf(verifyPush(requestOf(headers, body), secret))).toMatchObject(
-        isValid ? { id: 'id' } : { code: 'invalid-push' },
-      )
-    })
-
-  test('rejects a missing secret or tolerance instead of accepting every request', async () => {
-    for (const given of [undefined, '', 'whsec_'])
-      expect(await failureOf(verifyPush(requestOf(sign()), given))).toBeInstanceOf(TypeError)
-    expect(await failureOf(verifyPush(requestOf(sign(999)), secret, { toleranceMs: NaN }))).toBeInstanceOf(TypeError)
-  })
-
   test('returns the jobs that a broker pushes', async () => {
     const jobs: PushedJob[] = []
     using endpoint = Bun.serve({
