@@ -32,6 +32,7 @@ const CASES: [string, boolean, () => Signed, string?][] = [
   ['another version', false, change('signature', (text) => text.replace('v1', 'v2'))],
   ['a truncated signature', false, change('signature', (text) => text.slice(0, 7))],
   ['an empty signature', false, change('signature', () => 'v1,')],
+  ['no signature', false, () => ({ 'webhook-id': 'id', 'webhook-timestamp': sign()['webhook-timestamp'] })],
   ['no headers', false, () => ({})],
 ]
 for (const [name, isValid, createHeaders, body = BODY] of CASES)

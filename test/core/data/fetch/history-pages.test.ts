@@ -2,6 +2,8 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { FetchSession } from '../../../../src/core/data/fetch/index.ts'
+import { startHealthyCluster } from '../../../sim/cluster/healthy-cluster.ts'
+import { loseAllUnsynced } from '../../../sim/disk.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { withLimits } from '../../../sim/small-limits.ts'
 import { BrokerRig } from '../../../support/broker-rig.ts'
@@ -91,4 +93,15 @@ test('a trim ends the history, and a recreated topic rejects its cursor', () => 
   expect(readPage(rig, 4, before)).toMatchObject({ records: [], before: null })
   rig.submit({ kind: 'delete-topic', name: 't' })
   expect(() => readPage(rig.create('t'), 4, before)).toThrow('topic-recreated')
+})
+
+test('fails instead of leaving out a partition that has no leader', () => {
+  const cluster = startHealthyCluster()
+  const broker = cluster.brokers[0].life!.broker!
+  cluster.finish(broker.submit({ kind: 'create-topic', name: 't', partitions: 3, replicationFactor: 1 }))
+  cluster.pass(1_000)
+  cluster.brokers[2].end(loseAllUnsynced)
+  const before = [{ topicId: null, partition: 0, offset: 0, epoch: null }]
+  expect(cluster.finish(readHistoryPage(broker, { topic: 't', keys, count: 1, before }))).toBe('not-leader')
+  expect(cluster.finish(readHistoryPage(broker, { topic: 'missing', keys, count: 1 }))).toBe('unknown-topic')
 })
