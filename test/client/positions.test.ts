@@ -70,7 +70,11 @@ test('a new group starts where a fetch from its time starts, and a later join do
   const fetched = records.map(({ value }) => value).sort()
   expect(fetched).toEqual([1, 1, 1, 2, 2, 2])
   const consume = async (group: string, ...flags: string[]) =>
-    (await broker.cli('consume', 'orders', '--group', group, ...flags)).out.trim().split('\n').map(Number).sort()
+    (await broker.cli('consume', 'orders', '--group', group, ...flags)).out
+      .trim()
+      .split('\n')
+      .map(Number)
+      .sort((a, b) => a - b)
 
   for (const [n, brokers] of urls.entries())
     for (const transport of ['websocket', 'poll'] as const) {
