@@ -60,6 +60,20 @@ const SCRIPT: readonly (readonly [command: string, code: number])[] = [
 const VARYING_TEXT =
   /\d{4}-\d\d-\d\d[T ][\d:.]+Z?|[\w-]{20,}|\d+\.\d+\.\d+[\d.:]*|level \d+|"\d+-\d+-\w+"|\b\d{13}\b|\b[\d.]+ ?(ms|s|[KMG]i?B)\b/g
 
+/** The count of partitions includes this internal topic, which a release may create only at the first failed job. */
+async function createAttemptHistory(broker: BrokerProcess): Promise<void> {
+  const queue = '/v1/topics/failing/queues/q'
+  await broker.call('PUT', queue, {})
+  await broker.call('POST', '/v1/topics/failing/records', { value: 1 })
+  const { records } = await broker.call('POST', `${queue}/receive?wait=30s`)
+  await broker.call('POST', `${queue}/nack`, { receipts: [records[0].receipt] })
+  await pollUntilTrue(
+    Date.now() + 60_000,
+    async () => (await broker.call('GET', `${queue}/attempts`)).attempts.length > 0,
+  )
+  await broker.call('DELETE', '/v1/topics/failing')
+}
+
 async function runScript(binary: string, data: string) {
   const broker = await BrokerProcess.start({ data, binary })
   try {
@@ -68,6 +82,7 @@ async function runScript(binary: string, data: string) {
       // The broker caches the lag of groups for a moment.
       const hasLag = async () => /^billing +empty +0 +1 /m.test((await broker.cli('group', 'list')).out)
       if (command === 'group list') await pollUntilTrue(Date.now() + 60_000, hasLag)
+      if (command === 'cluster status') await createAttemptHistory(broker)
       const input = Buffer.from('a\nb\nc\n')
       const ran = await $`${binary} ${command.split(' ')} --server ${broker.url} < ${input}`.nothrow().quiet()
       results.push({ code: ran.exitCode, out: ran.text() })

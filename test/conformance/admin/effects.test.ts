@@ -23,7 +23,7 @@ interface Fact {
 const TOPICS = ['own', 'other']
 const QUEUES = ['own-pull', 'own-push', 'other-pull']
 const QUEUE_PROGRESS =
-  /^(oldestAt|backlog|ready|leased|waiting|dead|isEstimate|completed|failed|lost.*|partitions|jobs|receiver.*|isUnattended)$/
+  /^(oldestAt|backlog|ready|leased|waiting|dead|isEstimate|completed|failed|lost.*|partitions|jobs|receiver.*|isUnattended|limitedBy|limitDetail|waitMs|runMs|oldestLeasedAt)$/
 
 /** Text that only a caller with certain permissions may receive. */
 const SECRETS: readonly (readonly [RegExp, Requirement])[] = [

@@ -71,10 +71,11 @@ async function expectSameState(restored: BrokerProcess): Promise<void> {
     'schedules',
     'keys',
   ]) {
-    // The receivers of a queue are not stored.
+    // The receivers of a queue and its pace are not stored.
     const stored = async (broker: BrokerProcess): Promise<object> => {
       const described = await broker.call<object>('GET', `/v1/${path}`)
-      return { ...described, receivers: null, receiverCount: null, isUnattended: null }
+      const pace = { limitedBy: null, limitDetail: null, waitMs: null, runMs: null }
+      return { ...described, ...pace, receivers: null, receiverCount: null, isUnattended: null }
     }
     expect(await stored(restored)).toEqual(await stored(source))
   }
