@@ -23,7 +23,7 @@ import { describeSettings } from './settings.ts'
  * finding has an accurate start time and each topic has a current throughput.
  */
 const HEALTH_CHECK_INTERVAL_MS = 10_000
-const QUEUE_CHARTS_FILE = 'queue-charts.gz'
+export const QUEUE_CHARTS_FILE = 'queue-charts.gz'
 
 export interface MonitoringHandle extends ProcessMonitor {
   end(): void

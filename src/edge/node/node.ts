@@ -68,7 +68,7 @@ import {
 import { ConnectionLimiter } from './connection-limiter.ts'
 import { advertisedKafkaAddresses, openKafkaPort } from './kafka-port.ts'
 import { loadPushAllowlist } from './push-allowlist.ts'
-import { startMonitoring } from './monitoring.ts'
+import { QUEUE_CHARTS_FILE, startMonitoring } from './monitoring.ts'
 import {
   createAdminKeyReloader,
   createCertificateReloader,
@@ -98,7 +98,7 @@ const SUBSCRIPTION_HEARTBEAT_INTERVAL_MS = 15_000
 const SOCKET_IDLE_TIMEOUT_S = 60
 /** The errors of `listen` while the host does not have the address yet, or cannot resolve its name yet. */
 const NETWORK_NOT_UP_CODES: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'EAGAIN', 'ENOTFOUND'])
-const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, TOPIC_DEFAULTS_FILE, ...ADDRESS_BOOK_FILES]
+const FOREIGN_FILES = [...LOCK_FILES, JOURNAL_PATH, TOPIC_DEFAULTS_FILE, QUEUE_CHARTS_FILE, ...ADDRESS_BOOK_FILES]
 
 /**
  * Throws if an environment variable enables Bun's debugger, which is available even in compiled executables. This
