@@ -24,6 +24,7 @@ export interface FailureDetectorDeps {
   readonly peers: Pick<PeerNetwork, 'refusesConnections'>
   readonly metadata: {
     readonly image: ClusterImage
+    readonly stops: { hasAnnounced(nodeId: number): boolean }
     readonly isController: boolean
     readonly isImageOfCurrentTerm: boolean
     readonly controller: number | null
@@ -108,6 +109,8 @@ export class BrokerFailureDetector {
       broker.brokerEpoch === this.#deadController?.brokerEpoch &&
       nodeId === this.#deadController.nodeId
     if (!(await this.#isDead(nodeId, isSuspect ? CONSECUTIVE_REFUSALS - 1 : 0)) || !this.#shouldProbe(nodeId)) return
+    // A draining broker has closed its port. Its announcement ends with its link.
+    if (metadata.stops.hasAnnounced(nodeId)) return
     events.warn('broker-dead', { nodeId, why: 'connections to the broker are refused' })
     this.#deadController = metadata.controller === nodeId ? broker : null
     if (metadata.controller === nodeId) return metadata.onControllerExited(nodeId)

@@ -40,6 +40,8 @@ class FailureDetectorRig {
     return this.bench.image
   }
 
+  readonly stops = { hasAnnounced: () => false }
+
   onControllerExited(nodeId: number): void {
     this.gone.push(nodeId)
   }
