@@ -104,6 +104,39 @@ test('an announcement needs no quorum, and is repeated on a new link', () => {
   sim.until('the announcement is repeated', 5_000, () => stops.hasAnnounced(other))
 })
 
+test('a new controller does not take the closed port of a draining broker for its death', () => {
+  const cluster = start()
+  const { sim } = cluster
+  announce(cluster)
+  sim.brokerOf(3)!.life!.peers.refusesConnections = async (nodeId) => nodeId === STOPPING
+  sim.finish(cluster.stop(1))
+  sim.pass(1_000)
+  expect(cluster.frontOf(3).broker.member.controller).toBe(3)
+  expect(cluster.log).not.toContain('broker-dead')
+})
+
+test('a write does not wait for a broker that stops while it is rejoining the in-sync replicas', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const { partition } = sim.image!.topicNamed('t')!.partitions.find(({ leader }) => leader === 1)!
+  sim.finish(cluster.stop(STOPPING))
+  const { forwarding } = cluster.frontOf(1).broker.member
+  const submit = forwarding.submit.bind(forwarding)
+  const delay = Promise.withResolvers<void>()
+  forwarding.submit = (command) =>
+    command.kind === 'alter-partition' ? delay.promise.then(() => submit(command)) : submit(command)
+  sim.finish(cluster.start(STOPPING))
+  sim.pass(2_000)
+  sim.finish(cluster.stop(STOPPING))
+  let isStored = false
+  void cluster.call('POST', `topics/t/partitions/${partition}/records`, [{ value: 1 }]).then(() => (isStored = true))
+  sim.pass(200)
+  expect(isStored).toBe(false)
+  delay.resolve()
+  sim.pass(2_000)
+  expect(isStored).toBe(true)
+})
+
 test('the requests that outlast a drain get their true outcomes, with CORS headers', () => {
   const cluster = start()
   const { sim } = cluster

@@ -346,7 +346,8 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
     if (proposal !== null) void this.#submit(localPartition, proposal)
   }
 
-  async #submit({ topicId, partition, live }: LocalPartition, proposal: IsrChangeProposal): Promise<void> {
+  async #submit(localPartition: LocalPartition, proposal: IsrChangeProposal): Promise<void> {
+    const { topicId, partition, live } = localPartition
     const { nodeId, forwarding } = this.#context
     const { leaderEpoch, partitionEpoch, isr } = proposal
     const image = this.#context.image()
@@ -363,7 +364,7 @@ export class ReplicationManager implements ReplicationListener, PeerListener {
       isr,
       brokerEpochs,
     })
-    live.inSync?.settle(proposal, toProposalOutcome(reply.kind))
+    if (!localPartition.isClosed) live.settleProposal(proposal, toProposalOutcome(reply.kind))
   }
 }
 

@@ -280,6 +280,13 @@ export class Partition extends ReadablePartition implements LogListener {
     return { highWatermark: this.highWatermark, startOffset: this.startOffset, stableEnd: this.stableEnd }
   }
 
+  /** Records the outcome of an ISR proposal. Commits may have waited only for a replica that the controller has refused. */
+  settleProposal(...settlement: Parameters<InSyncReplicaTracker['settle']>): void {
+    if (this.inSync === null) return
+    this.inSync.settle(...settlement)
+    this.#advanceHighWatermark()
+  }
+
   /** Notifies `waiter` once every in-sync replica has a log start offset above the waiter's offset. */
   notifyWhenTrimmed(waiter: CommitWaiter): void {
     if (waiter.lastOffset < this.#trimWaiters.value) return waiter.settle('committed')
