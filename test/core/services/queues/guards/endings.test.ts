@@ -198,3 +198,9 @@ test('a job that expires in a read that the tags have thinned out has expired', 
   rig.settle(rig.receive(1, { waitMs: 1_000 }))
   expect(answers(rig, 0, 1, 15, 16)).toEqual(['completed', 'filtered', 'expired', 'completed'])
 })
+
+test('a moved job gets no result, which would prove a completion', () => {
+  const rig = start().create('out', 1, { keyIndex: 'on' }).put({ results: 'out' }).add(1)
+  rig.settle(rig.receive(1, { waitMs: 1_000 }), { kind: 'ack', isMoved: true })
+  expect([answers(rig, 0), rig.values('out')]).toEqual([['moved'], []])
+})
