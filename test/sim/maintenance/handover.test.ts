@@ -374,6 +374,21 @@ test('a purge succeeds at every moment of a move of its coordinator', () => {
   }
 })
 
+test('a repeated trim spares a topic that was created again meanwhile', () => {
+  const cluster = start()
+  const { sim } = cluster
+  const { fetchPath, member } = sim.brokerOf(leaderOf(cluster))!.life!.parts!
+  spyOn(fetchPath, 'trimLocal').mockResolvedValueOnce({ kind: 'trim-unconfirmed' })
+  spyOn(member, 'awaitLeaderMove').mockImplementationOnce(async () => {
+    await cluster.call('DELETE', 'topics/t')
+    await cluster.call('PUT', 'topics/t', { partitions: 1 })
+    await post(cluster, 1)
+    return true
+  })
+  expect(sim.finish(fetchPath.trim('t', 0, 1))).toEqual({ kind: 'trim-unconfirmed' })
+  expect(sim.finish(cluster.call('GET', 'topics/t/records?from=earliest')).records).toHaveLength(1)
+})
+
 test('a trim succeeds at every moment of a move', () => {
   const cluster = start()
   const { sim } = cluster
