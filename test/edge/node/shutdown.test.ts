@@ -11,7 +11,9 @@ function run({ isStandalone = false, featureLevel = 12, endMs = {}, ...settings 
   const steps: Record<string, number> = {}
   const log: object[] = []
   const countOf = (work: string) => Number(clock.monotonic() < (endMs[work] ?? 0))
+  const exactMs: Record<string, number> = {}
   const step = (name: string) => () => {
+    exactMs[name] = clock.monotonic()
     steps[name] ??= Math.round(clock.monotonic() / 50) * 50
     return countOf(name) ? new Promise((resolve) => clock.wakeAt(endMs[name], resolve)) : Promise.resolve()
   }
@@ -56,7 +58,9 @@ function run({ isStandalone = false, featureLevel = 12, endMs = {}, ...settings 
     }),
     listeners: counting('pendingCount', 'http', { stop: step('connections'), close: step('exit') }),
     subscriptions: counting('connectionCount', 'sockets', {
-      streamCount: 0,
+      get streamCount() {
+        return countOf('streams')
+      },
       drain: step('no jobs'),
       dismissClients: step('no sockets'),
     }),
@@ -67,7 +71,7 @@ function run({ isStandalone = false, featureLevel = 12, endMs = {}, ...settings 
     events: { info: note, warn: note },
   }
   clock.run(shutDown(parts as never))
-  return { steps, log }
+  return { steps, exactMs, log }
 }
 
 test.each([0, 10_000])(
@@ -91,6 +95,9 @@ test.each(['http', 'forwarded', 'kafka', 'push', 'sockets', 'calls', 'served', '
 )
 
 test.each([
+  ['local and forwarded requests add up', { endMs: { http: 500, forwarded: 500 } }, { close: 500 }],
+  ['sent and served calls add up', { endMs: { calls: 500, served: 500 } }, { close: 500 }],
+  ['an event stream is no settlement', { endMs: { sockets: NEVER, streams: NEVER } }, { finished: 0 }],
   ['proxies get four seconds to notice', PROXIES, { handover: 4_000 }],
   ['proxies get only a part of a short drain time', { ...PROXIES, drainMs: 1_000 }, { handover: 800 }],
   ['that notice counts towards the drain time', { ...PROXIES, endMs: { push: NEVER } }, { close: 10_000 }],
@@ -159,4 +166,9 @@ test('a shutdown logs what it waits for, how to skip the wait, and what it gives
     { event: 'drain-ended', unfinished: 'push queues (1)', why: '--drain-ms has passed' },
   ])
   expect(run({ endMs: { push: NEVER, quorum: 0 } }).log).toMatchObject([{ why: 'too few brokers are left to commit' }])
+})
+
+test('the links stay open until the last responses to other brokers have left', () => {
+  const { exactMs } = run()
+  expect(exactMs['no links']).toBeGreaterThan(exactMs.answer)
 })
