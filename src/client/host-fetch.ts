@@ -15,10 +15,28 @@ export function sendRequest(request: Request): Promise<Response> {
   const isLaterNextJs = Symbol.for('next-patch') in globalThis
   if (!isLaterNextJs && !('__nextPatched' in fetch)) return fetch(request)
   const { method, url, headers, signal, redirect } = request
-  // Next.js 14 also stores the responses to any method on disk, unless the request opts out.
-  const init = { method, headers, signal, redirect, ...(!isLaterNextJs && { cache: 'no-store' as const }) }
+  const skipsCache = mustSkipDataCache()
+  const init = { method, headers, signal, redirect, ...(skipsCache && { cache: 'no-store' as const }) }
   if (method === 'GET') return fetch(url, init)
-  return isLaterNextJs ? fetch(request) : request.arrayBuffer().then((body) => fetch(url, { ...init, body }))
+  return !skipsCache ? fetch(request) : request.arrayBuffer().then((body) => fetch(url, { ...init, body }))
+}
+
+interface NextRouteState {
+  readonly dynamicShouldError?: boolean
+  readonly forceStatic?: boolean
+  readonly revalidate?: number | false
+  readonly fetchCache?: string
+}
+
+/**
+ * Next.js 14 stores the responses to any method on disk, unless the request opts out. That makes the route dynamic, so a
+ * route that is exported, or that has asked to be static, cached or revalidated, keeps the cache.
+ */
+function mustSkipDataCache(): boolean {
+  if (!('__nextPatched' in fetch) || Symbol.for('next-patch') in globalThis) return false
+  const patched = fetch as { __nextGetStaticStore?: () => { getStore(): NextRouteState | undefined } }
+  const route = patched.__nextGetStaticStore?.().getStore() ?? {}
+  return !(route.dynamicShouldError || route.forceStatic || route.revalidate || route.fetchCache?.endsWith('-cache'))
 }
 
 /** Whether Next.js has thrown the error to end a prerender, because the page needs current data. */
@@ -34,8 +52,7 @@ export async function hideNonStandardFields(options: unknown): Promise<void> {
 
 /** Sends a health check, and resolves when any response has arrived. */
 export async function probeBroker(url: string, signal: AbortSignal): Promise<void> {
-  const isNextJs = '__nextPatched' in fetch
-  await (await fetch(`${url}/healthz`, { signal, ...(isNextJs && { cache: 'no-store' }) })).text()
+  await (await fetch(`${url}/healthz`, { signal, ...(mustSkipDataCache() && { cache: 'no-store' }) })).text()
 }
 
 /**

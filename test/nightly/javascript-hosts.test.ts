@@ -2,9 +2,10 @@
 
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { HostStage, TOUR_RESULT } from '../client/hosts/host-stage.ts'
-import { readDocExample } from '../support/doc-examples.ts'
+import { HostStage, readGuideProgram, TOUR_RESULT } from '../client/hosts/host-stage.ts'
 import { testRequiring } from '../support/requirements.ts'
+
+const LAYOUT = 'export default function Layout({ children }) { return <html><body>{children}</body></html> }'
 
 async function bundle(stage: HostStage, source: string, options: Partial<Bun.BuildConfig>): Promise<string> {
   stage.write({ 'entry.js': source })
@@ -60,9 +61,9 @@ test.each(['next-14', 'next-16'] as const)(
         }${select(runtime)}`,
       })
     stage.write({
-      'app/layout.js': 'export default function Layout({ children }) { return <html><body>{children}</body></html> }',
-      'app/signup/route.js': readDocExample('functions-next-send') + select(runtimes[Number(isOld)]),
-      'app/jobs/route.js': readDocExample('functions-next-job') + select(runtimes[Number(!isOld)]),
+      'app/layout.js': LAYOUT,
+      'app/signup/route.js': readGuideProgram('functions-next-send') + select(runtimes[Number(isOld)]),
+      'app/jobs/route.js': readGuideProgram('functions-next-job') + select(runtimes[Number(!isOld)]),
     })
     expect(await stage.spawn('node_modules/.bin/next', 'build').exited, stage.output).toBe(0)
     expect(stage.output).not.toContain('not supported in the Edge Runtime')
@@ -80,10 +81,38 @@ test.each(['next-14', 'next-16'] as const)(
   },
 )
 
+test.each([
+  ['export', { plain: '' }],
+  [
+    undefined,
+    {
+      isr: 'revalidate = 60',
+      forced: `dynamic = 'force-static'`,
+      strict: `dynamic = 'error'`,
+      cached: `fetchCache = 'only-cache'`,
+    },
+  ],
+])('Next.js 14 prerenders the pages that are meant to be static (output: %p)', async (output, pages) => {
+  await using stage = await HostStage.start('next-14')
+  await stage.fixture.broker.produce('state', [{ key: 'shown', value: 'built' }])
+  stage.write({ 'app/layout.js': LAYOUT, 'next.config.mjs': `export default ${JSON.stringify({ output })}` })
+  for (const [name, setting] of Object.entries(pages))
+    stage.write({
+      [`app/${name}/page.js`]: `import { KeyStore } from 'naru-client'
+        ${setting && `export const ${setting}`}
+        export default async function Page() {
+          return <p>{(await new KeyStore({ brokers: process.env.NARU_SERVER, topic: 'state' }).get('shown')).value}</p>
+        }`,
+    })
+  expect(await stage.spawn('node_modules/.bin/next', 'build').exited, stage.output).toBe(0)
+  for (const name of Object.keys(pages))
+    expect(await Bun.file(stage.path(`.next/server/app/${name}.html`)).text()).toContain('<p>built</p>')
+})
+
 test.each([false, true])("the guide's Lambda handler completes a job (base64: %p)", async (isBase64Encoded) => {
   await using stage = await HostStage.start()
   stage.write({
-    'handler.js': readDocExample('functions-lambda'),
+    'handler.js': readGuideProgram('functions-lambda'),
     'main.js': `import { createServer } from 'node:http'
       import { buffer } from 'node:stream/consumers'
       import { handler } from './handler.js'

@@ -14,6 +14,10 @@ import { type HostTool, installHostTool } from './host-tools.ts'
 export const TOUR_RESULT = { read: [1, 2, 3, 4, '茶'], worked: [1, 2, 3, 4, '茶'], current: '茶' }
 export const range = (length: number) => Array.from({ length }, (_, n) => n)
 
+/** Returns a program of the guide as JavaScript. */
+export const readGuideProgram = (name: string) =>
+  new Bun.Transpiler({ loader: 'ts' }).transformSync(readDocExample(name))
+
 let building: Promise<void> | undefined
 
 export class HostStage extends AsyncDisposableStack {

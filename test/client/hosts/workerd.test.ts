@@ -2,10 +2,9 @@
 
 import { describe, expect } from 'bun:test'
 import { waitUntil } from '../../support/broker-process.ts'
-import { readDocExample } from '../../support/doc-examples.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
 import { FaultyProxy } from '../faulty-proxy.ts'
-import { HostStage, range, TOUR_RESULT } from './host-stage.ts'
+import { HostStage, range, readGuideProgram, TOUR_RESULT } from './host-stage.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('node', 'npm')
 
@@ -18,7 +17,7 @@ describe.each(['2024-01-01', '2026-12-01'])('with the compatibility date %s', (d
     stage = await HostStage.start('workerd')
     proxy = stage.adopt(new FaultyProxy(() => stage.fixture.url), (one) => void one.end())
     stage.write({
-      'guide.js': readDocExample('functions-cloudflare'),
+      'guide.js': readGuideProgram('functions-cloudflare'),
       'main.js': `import guide from 'guide'
         import { createHandler } from 'application'
         const handlers = { '/': createHandler('${stage.fixture.url}'), '/faulty': createHandler('${proxy.url}') }
