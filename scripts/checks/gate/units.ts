@@ -65,7 +65,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
   shortSuite('maintenance', 6, 'test/nightly/maintenance', 'test/nightly/kafka/requirements.txt'),
   wholeSuite('bounds', 2, 'test/nightly/bounds'),
   shortSuite('cluster', 2, 'test/e2e/soak.ts'),
-  shortSuite('kept_jobs', 1, 'test/nightly/kept-jobs.test.ts'),
+  shortSuite('kept_jobs', 3, 'test/nightly/kept-jobs.test.ts'),
   wholeSuite('recoveries', 3, 'test/nightly/recoveries.test.ts', 'docs'),
   wholeSuite('install', 3, 'test/nightly/install.test.ts', 'docs'),
   wholeSuite('python_hosts', 3, 'test/nightly/python', 'test/client-python'),
