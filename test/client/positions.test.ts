@@ -2,6 +2,7 @@
 
 import { afterAll, expect, test } from 'bun:test'
 import { Admin, Consumer, history, Producer } from '../../src/client/index.ts'
+import { waitUntil } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 
 const cluster = new ClusterProcesses([])
@@ -111,4 +112,12 @@ test('the command line reads a resized topic to its end as a member of a new gro
     const { out } = await cluster.broker(1).cli('consume', 'grown', '--group', `grown-${n}`, '--from', from)
     expect(out.trim().split('\n').map(Number)).toEqual(range(3).slice(n))
   }
+
+  let hasExited = false
+  const consuming = cluster
+    .broker(1)
+    .cli('consume', 'grown', '--group', 'busy')
+    .finally(() => (hasExited = true))
+  await waitUntil(() => producer.send('grown', { value: 3 }).then(() => hasExited))
+  expect((await consuming).code).toBe(0)
 })

@@ -14,6 +14,7 @@ import {
   warn,
   warnIfBlockedByTransaction,
 } from '../output.ts'
+import { Problem, readCursor } from '../../wire/index.ts'
 import { BrokerResponseError, type ApiClient } from '../api-client.ts'
 
 export interface GroupConsumeOptions {
@@ -110,7 +111,7 @@ class ConsumingMember {
 
   async consume(): Promise<void> {
     await this.#join()
-    const isResized = await this.#inspectTopic()
+    const closed = await this.#inspectTopic()
     for (let left = this.#options.limit; left > 0 && !this.#signal.aborted;) {
       const polled = await this.#poll(Math.min(left, this.#pollRecords))
       if (polled === null) continue
@@ -124,7 +125,8 @@ class ConsumingMember {
       this.#isSettling = lines.length === 0
       this.#cursor = headers.get('naru-cursor') ?? ''
       // The partitions of a resized topic are assigned in sets, each after the commit of the one before.
-      const mayGainPartitions = isResized && (!hasWaitedInVain || this.#generation !== headers.get('naru-generation'))
+      const mayGainPartitions =
+        coversOnly(this.#cursor, closed) && (!hasWaitedInVain || this.#generation !== headers.get('naru-generation'))
       this.#generation = headers.get('naru-generation') ?? ''
       left -= count
       const isAtEnd = headers.get('naru-caught-up') === 'true' && headers.get('naru-member-state') === 'stable'
@@ -163,16 +165,16 @@ class ConsumingMember {
     }
   }
 
-  /** Warns about a missing topic, which a group accepts. Returns whether the topic has partitions that have closed. */
-  async #inspectTopic(): Promise<boolean> {
+  /** Warns about a missing topic, which a group accepts. Returns the partitions that accept no more records. */
+  async #inspectTopic(): Promise<number[]> {
     const { topic } = this.#options
     const view = await this.#remote
-      .call<{ partitions: { state: string }[] }>('GET', `/v1/topics/${encodeURIComponent(topic)}`)
+      .call<{ partitions: { partition: number; state: string }[] }>('GET', `/v1/topics/${encodeURIComponent(topic)}`)
       .catch((error: unknown) => {
         if (error instanceof BrokerResponseError && error.code === 'unknown-topic')
           warn(`topic "${topic}" does not exist`)
       })
-    return view?.partitions.some(({ state }) => state !== 'active') === true
+    return view?.partitions.filter(({ state }) => state !== 'active').map(({ partition }) => partition) ?? []
   }
 
   /**
@@ -297,4 +299,9 @@ function countLines(lines: Uint8Array): number {
   let count = 0
   for (let at = lines.indexOf(LINE_FEED); at >= 0; at = lines.indexOf(LINE_FEED, at + 1)) count++
   return count
+}
+
+function coversOnly(cursor: string, partitions: readonly number[]): boolean {
+  const entries = readCursor(cursor)
+  return !(entries instanceof Problem) && entries.every(({ partition }) => partitions.includes(partition))
 }
