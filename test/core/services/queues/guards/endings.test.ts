@@ -9,6 +9,7 @@ import {
   overlayRanges,
   toRangeList,
 } from '../../../../../src/core/services/queues/machine/ending-ranges.ts'
+import { findRetagged, listLeaseExits } from '../../../../../src/core/services/queues/machine/lease-exits.ts'
 import { fc } from '../../../../fast-check.ts'
 import { withLimits } from '../../../../sim/small-limits.ts'
 import { decodeDelivery, JOBS_QUEUE, QueueRig } from '../queue-rig.ts'
@@ -203,4 +204,33 @@ test('a moved job gets no result, which would prove a completion', () => {
   const rig = start().create('out', 1, { keyIndex: 'on' }).put({ results: 'out' }).add(1)
   rig.settle(rig.receive(1, { waitMs: 1_000 }), { kind: 'ack', isMoved: true })
   expect([answers(rig, 0), rig.values('out')]).toEqual([['moved'], []])
+})
+
+test('narrower tags exclude an unread record, but not a job that the queue tracks', () => {
+  const rig = start().put()
+  rig.produce('jobs', tagged('b'))
+  rig.settle(rig.receive(), { kind: 'release' })
+  rig.put({ tags: ['a'] }).produce('jobs', tagged('b'))
+  expect(answers(rig, 0, 1)).toEqual(['waiting', 'filtered'])
+})
+
+const readOf = (offsets: number[], scan: object) =>
+  ({ partition: 0, isDone: true, redeliveries: [], next: { from: 2, offsets, scan: { missed: [], ...scan } } }) as never
+
+test('a read that began with other tags marks the offsets that it has passed with them', () => {
+  const queue = stateOf(start().put({ tags: ['a'] }))
+  const scans = [{ tags: ['b'] }, { tags: ['a'], retaggedUntil: 4 }, { tags: ['a'], retaggedUntil: 2 }]
+  expect(scans.map((scan) => findRetagged(queue, readOf([], scan), 9)?.[0].until)).toEqual([9, 4, undefined])
+})
+
+test('a whole read counts as delivered only if a receiver with ack=now has taken all its jobs', () => {
+  const queue = stateOf(start().put())
+  const exits = (read: number[], taken: number[]) =>
+    listLeaseExits(
+      queue,
+      readOf(read, {}),
+      { taken: taken.map((offset) => ({ offset }) as never), removals: [], forgotten: [] },
+      9,
+    ).map(({ from, until }) => [from, until])
+  expect([exits([3, 5], [3, 5]), exits([3, 5], [3]), exits([], [])]).toEqual([[[2, 9]], [[3, 4]], []])
 })
