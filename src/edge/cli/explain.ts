@@ -82,7 +82,8 @@ async function explain(name: string, options: ExplainOptions): Promise<void> {
       )
   if (records.length === 0)
     throw new CommandError(
-      'no such record was found. It may be delayed or behind an open transaction. If its TTL has ended, only --id and --record find it. ' +
+      'no such record was found. It may be delayed or behind an open transaction. ' +
+        'A search omits records whose TTL has ended, which only --id and --record find. ' +
         'Retention, keep=unfinished, deleteDone or a trim may also have deleted it. ' +
         `See naru topic describe ${name} and naru cluster changes --topic ${name}`,
     )

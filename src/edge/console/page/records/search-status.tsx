@@ -29,6 +29,11 @@ export function SearchStatus({ search }: { search: TopicSearch }) {
           </button>
         )}
       </div>
+      {state === 'complete' && search.rows.value.length === 0 && (
+        <p class="hint">
+          A search omits records whose TTL has ended. To find such a job, enter its id on the page of its queue.
+        </p>
+      )}
       <ErrorNotice error={search.problem.value} />
     </>
   )
