@@ -43,6 +43,7 @@ import {
 import { appendedAtOffset, type FetchService, type FetchSessionDependencies } from '../../data/fetch/index.ts'
 import type { KeyService } from '../keys/index.ts'
 import { TopicRoutingTable, type TopicRouter } from '../../data/replicas/index.ts'
+import { lastReadEpoch } from '../../data/contracts/index.ts'
 import type { ProduceService } from '../../data/produce/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
 import type { TransactionService } from '../transactions/index.ts'
@@ -552,14 +553,16 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async purge(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
     const { featureLevel } = this.#routes.image
     if (!hasFeature(featureLevel, 'queuePurge')) return queueUpgradeRefusal(featureLevel, FEATURE_LEVELS.queuePurge)
-    const ends = await this.#offsetsAt(address, { kind: 'latest' })
+    const epochs = hasFeature(featureLevel, 'queuePositionEpochs') ? new Map<number, number | undefined>() : undefined
+    const ends = await this.#offsetsAt(address, { kind: 'latest' }, epochs)
     if ('kind' in ends) return ends
     const queue = await this.#stateOf(address)
     if ('kind' in queue) return queue
+    if (!(await this.#rewindBeforePurge(queue, epochs))) return { kind: 'coordinator-loading' }
     const gaps = await countUnreadGaps(this.#fetchPath, queue, ends)
     const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
     let reply: ReplyTo<'purge'>
-    do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends, gaps }))
+    do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends, epochs, gaps }))
     while (reply.kind === 'moved' || (reply.kind === 'uncopied' && (await this.#pauseBefore(deadlineMs))))
     if (reply.kind !== 'purged') return reply
     while (reply.kind === 'purged' && reply.isMore)
@@ -567,6 +570,18 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const described = reply.kind === 'purged' ? await this.describe(address) : reply
     // Other errors would tell the caller that nothing was changed.
     return 'kind' in described ? { kind: 'unknown-outcome' } : described
+  }
+
+  /** A purge replaces the epochs that would reveal a truncation. Returns false if a partition cannot be checked. */
+  async #rewindBeforePurge(queue: QueueState, epochs?: ReadonlyMap<number, number | undefined>): Promise<boolean> {
+    const coordinator = await this.coordinators.of(queueKey(queue.name), false)
+    if (!(coordinator instanceof QueueCoordinator)) return false
+    const checks = Array.from(epochs ?? [], async ([partition, epoch]) => {
+      let log = queue.partitions.get(partition)?.epoch === epoch ? 'intact' : 'rewound'
+      while (log === 'rewound') log = await coordinator.rewindIfTruncated(queue, partition)
+      return log === 'intact'
+    })
+    return (await Promise.all(checks)).every(Boolean)
   }
 
   // --- records -------------------------------------------------------------------------------------------------------
@@ -936,10 +951,11 @@ export class QueueService implements CoordinatorServiceLifecycle {
     }))
   }
 
-  /** Resolves a start position to an offset in each partition. */
+  /** Resolves a start position to an offset in each partition. `epochs` receives the epochs of the preceding records. */
   async #offsetsAt(
     { topic }: QualifiedQueueName,
     start: QueueStartPosition,
+    epochs?: Map<number, number | undefined>,
   ): Promise<Map<number, number> | QueueServiceRefusal> {
     const route = this.#routes.dataRouteOf(topic)
     if (!(route instanceof TopicRoutingTable)) return { kind: 'unreadable', refusal: route }
@@ -948,6 +964,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
       const request = { topics: [topic], partition, start, until: null, clamp: true }
       const position = await this.#fetchPath.positionIn(route, partition, request)
       if (!('reader' in position)) return { kind: 'unreadable', refusal: position }
+      epochs?.set(partition, lastReadEpoch(position) ?? undefined)
       position.reader.leave()
       offsets.set(partition, position.offset)
     }

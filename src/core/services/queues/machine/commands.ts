@@ -282,6 +282,8 @@ export interface PurgeQueueCommand extends QueueId {
   readonly kind: 'purge'
   /** The end offset of each partition. */
   readonly ends: ReadonlyMap<number, number>
+  /** The leader epoch of the record before each end. */
+  readonly epochs?: ReadonlyMap<number, number | undefined> | undefined
   /** For each partition, the number of offsets between `from` and the end that have no job. */
   readonly gaps?: ReadonlyMap<number, { readonly from: number; readonly count: number }>
 }

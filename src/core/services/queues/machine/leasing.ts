@@ -47,8 +47,8 @@ export function decideLeaseRecords(
   if (take.superseded !== undefined) records.push(...forgetCancelledIds(queue, take.superseded))
   const { removals } = taking
   if (nextOffset !== from) {
-    const epoch =
-      context.has('queuePositionEpochs') && nextOffset === take.next?.nextOffset ? take.next.epoch : undefined
+    // If only a part of the read is taken, the epoch of its last record still reveals any later truncation.
+    const epoch = context.has('queuePositionEpochs') ? take.next?.epoch : undefined
     records.push(queuePositionRecord(queue.name, take.partition, nextOffset, [...taking.deferred.values()], epoch))
     // A queue that was created without counters (`totals`) did not store its start offset either. Records below the log
     // start offset may have been deleted before that queue was created, so they do not count as lost.

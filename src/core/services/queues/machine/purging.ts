@@ -19,7 +19,7 @@ const EXACT_EXITS_MAX = 8_000
 /** The delay after which a purge continues by itself, in case its request has ended. */
 const CONTINUE_AFTER_MS = 100
 
-export function decidePurge(queue: QueueState, { ends, gaps }: PurgeQueueCommand): QueueDecision<'purge'> {
+export function decidePurge(queue: QueueState, { ends, epochs, gaps }: PurgeQueueCommand): QueueDecision<'purge'> {
   const { uncopied } = queue
   if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: queue.name.queue, uncopied, count: 0 })
   const positions: QueueRecord[] = []
@@ -42,7 +42,8 @@ export function decidePurge(queue: QueueState, { ends, gaps }: PurgeQueueCommand
     // Any offset that the queue has read since the count may have been one of the gaps.
     const { from = 0, count = 0 } = gaps?.get(partition) ?? {}
     purgedGaps += Math.max(0, Math.min(unread.count, count - Math.max(0, unread.from - from)))
-    positions.push(queuePositionRecord(queue.name, partition, nextOffset, []))
+    const epoch = nextOffset === ends.get(partition) ? epochs?.get(partition) : queue.partitions.get(partition)?.epoch
+    positions.push(queuePositionRecord(queue.name, partition, nextOffset, [], epoch))
   }
   const decision = removeBlocks(queue, positions)
   return {

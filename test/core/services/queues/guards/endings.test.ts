@@ -11,6 +11,7 @@ import {
 } from '../../../../../src/core/services/queues/machine/ending-ranges.ts'
 import { findRetagged, listLeaseExits } from '../../../../../src/core/services/queues/machine/lease-exits.ts'
 import { fc } from '../../../../fast-check.ts'
+import { loseAllUnsynced } from '../../../../sim/disk.ts'
 import { withLimits } from '../../../../sim/small-limits.ts'
 import { decodeDelivery, JOBS_QUEUE, QueueRig } from '../queue-rig.ts'
 
@@ -233,4 +234,43 @@ test('a whole read counts as delivered only if a receiver with ack=now has taken
       9,
     ).map(({ from, until }) => [from, until])
   expect([exits([3, 5], [3, 5]), exits([3, 5], [3]), exits([], [])]).toEqual([[[2, 9]], [[3, 4]], []])
+})
+
+const purge = (rig: QueueRig) => rig.run(rig.broker.queues.purge(JOBS_QUEUE))
+
+test.each<[string, (rig: QueueRig) => unknown]>([
+  ['a purge', (rig) => [rig.settle(rig.receive(2)), purge(rig)]],
+  ['a lease of a part of a read', (rig) => withLimits({ QUEUE_HELD_MAX: 2 }, () => rig.settle(rig.receive(4)))],
+])('a job that reuses the offset of a completed one is delivered, if the power was lost after %s', (_, work) => {
+  const rig = new QueueRig({ settings: { budgets: { queueStateBytesMax: 0 } } }).start()
+  work(rig.create('jobs', 1, { flush: 'os' }).put().add(4))
+  expect(rig.crash(loseAllUnsynced).values('jobs')).toEqual([])
+  expect(answers(rig.add(6), 0)).toEqual(['waiting'])
+  expect(rig.receive()).toHaveLength(6)
+})
+
+test('a purge after a power loss covers the jobs that reuse the offsets of completed ones', () => {
+  const rig = start({ flush: 'os' }).put().add(2)
+  rig.settle(rig.receive())
+  purge(rig.crash(loseAllUnsynced).add(3))
+  expect(answers(rig, 0, 2)).toEqual(['purged', 'purged'])
+})
+
+test('covers the compacted jobs that other queues with tags have passed before', () => {
+  const rig = start({ cleanup: 'compact', segmentMs: 1_000 })
+  for (const key of 'kkk') rig.produce('jobs', [{ key, value: 'v', tags: ['a'] }])
+  rig.pass(120_000)
+  for (const [queue, kind] of [
+    ['w', 'latest'],
+    ['x', 'earliest'],
+    ['y', 'earliest'],
+  ] as const) {
+    const other = { topic: 'jobs', queue, deadLetterIfNew: null, from: { kind }, settings: { tags: ['b'] } }
+    rig.run(rig.broker.queues.put(other))
+    const deadlineMs = rig.broker.monotonicMs() + 5_000
+    void rig.broker.queues.receive(other, { recordsMax: 1, bytesMax: 999, isDone: false, deadlineMs, onPark() {} })
+    rig.pass(10)
+  }
+  expect(rig.put({ tags: ['a'] }).receive()).toMatchObject([{ offset: 2 }])
+  expect(rangesOf(rig).map(([from, until]) => [from, until])).toEqual([[0, 2]])
 })
