@@ -306,10 +306,10 @@ describe.each([
     const source = { openFetch: (request: FetchRequest) => rig.path.open(request) }
     for (const filter of [ALL, byKey(1), byKey(99), byTag(2, 3)]) {
       for (const count of [1, 7, 5_000]) {
-        const entries = rig.run(new LastMatchFinder(source, buildFetchRequest('t'), filter).find(count))
-        if ('kind' in entries) throw new Error(entries.kind)
+        const found = rig.run(new LastMatchFinder(source, buildFetchRequest('t'), filter).find(count))
+        if ('kind' in found) throw new Error(found.kind)
         const matches = scan(filter).sort((a, b) => +new Date(a.appendedAt) - +new Date(b.appendedAt))
-        expect(matches.filter(({ partition, offset }) => offset >= entries[partition].offset)).toEqual(
+        expect(matches.filter(({ partition, offset }) => offset >= found.start[partition].offset)).toEqual(
           matches.slice(-count),
         )
       }
@@ -397,9 +397,9 @@ describe.each([
       return rig.path.open(request)
     }
     const finder = new LastMatchFinder({ openFetch }, buildFetchRequest('t'), byKey(user))
-    const entries = await finder.find(1)
-    if ('kind' in entries) throw new Error(entries.kind)
-    return finder.isTruncated ? 'truncated' : entries[0].offset
+    const found = await finder.find(1)
+    if ('kind' in found) throw new Error(found.kind)
+    return finder.isTruncated ? 'truncated' : found.start[0].offset
   }
 
   const withScanLimit = (bytes: number, run: () => void): void =>
