@@ -1,0 +1,156 @@
+// Tests the guards against doubled, lost and reordered sends, with a scripted `fetch` and a virtual clock.
+
+import { afterEach, beforeEach, describe, expect, jest, spyOn, test } from 'bun:test'
+import { KeyStore, Producer, send } from '../../src/client/index.ts'
+
+interface Call {
+  readonly request: Request
+  respond(body?: object, status?: number): void
+}
+
+const STORED = { count: 2, records: [0, 1].map((offset) => ({ partition: 0, offset, appendedAt: 0 })) }
+const REFUSED = { code: 'not-allowed', outcome: 'none', retryable: false }
+let calls: Call[]
+let probeMs: number
+let brokers: string
+
+beforeEach(() => {
+  ;[calls, probeMs, brokers] = [[], 1, `http://${crypto.randomUUID()}.invalid`]
+  jest.useFakeTimers()
+  const scripted = (request: Request | string) =>
+    new Promise<Response>((resolve, reject) => {
+      if (typeof request === 'string') return void setTimeout(() => resolve(new Response()), probeMs)
+      request.signal.addEventListener('abort', reject)
+      calls.push({ request, respond: (body = STORED, status = 200) => resolve(Response.json(body, { status })) })
+    })
+  spyOn(globalThis, 'fetch').mockImplementation(scripted as typeof fetch)
+})
+afterEach(() => {
+  jest.restoreAllMocks()
+  jest.useRealTimers()
+  Reflect.deleteProperty(globalThis, 'EdgeRuntime')
+})
+
+async function pass(ms = 100) {
+  for (let left = ms; left > 0; left -= 25) {
+    await new Promise((resolve) => setImmediate(resolve))
+    jest.advanceTimersByTime(25)
+  }
+}
+
+function track(call: Promise<unknown>) {
+  const state: { result?: unknown } = {}
+  void call.catch((error) => error).then((result) => (state.result = result))
+  return state
+}
+
+const bodyOf = (at: number) => calls[at].request.clone().json()
+
+describe('a silent request', () => {
+  test.each([0, 1])('is repeated once with the same body, and ends when copy %d succeeds', async (winner) => {
+    const sent = track(send({ brokers }, 't', { value: 1 }))
+    await pass(6_000)
+    expect([calls.length, await bodyOf(1)]).toEqual([2, await bodyOf(0)])
+    calls[winner].respond()
+    await pass()
+    expect([sent.result, calls[1 - winner].request.signal.aborted]).toMatchObject([{ offset: 0 }, true])
+  })
+
+  test.each([0, 1])('waits for the other copy if copy %d is refused', async (refused) => {
+    const sent = track(send({ brokers }, 't', { value: 1 }))
+    await pass(3_000)
+    calls[refused].respond(REFUSED, 403)
+    await pass()
+    expect(sent).toEqual({})
+    calls[1 - refused].respond({ ...REFUSED, outcome: 'unknown' }, 403)
+    await pass()
+    expect(sent.result).toMatchObject({ outcome: 'unknown' })
+  })
+
+  test('is not repeated to a slow broker, or after it has ended', async () => {
+    probeMs = 1_500
+    track(send({ brokers }, 't', { value: 1 }))
+    await pass(6_000)
+    calls[0].respond()
+    await pass(3_000)
+    expect(calls).toHaveLength(1)
+  })
+
+  test('is not repeated while other requests get responses', async () => {
+    for (const value of [0, 1, 2]) {
+      track(send({ brokers }, 't', { value }))
+      await pass()
+      if (value !== 1) calls[value].respond()
+      await pass()
+    }
+    await pass(4_000)
+    expect(calls).toHaveLength(3)
+  })
+})
+
+describe('in a request-scoped host', () => {
+  beforeEach(() => Reflect.set(globalThis, 'EdgeRuntime', 'test'))
+
+  test('a later batch waits for a live sender', async () => {
+    const producer = new Producer({ brokers })
+    track(producer.send('t', { value: 0 }))
+    await pass()
+    const later = [1, 2].map((value) => track(producer.send('t', { value })))
+    await pass(3_000)
+    expect(calls).toHaveLength(1)
+    calls[0].respond()
+    await pass()
+    expect(await bodyOf(1)).toMatchObject([{ value: 1 }, { value: 2 }])
+    calls[1].respond()
+    await pass()
+    expect(later).toMatchObject([{ result: { offset: 0 } }, { result: { offset: 1 } }])
+  })
+
+  test('the next caller repeats the batch of a cancelled one, which then settles only once', async () => {
+    const outcomes: string[] = []
+    const producer = new Producer({ brokers, onError: ({ outcome }) => void outcomes.push(outcome) })
+    track(producer.send('t', { value: 0 }))
+    await pass()
+    jest.clearAllTimers()
+    track(producer.send('t', { value: 1 }))
+    await pass(1_000)
+    expect(await bodyOf(1)).toEqual(await bodyOf(0))
+    for (const at of [1, 0, 2]) {
+      calls[at].respond(REFUSED, 403)
+      await pass()
+    }
+    expect([await bodyOf(2), outcomes, producer.metrics.bufferedBytes]).toMatchObject([
+      [{ value: 1 }],
+      ['unknown', 'none'],
+      0,
+    ])
+  })
+
+  test('a record joins an earlier batch only if it passes none that can share its partition', async () => {
+    const producer = new Producer({ brokers })
+    for (const [value, partition] of [undefined, 0, 1, 0, undefined, 0].entries())
+      void producer.add('t', { value, partition })
+    for (const [at, values] of [[0], [1, 3], [2], [4], [5]].entries()) {
+      await pass()
+      expect(await bodyOf(at)).toMatchObject(values.map((value) => ({ value })))
+      calls[at].respond()
+    }
+  })
+
+  test('a write waits for a live one although the write between them was cancelled', async () => {
+    const store = new KeyStore({ brokers, topic: 't' })
+    track(store.put('k', 0))
+    await pass()
+    const cancelled = (['setInterval', 'setTimeout'] as const).map((name) =>
+      spyOn(globalThis, name).mockImplementation((() => 0) as never),
+    )
+    track(store.put('k', 1))
+    for (const spy of cancelled) spy.mockRestore()
+    track(store.put('k', 2))
+    await pass(3_000)
+    expect(calls).toHaveLength(1)
+    calls[0].respond()
+    await pass()
+    expect(await bodyOf(1)).toBe(2)
+  })
+})
