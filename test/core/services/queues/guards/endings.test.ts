@@ -274,3 +274,17 @@ test('covers the compacted jobs that other queues with tags have passed before',
   expect(rig.put({ tags: ['a'] }).receive()).toMatchObject([{ offset: 2 }])
   expect(rangesOf(rig).map(([from, until]) => [from, until])).toEqual([[0, 2]])
 })
+
+test.each([null, loseAllUnsynced])('a position with the epoch of a later record repeats no job (%#)', (loss) => {
+  const rig = new QueueRig({ settings: { budgets: { queueStateBytesMax: 0 } } }).start()
+  rig.create('jobs', 1, { flush: 'os' }).put().add(4).settle(rig.receive(1))
+  const { epoch } = stateOf(rig).partitions.get(0)!
+  rig.restart().crash().add(2)
+  withLimits({ QUEUE_HELD_MAX: 2 }, () => rig.settle(rig.receive()))
+  expect(stateOf(rig).partitions.get(0)!.epoch).toBeGreaterThan(epoch!)
+  const offsets = rig
+    .crash(loss)
+    .receive()
+    .map(({ offset }) => offset)
+  expect(offsets).toEqual(loss === null ? [3, 4, 5] : [3])
+})

@@ -310,10 +310,10 @@ test('a queue without memory stops at the first job that it cannot track, and co
   const gaps = [3, 5].map((from) => ({ from, until: from + 1, cause: 'ttl' as const }))
   const next = { from: 0, nextOffset: 6, offsets: [0, 1, 2, 4], keyHashes: [], gaps, epoch: 7 }
   expect([rig.lease({ next, expired: [0, 1] }), rig.state()]).toEqual([[2], 'next 4 ready 0 leased 1 waiting 0 dead 1'])
-  expect([rig.queue.totals!.expired, rig.queue.partition(0).epoch === 7]).toEqual([2, false])
-  rig.put({ deadLetter: 'dead' }).lease({ next: { ...unread(4, null, null).next, epoch: 7 }, expired: [4, 5] })
+  expect([rig.queue.totals!.expired, rig.queue.partition(0).epoch]).toEqual([2, 7])
+  rig.put({ deadLetter: 'dead' }).lease({ next: { ...unread(4, null, null).next, epoch: 8 }, expired: [4, 5] })
   rig.put({ deadLetter: null, results: 'r' })
-  expect(rig.queue.partition(0).epoch).toBe(7)
+  expect(rig.queue.partition(0).epoch).toBe(8)
   rig.lease({ ...unread(6, null, null), expired: [6, 7] })
   expect(rig.state()).toEndWith('dead 5')
 })
