@@ -5,6 +5,7 @@ import type { Queue, Stats } from '../../../../../openapi/client/types.gen.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { TimeSeriesChart } from '../charts/chart.tsx'
 import { buildChartSeries, type ChartSeries } from '../charts/series.ts'
+import { liveNow } from '../parts/clock.ts'
 import { queuePath } from './queue-paths.ts'
 
 const RANGE_LABELS = { '1h': '1 hour', '24h': '1 day' }
@@ -33,7 +34,7 @@ export function QueueCharts({ queue }: { queue: Queue }) {
       range: [Math.min(times[first] ?? Infinity, range[1] - RANGE_S_MIN), range[1]],
     }
   }
-  const isStarting = answer !== null && Date.now() - Date.parse(queue.createdAt) < FIRST_SAMPLE_MS
+  const isStarting = answer !== null && liveNow() - Date.parse(queue.createdAt) < FIRST_SAMPLE_MS
   const shared = { placeholder: isStarting ? 'No samples yet' : placeholder }
   return (
     <div class="queue-charts">
