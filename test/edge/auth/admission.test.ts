@@ -62,7 +62,13 @@ class Door extends AccessRig {
     super({ tokens: issuer.open() })
     const [log, nowMs] = [(entry: AuditEntry) => this.entries.push(entry), () => this.nowMs()]
     this.admission = new AdmissionController(
-      { isStandalone: false, image: { topicNamed: () => null }, monotonicMs: nowMs } as never,
+      {
+        isStandalone: false,
+        image: { topicNamed: () => null, access: { keys: new Map() } },
+        attempts: { record() {} },
+        nowMs,
+        monotonicMs: nowMs,
+      } as never,
       {
         gate: this.gate,
         meter: this.meter as never,
