@@ -22,9 +22,11 @@ export function defaultVersion(api: ApiName): number {
 
 export class DisconnectedError extends Error {}
 
-/** Returns the Kafka port of a broker that has just started. */
-export function kafkaPortOf({ output }: BrokerProcess): number {
-  return Number(/kafka-listening.*?"port":(\d+)/.exec(output)![1])
+const kafkaPorts = new WeakMap<BrokerProcess, number>()
+
+/** Returns the Kafka port of a broker. The first call must come soon after its start, because only recent output is kept. */
+export function kafkaPortOf(broker: BrokerProcess): number {
+  return kafkaPorts.getOrInsertComputed(broker, () => Number(/kafka-listening.*?"port":(\d+)/.exec(broker.output)![1]))
 }
 
 export function encodeRequest<Api extends ApiName>(
