@@ -130,6 +130,11 @@ async function measure(binary: string, profile: string) {
   for (const topic of ['http', 'socket', 'kafka'])
     await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`, { partitions: 3 })
   for (const topic of ['http', 'socket']) await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}/queues/q`, {})
+  // A failed job creates the topic for the history of attempts. The first stop of a new cluster would otherwise do so.
+  await cluster.broker(1).produce('http', [{ value: -1 }])
+  const { records } = await cluster.broker(1).setUp('POST', '/v1/topics/http/queues/q/receive?wait=10s')
+  await cluster.broker(1).setUp('POST', '/v1/topics/http/queues/q/nack', { receipts: [records[0].receipt] })
+  await cluster.broker(1).setUp('GET', '/v1/topics/http/queues/q/attempts')
   const load = new Load()
   await load.startKafka(ports.map((port) => `127.0.0.1:${port}`))
   for (const url of IDS.map((id) => cluster.urlOf(id))) {
