@@ -139,3 +139,8 @@ test('"queue describe" names redeliverAlone while it isolates a job', async () =
   await broker.call('PUT', queue, { attemptsMax: 5 })
   expect((await naru('queue describe isolated q')).err).toBe('')
 })
+
+test('the error for a surplus argument does not repeat it, because it may be a secret', async () => {
+  const { code, err } = await naru('topic describe orders misplaced-secret')
+  expect([code, err]).toEqual([2, expect.stringContaining('Expected 1 argument but got 2. (run')])
+})
