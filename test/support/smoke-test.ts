@@ -9,7 +9,7 @@ export function findListeners(log: string): [url: string, kafkaPort: number] | n
   return url === undefined || port === undefined ? null : [url, Number(port)]
 }
 
-/** Checks that the broker at `url` serves HTTP, SQS and Kafka clients, and its embedded console and manual. */
+/** Checks that the broker at `url` serves HTTP, its console and its manual, and completes a job from Kafka over SQS. */
 export async function expectWorkingBroker(url: string, kafkaPort: number): Promise<void> {
   const records = `${url}/v1/topics/greetings/records`
   expect((await fetch(records, { method: 'POST', body: 'hello' })).status).toBe(200)
@@ -29,6 +29,9 @@ export async function expectWorkingBroker(url: string, kafkaPort: number): Promi
   await producer.connect()
   await producer.send({ topic: 'jobs', messages: [{ value: 'from Kafka' }] })
   await producer.disconnect()
-  expect((await sqs.receiveMessage({ QueueUrl, WaitTimeSeconds: 20 })).Messages).toMatchObject([{ Body: 'from Kafka' }])
+  const { Messages } = await sqs.receiveMessage({ QueueUrl, WaitTimeSeconds: 20 })
+  expect(Messages).toMatchObject([{ Body: 'from Kafka' }])
+  await sqs.deleteMessage({ QueueUrl, ReceiptHandle: Messages![0].ReceiptHandle })
+  expect(await (await fetch(`${url}/v1/topics/jobs/queues/jobs`)).json()).toMatchObject({ completed: 1 })
   sqs.destroy()
 }

@@ -56,6 +56,7 @@ test.each(Object.entries(SOURCES))(
       if (name === 'consumer' || name === 'worker') child.kill('SIGTERM')
       expect([name, await child.exited, await Bun.file(output).text()]).toEqual([name, 0, expected])
     }
+    expect(JSON.parse(await naru('queue', 'describe', 'orders', 'ship', '--json'))).toMatchObject({ completed: 2 })
   },
   600_000,
 )
