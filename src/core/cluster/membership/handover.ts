@@ -1,6 +1,9 @@
 // Lets leaders finish before a planned move. The controller asks them to hold new writes, and decides the move once they
 // report that their earlier writes are committed. No request then has an unknown outcome.
 //
+// The coordinators of queues are first asked to prepare, by a request that holds no partition. All writes continue while
+// they finish the requests that take several commits.
+//
 // Only the absence of errors depends on this exchange, and no stored record does. If a leader does not report in time,
 // the move goes ahead like a failover. A hold is a lease. The controller renews it until the move is committed, so a
 // slow leader gets enough time, and a failed controller holds up writes only briefly.
@@ -19,7 +22,9 @@ import {
 
 const { isCount, isPartitionNumber, isTopicIdField, listOf, objectWith, optional, parseJson } = schema
 
-const RENEWAL_INTERVAL_MS = 250
+export const RENEWAL_INTERVAL_MS = 250
+/** Together with `HANDOVER_WAIT_MS`, it must stay below the timeout of a forwarded command. */
+export const PREPARATION_WAIT_MS = 3_000
 /** Keeps a request small enough for the control channel. */
 const PARTITIONS_PER_REQUEST = 1_000
 
@@ -48,6 +53,9 @@ export interface LeaderHandoverDeps {
   isHealthy(nodeId: number): boolean
   /** The end offset of the metadata log. */
   endOffset(): number
+  needsPreparation(move: PlannedMove): boolean
+  /** Delays new requests that take several commits, and resolves when those in flight have ended. */
+  prepare(): Promise<void>
   /** Holds the writes of local leaders, and resolves when their earlier writes have an outcome. */
   hold(partitions: readonly HeldPartition[], end: number): Promise<void>
 }
@@ -96,7 +104,7 @@ export class LeaderHandover implements PeerListener {
     decide: () => Promise<Result>,
   ): Promise<Result> {
     const { clock, events } = this.#deps
-    const startMs = clock.monotonic()
+    let startMs = clock.monotonic()
     const requests: HoldRequest[] = []
     const late = Promise.withResolvers<'late'>()
     const renew = (): void => {
@@ -108,6 +116,13 @@ export class LeaderHandover implements PeerListener {
       cancelRenewal = clock.wakeAt(nowMs + RENEWAL_INTERVAL_MS, renew)
     }
     let cancelRenewal = clock.wakeAt(startMs + RENEWAL_INTERVAL_MS, renew)
+    const preparing = new Set(moves.filter((move) => this.#deps.needsPreparation(move)).map(({ nodeId }) => nodeId))
+    if (preparing.size > 0) {
+      for (const nodeId of preparing) requests.push(this.#ask(nodeId, []))
+      await this.#awaitPreparation(requests)
+      startMs = clock.monotonic()
+      moves = findMoves()
+    }
     const asked = new Set<string>()
     // The metadata can change during the wait, so that the command would move other leaders.
     for (; moves.length > 0; moves = findMoves().filter((move) => !asked.has(keyOf(move)))) {
@@ -121,6 +136,15 @@ export class LeaderHandover implements PeerListener {
     for (const nodeId of new Set(unanswered.map(({ to }) => to)))
       events.warn('handover-timed-out', { nodeId, waitedMs: Math.round(clock.monotonic() - startMs) })
     return decide().finally(() => cancelRenewal())
+  }
+
+  async #awaitPreparation(requests: readonly HoldRequest[]): Promise<void> {
+    const { clock } = this.#deps
+    const cancel = clock.wakeAt(clock.monotonic() + PREPARATION_WAIT_MS, () => {
+      for (const { to, message } of requests) this.#endWait(to, message.id)
+    })
+    await Promise.all(requests.map(({ ended }) => ended))
+    cancel()
   }
 
   #ask(to: number, moves: readonly PlannedMove[]): HoldRequest {
@@ -162,7 +186,7 @@ export class LeaderHandover implements PeerListener {
 
   #hold(partitions: readonly HeldPartition[], end: number): Promise<void> {
     this.#askedAtMs = this.#deps.clock.monotonic()
-    return this.#deps.hold(partitions, end)
+    return partitions.length === 0 ? this.#deps.prepare() : this.#deps.hold(partitions, end)
   }
 }
 

@@ -31,6 +31,7 @@ import { termForRead } from './read-confirmation.ts'
 import { BrokerRegistration } from './registration.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import { FAULT_TOLERANT_VOTERS_MIN, VoterManager } from './voters.ts'
+import { StepwiseRequests } from './stepwise-requests.ts'
 
 export interface BrokerClusterOptions {
   peers: PeerNetwork
@@ -88,11 +89,10 @@ const MOVE_SETTLING_MS = 3_000
 const MOVE_RETRY_INTERVAL_MS = 20
 /** Maximum time that a refused request waits to learn whether a leader has moved. */
 const MOVE_CHECK_TIMEOUT_MS = 1_000
-/** Other leaders may already hold their writes during this wait. */
-const STEPWISE_WAIT_MS = 500
 
 export class ClusterMember {
   readonly forwarding: CommandForwarder
+  readonly stepwise: StepwiseRequests
   readonly barrier: MetadataBarrier
   readonly #quorum: VoterManager
   readonly #levels: FeatureLevelManager
@@ -101,13 +101,12 @@ export class ClusterMember {
   readonly #monitor: ImpairmentMonitor | undefined
   readonly #withdrawalListeners: ((isWithdrawn: boolean) => void)[] = []
   #isStarting = true
-  /** The requests in flight that take several commits. A move between two of them would leave the outcome unknown. */
-  readonly #stepwise = new Set<Promise<unknown>>()
 
   constructor(deps: ClusterMemberDeps) {
     const { identity, cluster, peers, metadata, timers, random, events, raisePolicy, damaged, uncleanFlush } = deps
     const { nodeId, directoryId } = identity
     this.#deps = deps
+    this.stepwise = new StepwiseRequests(timers)
     this.barrier = new MetadataBarrier(timers, () => this.#readMetadata())
     this.#quorum = new VoterManager(metadata, timers, events)
     this.#levels = new FeatureLevelManager(metadata, timers, events, raisePolicy)
@@ -219,21 +218,6 @@ export class ClusterMember {
     if (!this.hasLeaderJustMoved || !this.stops.mayAwaitLeader(null)) return false
     await timers.sleep(MOVE_RETRY_INTERVAL_MS)
     return true
-  }
-
-  /** Makes planned moves wait briefly for a request that takes several commits. */
-  delayMovesFor<Result>(request: Promise<Result>): Promise<Result> {
-    const tracked = request.finally(() => this.#stepwise.delete(tracked))
-    this.#stepwise.add(tracked)
-    return tracked
-  }
-
-  /** Resolves when no such request is in flight, or after a timeout. */
-  async awaitStepwiseRequests(): Promise<void> {
-    const { timers } = this.#deps
-    const deadlineMs = timers.nowMs() + STEPWISE_WAIT_MS
-    while (this.#stepwise.size > 0 && timers.nowMs() < deadlineMs)
-      await timers.within(deadlineMs - timers.nowMs(), Promise.allSettled(this.#stepwise))
   }
 
   async #readMetadata(): Promise<MetadataRefusal | null> {

@@ -20,6 +20,7 @@ import {
   ProducerIdPrefixAllocator,
   type TopicDefaults,
   type TopicReply,
+  QUEUES_TOPIC,
 } from '../metadata/index.ts'
 import type { LogContext } from '../../storage/log/index.ts'
 import {
@@ -114,6 +115,8 @@ export class MetadataService {
   movedAtMs = -Infinity
   /** Holds the writes of local leaders before a planned move. See `LeaderHandover`. */
   onHandover: ((partitions: readonly HeldPartition[]) => Promise<void>) | null = null
+  /** See `LeaderHandoverDeps.prepare`. */
+  onPreparation: (() => Promise<void>) | null = null
   /** Called with the previous and the new image after each change. */
   onImage: ((before: ClusterImage, after: ClusterImage) => void) | null = null
   /** Called when the access control state changes. */
@@ -149,6 +152,8 @@ export class MetadataService {
       events,
       isHealthy: (id) => isBrokerHealthy(this.#image, id),
       endOffset: () => journal.endOffset,
+      needsPreparation: ({ topicId }) => topicId === this.#image.topicNamed(QUEUES_TOPIC)?.id,
+      prepare: async () => this.onPreparation?.(),
       hold: (partitions, end) => this.reached(end, 'routine').then(() => this.onHandover?.(partitions)),
     })
   }

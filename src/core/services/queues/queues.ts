@@ -380,9 +380,13 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
     let reply = await this.#request(address, (name) => ({ kind: 'set-order', ...name, order }))
     if (reply.kind !== 'described') return reply
-    while (reply.kind === 'described' && reply.view.isReordering && (await this.#pauseBefore(deadlineMs)))
-      reply = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
-    return reply.kind === 'described' ? this.#describer.describe(reply.view) : { kind: 'unknown-outcome' }
+    while (reply.view.isReordering && (await this.#pauseBefore(deadlineMs))) {
+      const next = await this.#request(address, (name) => ({ kind: 'describe', ...name }))
+      if (isCoordinatorChange(next)) break
+      if (next.kind !== 'described') return { kind: 'unknown-outcome' }
+      reply = next
+    }
+    return this.#describer.describe(reply.view)
   }
 
   async describe(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
@@ -565,11 +569,14 @@ export class QueueService implements CoordinatorServiceLifecycle {
     do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends, epochs, gaps }))
     while (reply.kind === 'moved' || (reply.kind === 'uncopied' && (await this.#pauseBefore(deadlineMs))))
     if (reply.kind !== 'purged') return reply
+    const started = this.localQueue(queue.name)?.view
     while (reply.kind === 'purged' && reply.isMore)
       reply = await this.#request(address, (name) => ({ kind: 'continue-purge', ...name }))
     const described = reply.kind === 'purged' ? await this.describe(address) : reply
+    if (!('kind' in described)) return described
+    if (started !== undefined && isCoordinatorChange(described)) return this.#describer.describeAfterPurge(started)
     // Other errors would tell the caller that nothing was changed.
-    return 'kind' in described ? { kind: 'unknown-outcome' } : described
+    return { kind: 'unknown-outcome' }
   }
 
   /** A purge replaces the epochs that would reveal a truncation. Returns false if a partition cannot be checked. */
@@ -983,4 +990,9 @@ const ALL_OFFSETS: ReadonlyMap<number, number> = new Map()
 
 function countReadAhead({ places }: QueueView): number {
   return places.reduce((sum, { held, deferredCount }) => sum + held.ready + deferredCount, 0)
+}
+
+/** The next coordinator finishes a purge or a change of order whose first step is committed. */
+function isCoordinatorChange({ kind }: QueueReply | QueueServiceRefusal): boolean {
+  return kind === 'not-coordinator' || kind === 'coordinator-loading'
 }

@@ -38,10 +38,8 @@ export class MoveRetrier {
   }
 
   /** Lets a local handler finish before a move, if its request could not be repeated afterwards. */
-  protect({ operation }: Route, handling: Response | Promise<Response>): Response | Promise<Response> {
-    return STEPWISE_OPERATIONS.has(operation?.id)
-      ? this.#broker.member.delayMovesFor(Promise.resolve(handling))
-      : handling
+  protect({ operation }: Route, handle: () => Response | Promise<Response>): Response | Promise<Response> {
+    return STEPWISE_OPERATIONS.has(operation?.id) ? this.#broker.member.stepwise.run(handle) : handle()
   }
 
   /** `response` is the result of the first attempt, which began at the monotonic time `startedMs`. */

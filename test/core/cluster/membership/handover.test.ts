@@ -17,6 +17,8 @@ class Rig {
   readonly hold = mock(() => this.held.promise)
   isDecided = false
   readonly handover = new LeaderHandover({
+    needsPreparation: ({ isCoordinator }) => isCoordinator,
+    prepare: async () => {},
     nodeId: 1,
     clock: this.clock,
     events: { warn: this.warn },
@@ -124,8 +126,9 @@ test.each([
 test('a leader reports only when its writes have finished', () => {
   const rig = new Rig()
   expect(rig.handover.isUnderWay).toBe(false)
-  rig.receive(2, { id: 7, end: 4, hold: [] })
-  expect([rig.sent, rig.hold.mock.calls, rig.handover.isUnderWay]).toEqual([[], [[[], 4]], true] as never)
+  const hold = [{ topicId: TOPIC_ID, partition: 0, leaderEpoch: 1 }]
+  rig.receive(2, { id: 7, end: 4, hold })
+  expect([rig.sent, rig.hold.mock.calls, rig.handover.isUnderWay]).toEqual([[], [[hold, 4]], true] as never)
   rig.held.resolve()
   rig.pass(2_001)
   expect([rig.sent, rig.handover.isUnderWay]).toEqual([[{ to: 2, id: 7 }], false])
@@ -133,4 +136,18 @@ test('a leader reports only when its writes have finished', () => {
 
 test('rejects a malformed message', () => {
   expect(() => new Rig().receive(2, { id: 7, hold: [{}] })).toThrow(InvalidPeerMessageError)
+})
+
+test.each([
+  ['has prepared', 1_000],
+  ['has had three seconds', 3_000],
+])('no leader holds writes until the coordinator %s, and each then has its whole time', (_, waitMs) => {
+  const rig = new Rig().run([{ ...moveOf(2), isCoordinator: true }, moveOf(3)])
+  rig.pass(waitMs - 1)
+  expect(rig.sent.filter(({ to, hold }) => to !== 2 || hold.length > 0)).toEqual([])
+  if (waitMs < 3_000) rig.receive(2, { id: rig.sent[0].id })
+  rig.pass(2)
+  expect(rig.sent.at(-1)).toMatchObject({ to: 3, hold: [{ partition: 0 }] })
+  rig.pass(4_900)
+  expect(rig.isDecided).toBe(false)
 })

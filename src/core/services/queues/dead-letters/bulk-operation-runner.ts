@@ -108,8 +108,8 @@ export class BulkOperationRunner {
   ): Promise<BulkResult | QueueServiceRefusal> {
     this.#runningIds.add(operation.id)
     let result: RunState | RunOutcome = 'stepping'
+    const run = createRun(queue, operation, only, this.#context.timers.nowMs() + BULK_WAIT_MS)
     try {
-      const run = createRun(queue, operation, only, this.#context.timers.nowMs() + BULK_WAIT_MS)
       while (typeof result === 'string') result = await this.#advance(run, result)
     } catch (error) {
       this.#context.events.error('queue-task-failed', {
@@ -120,8 +120,12 @@ export class BulkOperationRunner {
       result = { kind: 'undecidable', why: String(error) }
     }
     this.#runningIds.delete(operation.id)
-    if ('kind' in result) void this.#context.timers.sleep(RESUME_DELAY_MS).then(() => this.resume(queue.name))
-    return result
+    if (!('kind' in result)) return result
+    void this.#context.timers.sleep(RESUME_DELAY_MS).then(() => this.resume(queue.name))
+    const isUnloaded = this.#coordinator.queue(queue.name) !== queue && queue.record !== null
+    return isUnloaded && isResumable(run)
+      ? { count: run.operation.count, isMore: true, operation: operation.id }
+      : result
   }
 
   /** Does the work of one state. Resolves to the next state, or to the outcome of the operation. */
@@ -282,6 +286,11 @@ function createRun(
 
 function isStored({ totals }: QueueState, operation: BulkOperation): boolean {
   return totals?.operations?.some(({ id }) => id === operation.id) === true
+}
+
+/** Whether a committed step has stored all that remains of an operation, so that the next coordinator finishes it. */
+function isResumable({ queue, first, operation, only, skipped }: BulkRun): boolean {
+  return operation !== first && only === undefined && skipped.size === 0 && isStored(queue, operation)
 }
 
 function endStepAt(step: BulkStepCommand, index: number, waitingFor: BulkOperation['waitingFor']): BulkStepCommand {

@@ -105,6 +105,18 @@ export class QueueDescriber {
     return (await this.describeAll([view]))[0]
   }
 
+  /** Describes a purging queue as it will be when it delivers again. */
+  describeAfterPurge(view: QueueView): Promise<DescribedQueue> {
+    const left = view.places.reduce((sum, { held }) => sum + held.ready + held.waiting + held.leased + held.dead, 0)
+    return this.describe({
+      ...view,
+      totals: view.totals && { ...view.totals, cancelled: (view.totals.cancelled ?? 0) + left },
+      places: view.places.map(({ partition, nextOffset }) => ({ partition, nextOffset, ...NO_UNACKNOWLEDGED_RECORDS })),
+      isFairnessLimited: false,
+      evictedCount: 0,
+    })
+  }
+
   /**
    * Describes queues without using the cached append times. All queues share one read budget for counting their
    * backlogs.
