@@ -171,8 +171,8 @@ export class ClusterProcesses {
   }
 
   /** Sends SIGTERM and waits for the broker to exit. Throws if the exit code is not 0. */
-  async stop(id: number): Promise<void> {
-    const code = await this.#up.get(id)!.stop()
+  async stop(id: number, withinMs?: number): Promise<void> {
+    const code = await this.#up.get(id)!.stop(withinMs)
     if (code !== 0) throw new Error(`broker ${id} exited with ${code}:\n${this.#up.get(id)!.output}`)
     this.#up.delete(id)
   }

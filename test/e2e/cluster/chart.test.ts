@@ -19,6 +19,9 @@ testRequiring('helm')('the chart passes the stop notice to the broker, and allow
   expect(await renderChart('image.tag=0.8.0')).toContain('preStop')
   expect(await renderChart('stopNoticeMs=200000').catch(({ stderr }) => String(stderr))).toContain('must exceed')
   expect(await renderChart('stopNoticeMs=200000', 'terminationGracePeriodSeconds=300')).toContain('Seconds: 300')
+  expect(await renderChart()).not.toContain('--drain-ms')
+  expect(await renderChart('drainMs=65000')).toContain('--drain-ms=65000')
+  expect(await renderChart('drainMs=170000').catch(({ stderr }) => String(stderr))).toContain('must exceed')
 })
 
 testRequiring(

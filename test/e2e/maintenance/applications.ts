@@ -182,8 +182,6 @@ export const PLAIN_APPLICATIONS: Record<string, Application> = {
     await stage.call('PUT', 'topics/silent/queues/q', {})
     await stage.call('PUT', 'topics/absent', { config: { keyIndex: 'on' } })
     const expectAbsent = (error: Error): void => {
-      // The promise excludes a wait that outlasts the drain. Only an HTTP balancer can repeat it for the client.
-      if (stage.balancerMode === 'tcp' && error.message.includes('shutting-down')) return
       if (!error.message.includes('key-not-found')) throw error
     }
     for (let n = 0; n < 6; n++)

@@ -35,7 +35,7 @@ function tcpHaproxyConfig(port: number, brokerPorts: readonly number[]): string 
 
 const BALANCERS = {
   http: { flags: ['--trusted-proxies', '127.0.0.1'], configOf: haproxyConfig },
-  tcp: { flags: ['--stop-notice-ms', '5000'], configOf: tcpHaproxyConfig },
+  tcp: { flags: ['--stop-notice-ms', '5000', '--drain-ms', '65000'], configOf: tcpHaproxyConfig },
 }
 
 /** What one application has been sent and has received. */
@@ -126,7 +126,7 @@ export class Stage extends AsyncDisposableStack {
 
   /** Restarts a broker, and waits for the readiness probe of a rolling restart. */
   async restart(id: number): Promise<void> {
-    await this.#cluster.stop(id)
+    await this.#cluster.stop(id, 120_000)
     const { url } = await this.#startBroker(id)
     await waitUntil(async () => (await fetch(`${url}/readyz?inSync=true`)).ok)
   }

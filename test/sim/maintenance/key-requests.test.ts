@@ -86,6 +86,19 @@ test.each([
   expect(sim.finish(waiting).status).toBe(status)
 })
 
+test.each(NODE_IDS)('the longest wait ends by its own timeout if broker %d stops with a drain of 65 s', (nodeId) => {
+  const cluster = start()
+  const { sim } = cluster
+  const startMs = sim.world.now
+  const waiting = cluster.frontOf(nodeId).fetch('topics/kv/keys/absent?wait=60s', {})
+  const stopped = cluster.stop(nodeId, 65_000)
+  sim.pass(59_000)
+  const { status, headers } = sim.finish(waiting)
+  expect([status, headers.get('retry-after')]).toEqual([404, null])
+  sim.finish(stopped)
+  expect(sim.world.now - startMs).toBeWithin(59_900, 62_000)
+})
+
 test('a wait for a loading leader gets a retryable error when the drain ends', () => {
   const cluster = start()
   const { sim } = cluster

@@ -44,7 +44,9 @@ podAnnotations: {}
 
 # How long a stopping broker keeps serving, so that the Service and load balancers can stop routing to it.
 stopNoticeMs: 5000
-# Must exceed `stopNoticeMs` plus `--drain-ms` by at least 15 seconds.
+# Sets `--drain-ms`. With 65000, a stop interrupts no wait for a key or a job result.
+drainMs: null
+# Must exceed `stopNoticeMs` plus `drainMs` by at least 15 seconds.
 terminationGracePeriodSeconds: 180
 
 # Lets `helm upgrade` proceed even if it could stop a ready pod while another pod is not ready.

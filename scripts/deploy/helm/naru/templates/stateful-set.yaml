@@ -38,8 +38,8 @@ spec:
       {{- /* `helm upgrade --reuse-values` from an older chart has neither value. */}}
       {{- $noticeMs := ternary .Values.stopNoticeMs 5000 (hasKey .Values "stopNoticeMs") | int }}
       {{- $graceSeconds := .Values.terminationGracePeriodSeconds | default 180 | int }}
-      {{- if lt (mul $graceSeconds 1000) (add $noticeMs 15000) }}
-      {{- fail "terminationGracePeriodSeconds must exceed stopNoticeMs plus --drain-ms by at least 15 seconds" }}
+      {{- if lt (mul $graceSeconds 1000) (add $noticeMs (int .Values.drainMs) 15000) }}
+      {{- fail "terminationGracePeriodSeconds must exceed stopNoticeMs plus drainMs by at least 15 seconds" }}
       {{- end }}
       terminationGracePeriodSeconds: {{ $graceSeconds }}
       securityContext:
@@ -114,6 +114,9 @@ spec:
             {{- else if not $.Values.tls.secretName }}
             {{- fail "kafka.enabled needs tls.secretName, or kafka.plaintext=true on a trusted network" }}
             {{- end }}
+            {{- end }}
+            {{- with .Values.drainMs }}
+            - --drain-ms={{ int . }}
             {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
