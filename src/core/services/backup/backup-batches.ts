@@ -45,7 +45,9 @@ export function toBackupBatches(
     if (isHidden || (exceedsRange && recordCountOf(bytes, at) === 0)) {
       const base = Math.max(from, baseOffsetOf(bytes, at))
       const last = Math.min(to - 1, lastOffsetOf(bytes, at))
-      replaceWith(createEmptyBatch(base, last - base, appendedAtOf(bytes, at), leaderEpochOf(bytes, at), codec))
+      replaceWith(
+        createEmptyBatch(base, last - base, appendedAtOf(bytes, at), leaderEpochOf(bytes, at), codec, isHidden),
+      )
     } else if (isInTransaction) {
       const batch = new Uint8Array(bytes.subarray(at, at + batchBytesOf(bytes, at)))
       clearTransactionalFlag(batch)

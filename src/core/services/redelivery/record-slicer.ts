@@ -9,7 +9,7 @@ import {
   baseOffsetOf,
   batchBytesOf,
   recordCountOf,
-  cleanedRangesOf,
+  isHiddenBatch,
   BatchRecordFilter,
   findMetaEntry,
   hashOfKey,
@@ -57,7 +57,7 @@ export interface RecordSlice {
   bytes: number
 }
 
-/** Offsets that a slicer has passed because their records have expired, are cancelled or do not exist. */
+/** Offsets that a slicer has passed because their records have expired, are cancelled or were removed. */
 export interface RecordGap {
   readonly from: number
   until: number
@@ -70,6 +70,8 @@ export class RecordSlicer {
   gaps: RecordGap[] | null = null
   /** The skipped batches that lack some of their records, if `gaps` is set. Their gaps may lie at any offset. */
   readonly sparseBatches: RecordGap[] = []
+  /** Whether the reader has left out the records that it does not want. Their offsets are no gaps. */
+  isFiltered = false
   /** The offset after the last record or gap that was seen. */
   #seenEnd: number
   readonly fromOffset: number
@@ -85,7 +87,6 @@ export class RecordSlicer {
   /** Byte position of the current batch. `#isOpen` is true while only some of that batch's records have been read. */
   #at = 0
   #isOpen = false
-  #isCleaned: boolean | null = null
   readonly #sieve = new BatchRecordFilter()
 
   /** Takes ownership of `batches`, which must be complete and in order, as a partition read returns them. */
@@ -100,13 +101,6 @@ export class RecordSlicer {
 
   get sizeBytes(): number {
     return this.#batches.length
-  }
-
-  /** Whether cleanup has removed finished jobs from any of the batches. */
-  get isCleaned(): boolean {
-    for (let at = 0; this.#isCleaned === null && at < this.#batches.length; at += batchBytesOf(this.#batches, at))
-      if (cleanedRangesOf(this.#batches, at) !== null) this.#isCleaned = true
-    return (this.#isCleaned ??= false)
   }
 
   get firstAppendedAt(): number {
@@ -161,7 +155,8 @@ export class RecordSlicer {
       if (isSkipped || (tags !== null && tagged === null)) {
         // The records of a skipped batch are not decoded, so its missing offsets are taken to be the last ones.
         const recordsEnd = baseOffsetOf(batches, at) + recordCountOf(batches, at)
-        if (this.gaps !== null && recordCountOf(batches, at) > 0 && recordsEnd <= lastOffsetOf(batches, at))
+        const isSparse = recordCountOf(batches, at) > 0 && recordsEnd <= lastOffsetOf(batches, at)
+        if (this.gaps !== null && isSparse && (isExpired || !this.isFiltered))
           this.sparseBatches.push({
             from: this.nextOffset,
             until: lastOffsetOf(batches, at) + 1,
@@ -191,10 +186,12 @@ export class RecordSlicer {
 
   #noteGap(until: number, isExpired: boolean): void {
     if (until <= this.#seenEnd) return
-    const last = this.gaps?.at(-1)
-    if (last?.until === this.#seenEnd && last.isExpired === isExpired && !last.isCancelled) last.until = until
-    else this.gaps?.push({ from: this.#seenEnd, until, isExpired })
+    const from = this.#seenEnd
     this.#seenEnd = until
+    if (!isExpired && (this.isFiltered || isHiddenBatch(this.#batches, this.#at))) return
+    const last = this.gaps?.at(-1)
+    if (last?.until === from && last.isExpired === isExpired && !last.isCancelled) last.until = until
+    else this.gaps?.push({ from, until, isExpired })
   }
 
   #leaveBatch(): void {

@@ -39,6 +39,10 @@ export class DispatchedReader implements PartitionReader, DispatchRecipient {
     return this.#interest.terms
   }
 
+  get isFiltered(): boolean {
+    return this.terms !== null
+  }
+
   get waitList(): FetchWaitList {
     return this.#interest.waitList
   }
@@ -66,7 +70,7 @@ export class DispatchedReader implements PartitionReader, DispatchRecipient {
   skipFrom(offset: number): number {
     if (this.isAhead) this.dispatcher.wakeOnProgress(this)
     const { terms } = this
-    if (terms === null) return offset
+    if (terms === null || (this.storesPosition && offset < this.dispatcher.spans.wholeFrom)) return offset
     const end = this.#dispatchedEnd
     if (offset < this.#quietFrom || offset > this.#firstMatch) {
       let match = Infinity
@@ -97,7 +101,7 @@ export class DispatchedReader implements PartitionReader, DispatchRecipient {
   }
 
   isAvailable(offset: number): boolean {
-    return offset < this.#dispatchedEnd && this.dispatcher.serves(offset)
+    return offset < this.#dispatchedEnd && this.dispatcher.serves(offset, this.storesPosition)
   }
 
   isPending(offset: number): boolean {

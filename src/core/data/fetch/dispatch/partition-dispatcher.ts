@@ -123,8 +123,8 @@ export class PartitionDispatcher {
   }
 
   /** Whether a reader at this offset needs no read of its own. */
-  serves(offset: number): boolean {
-    if (this.hasEnded) return false
+  serves(offset: number, storesPosition = false): boolean {
+    if (this.hasEnded || (storesPosition && offset < this.spans.wholeFrom)) return false
     return offset >= this.position.offset || (offset >= this.startOffset && this.spans.at(offset) !== null)
   }
 

@@ -88,7 +88,7 @@ export class SessionDispatch implements ReaderInterest {
     if (!(reader instanceof DispatchedReader)) return
     this.skip(position)
     const { dispatcher } = reader
-    if (dispatcher.serves(position.offset)) return
+    if (dispatcher.serves(position.offset, this.storesPosition)) return
     const isRemote = dispatcher.position.reader instanceof RemoteFetch
     if (isRemote && !dispatcher.hasEnded && this.#registry.host.remoteFetchCount >= DETACHED_FETCHES_MAX)
       dispatcher.wakeOnProgress(reader)
@@ -128,7 +128,8 @@ export class SessionDispatch implements ReaderInterest {
     const key = this.#keyOf(position)
     const running = this.#registry.find(key)
     const dispatcher = running ?? (offset === end ? this.#registry.start(key, position, this.terms !== null) : null)
-    if (dispatcher === null || running?.serves(offset) === false || running?.isStalled === true) return
+    if (dispatcher === null || running?.serves(offset, this.storesPosition) === false || running?.isStalled === true)
+      return
     replaceReader(position, new DispatchedReader(dispatcher, this, offset, end))
     if (running !== null) reader.leave()
   }

@@ -3,7 +3,7 @@
 
 import { limits } from '../../../foundation/base/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
-import { RecordReader } from '../../../storage/record/index.ts'
+import { hasHoles, RecordReader } from '../../../storage/record/index.ts'
 import { BatchCollector } from './batch-collector.ts'
 import { countBelow, IndexedSpan, type IndexTerm } from './indexed-span.ts'
 
@@ -48,6 +48,8 @@ export class SpanCache {
 
 /** The spans of one partition, in offset order. There can be holes between them. */
 export class PartitionSpans {
+  /** From this offset on, no span has had a batch from which records were removed. */
+  wholeFrom = 0
   readonly #cache: SpanCache
   readonly #isIndexed: boolean
   readonly #spans: IndexedSpan[] = []
@@ -101,6 +103,7 @@ export class PartitionSpans {
     this.#cache.owners.set(span, this)
     const bytesBefore = span.memoryBytes
     span.append(batch, records)
+    if (hasHoles(batch, 0)) this.wholeFrom = Math.max(this.wholeFrom, span.endOffset)
     const isIntact = !this.#isIndexed || span.indexLastBatch(this.#cache.reader, this.#cache.codec, onTerm)
     this.#cache.usedBytes += span.memoryBytes - bytesBefore
     if (!isIntact) this.drop(span)

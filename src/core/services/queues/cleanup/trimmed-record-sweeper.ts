@@ -295,7 +295,7 @@ export class TrimmedRecordSweeper implements TimerListener {
       keyHashes: slice.keyHashes.slice(0, offsets.length),
       expired: passable === 0 ? [] : slice.expired,
       gaps: gaps.take(partition),
-      scan: { tags, missed: listMissed(fetchPath, queue.name.topicId, slice.slicer) },
+      scan: { tags, missed: listMissed(slice.slicer) },
       epoch: slice.slicer.epochAt(nextOffset - 1),
     }
   }

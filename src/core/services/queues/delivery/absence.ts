@@ -11,15 +11,10 @@ export function isTopicCompacted(host: FetchSessionDependencies, topicId: TopicI
   return (host.route(topicId)?.config.cleanup ?? 'delete') !== 'delete'
 }
 
-/** Lists the gaps of a read that may have had jobs. Any other gap is a transaction marker or an aborted record. */
-export function listMissed(
-  host: FetchSessionDependencies,
-  topicId: TopicId,
-  slicer: RecordSlicer,
-): RecordScan['missed'] {
-  const holes = (slicer.gaps ?? []).filter(({ isExpired, isCancelled }) => !isExpired && isCancelled !== true)
-  const mayBeJobs = holes.length > 0 && (isTopicCompacted(host, topicId) || slicer.isCleaned)
-  return [...slicer.sparseBatches.splice(0), ...(mayBeJobs ? holes : [])]
+/** Lists the offsets of a read whose records were removed, so that they may have had jobs. */
+export function listMissed({ gaps, sparseBatches }: RecordSlicer): RecordScan['missed'] {
+  const holes = (gaps ?? []).filter(({ isExpired, isCancelled }) => !isExpired && isCancelled !== true)
+  return [...sparseBatches.splice(0), ...holes]
 }
 
 /** Call it after the read that missed the record. If the leader does not respond, the record counts as deleted. */

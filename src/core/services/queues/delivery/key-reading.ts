@@ -59,10 +59,7 @@ async function readDeferredKeys(
   const absence = await fetchAbsence(host, name.topicId, partition)
   if (slice === null || absence.logStartOffset === Infinity || queue.rewinds !== rewinds) return null
   const { nextOffset, offsets, keyHashes, slicer } = slice
-  const missed = [
-    { from, until: slicer?.fromOffset ?? nextOffset },
-    ...(slicer ? listMissed(host, name.topicId, slicer) : []),
-  ]
+  const missed = [{ from, until: slicer?.fromOffset ?? nextOffset }, ...(slicer ? listMissed(slicer) : [])]
   const gaps = (slicer?.gaps ?? [])
     .filter(({ isExpired }) => isExpired)
     .map((gap) => ({ ...gap, cause: 'ttl' as const }))

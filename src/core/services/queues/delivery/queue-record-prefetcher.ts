@@ -26,7 +26,7 @@ import {
 } from '../../redelivery/index.ts'
 import { cancellationTest } from '../../schedules/index.ts'
 import { haveSameTags } from '../machine/endings.ts'
-import { isTopicCompacted, listMissed } from './absence.ts'
+import { listMissed } from './absence.ts'
 import { GapClassifier, type StatusSource } from './gap-classifier.ts'
 import { findStart, listUnknownStarts } from './unknown-starts.ts'
 import { findReusedOffset } from './truncation-detector.ts'
@@ -163,10 +163,7 @@ export class QueueRecordPrefetcher {
     this.readsAhead = fair && (this.readsAhead || this.queue.rotatesKeys || this.queue.totals?.hadKeys === true)
     this.session.keepsSetOrder = order === 'key'
     this.#tags = tags.length === 0 ? null : new Set(tags)
-    // A dispatcher would skip compacted jobs like records with other tags, and they would then read as completed.
-    const dispatched =
-      this.#tags === null || isTopicCompacted(this.session.host, this.queue.name.topicId) ? null : this.#tags
-    this.session.dispatch(dispatched && { keys: null, tags: dispatched, storesPosition: true })
+    this.session.dispatch(this.#tags && { keys: null, tags: this.#tags, storesPosition: true })
     if (!haveSameTags(tags, this.#tagList ?? tags)) {
       for (const { reader, offset } of this.session.positions) this.#retaggedUntil.set(reader.partition, offset)
       // A dispatched read omits the records that the earlier tags have excluded.
@@ -310,10 +307,7 @@ export class QueueRecordPrefetcher {
       session.advance(position, slicer)
       if (slicer.isExhausted || this.#readAhead.isFull) this.#releaseBuffer(position)
       if (slicer.gaps.length + slicer.sparseBatches.length > 0)
-        this.#missed.set(
-          partition,
-          (this.#missed.get(partition) ?? []).concat(listMissed(session.host, queue.name.topicId, slicer)),
-        )
+        this.#missed.set(partition, (this.#missed.get(partition) ?? []).concat(listMissed(slicer)))
       if (slicer.gaps.length > 0) await this.#gaps.add(partition, slicer.gaps.splice(0))
       this.readsAhead ||= fair && slice.keyHashes.some((keyHash) => keyHash !== null)
       if (slice.offsets.length > 0 || position.offset >= this.#expectedAt(position) + SKIPPED_OFFSETS_MAX)

@@ -84,5 +84,5 @@ function tryExtendRun(run: HiddenRun, bytes: Uint8Array, at: number): boolean {
 }
 
 function emptyOf({ baseOffset, lastOffset, appendedAt, leaderEpoch }: HiddenRun, codec: Codec): Uint8Array {
-  return createEmptyBatch(baseOffset, lastOffset - baseOffset, appendedAt, leaderEpoch, codec)
+  return createEmptyBatch(baseOffset, lastOffset - baseOffset, appendedAt, leaderEpoch, codec, true)
 }

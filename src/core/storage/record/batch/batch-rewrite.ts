@@ -16,6 +16,11 @@ import {
   NO_SEQUENCE,
   recordsBytesOf,
   writeLeaderAssignedFields,
+  batchBytesOf,
+  producerIdOf,
+  firstTimestampOf,
+  recordCountOf,
+  lastOffsetDeltaOf,
 } from './batch.ts'
 import { isWithinInflationLimits } from './decompression.ts'
 
@@ -66,19 +71,34 @@ export function withCompressedRecords(
   return smaller
 }
 
-/** Creates a batch without records that covers removed offsets, so that the log's offsets stay contiguous. */
+/** The first timestamp of an empty batch whose offsets are hidden from readers, like those of transaction markers. */
+const HIDDEN_TIMESTAMP = -1
+
+/** Whether a batch stands for hidden offsets. Any other empty batch stands for records that were removed. */
+export function isHiddenBatch(bytes: Uint8Array, at: number): boolean {
+  const isBare = batchBytesOf(bytes, at) === BATCH_HEADER_BYTES && producerIdOf(bytes, at) === NO_PRODUCER
+  return isBare && firstTimestampOf(bytes, at) === HIDDEN_TIMESTAMP
+}
+
+/** Whether records were removed from a batch. Another replica may still have them. */
+export function hasHoles(bytes: Uint8Array, at: number): boolean {
+  return recordCountOf(bytes, at) <= lastOffsetDeltaOf(bytes, at) && !isHiddenBatch(bytes, at)
+}
+
+/** Creates a batch without records that covers removed or hidden offsets, so that the log's offsets stay contiguous. */
 export function createEmptyBatch(
   baseOffset: number,
   lastOffsetDelta: number,
   appendedAt: number,
   leaderEpoch: number,
   codec: Codec,
+  isHidden = false,
 ): Uint8Array {
   const batch = new Uint8Array(BATCH_HEADER_BYTES)
   writeU32(batch, 28, BATCH_HEADER_BYTES)
   batch[32] = BATCH_MAGIC
   writeU16(batch, 38, lastOffsetDelta)
-  writeU64(batch, 40, appendedAt)
+  writeU64(batch, 40, isHidden ? HIDDEN_TIMESTAMP : appendedAt)
   writeU64(batch, 48, appendedAt)
   writeU64(batch, 56, NO_PRODUCER)
   writeU32(batch, 24, codec.crc32(batch.subarray(28)))

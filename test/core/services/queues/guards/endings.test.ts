@@ -256,24 +256,28 @@ test('a purge after a power loss covers the jobs that reuse the offsets of compl
   expect(answers(rig, 0, 2)).toEqual(['purged', 'purged'])
 })
 
-test('covers the compacted jobs that other queues with tags have passed before', () => {
-  const rig = start({ cleanup: 'compact', segmentMs: 1_000 })
-  for (const key of 'kkk') rig.produce('jobs', [{ key, value: 'v', tags: ['a'] }])
-  rig.pass(120_000)
-  for (const [queue, kind] of [
-    ['w', 'latest'],
-    ['x', 'earliest'],
-    ['y', 'earliest'],
-  ] as const) {
-    const other = { topic: 'jobs', queue, deadLetterIfNew: null, from: { kind }, settings: { tags: ['b'] } }
-    rig.run(rig.broker.queues.put(other))
-    const deadlineMs = rig.broker.monotonicMs() + 5_000
-    void rig.broker.queues.receive(other, { recordsMax: 1, bytesMax: 999, isDone: false, deadlineMs, onPark() {} })
-    rig.pass(10)
-  }
-  expect(rig.put({ tags: ['a'] }).receive()).toMatchObject([{ offset: 2 }])
-  expect(rangesOf(rig).map(([from, until]) => [from, until])).toEqual([[0, 2]])
-})
+test.each(['compact', 'delete'])(
+  'covers the compacted jobs that other queues with tags have passed, under cleanup=%s',
+  (cleanup) => {
+    const rig = start({ cleanup: 'compact', segmentMs: 1_000 })
+    for (const key of 'kkk') rig.produce('jobs', [{ key, value: 'v', tags: ['a'] }])
+    rig.pass(120_000)
+    rig.submit({ kind: 'alter-topic', name: 'jobs', config: { cleanup } })
+    for (const [queue, kind] of [
+      ['w', 'latest'],
+      ['x', 'earliest'],
+      ['y', 'earliest'],
+    ] as const) {
+      const other = { topic: 'jobs', queue, deadLetterIfNew: null, from: { kind }, settings: { tags: ['b'] } }
+      rig.run(rig.broker.queues.put(other))
+      const deadlineMs = rig.broker.monotonicMs() + 5_000
+      void rig.broker.queues.receive(other, { recordsMax: 1, bytesMax: 999, isDone: false, deadlineMs, onPark() {} })
+      rig.pass(10)
+    }
+    expect(rig.put({ tags: ['a'] }).receive()).toMatchObject([{ offset: 2 }])
+    expect(rangesOf(rig).map(([from, until]) => [from, until])).toEqual([[0, 2]])
+  },
+)
 
 test.each([null, loseAllUnsynced])('a position with the epoch of a later record repeats no job (%#)', (loss) => {
   const rig = new QueueRig({ settings: { budgets: { queueStateBytesMax: 0 } } }).start()
