@@ -911,10 +911,13 @@ export class QueueService implements CoordinatorServiceLifecycle {
   async #startsOf(
     request: PutQueueRequest,
     mayBeNew: boolean,
-  ): Promise<Pick<PutQueueCommand, 'starts' | 'unknownStarts'> | QueueServiceRefusal> {
+  ): Promise<Pick<PutQueueCommand, 'starts' | 'epochs' | 'unknownStarts'> | QueueServiceRefusal> {
     const isEarliest = request.from.kind === 'earliest'
     if (isEarliest && !mayBeNew) return { starts: [] }
-    const offsets = await (isEarliest ? this.#firstJobOffsets(request) : this.#offsetsAt(request, request.from))
+    const epochs = new Map<number, number | undefined>()
+    const offsets = await (isEarliest
+      ? this.#firstJobOffsets(request, epochs)
+      : this.#offsetsAt(request, request.from, epochs))
     if ('kind' in offsets) return offsets
     const starts = []
     const unknownStarts = []
@@ -922,14 +925,17 @@ export class QueueService implements CoordinatorServiceLifecycle {
       if (nextOffset === null) unknownStarts.push(partition)
       else if (nextOffset > 0 || !isEarliest) starts.push({ partition, nextOffset })
     }
-    return { starts, ...(unknownStarts.length > 0 && { unknownStarts }) }
+    return { starts, epochs, ...(unknownStarts.length > 0 && { unknownStarts }) }
   }
 
   /**
    * Returns the offsets that follow the deleted records and the finished jobs that are still stored. An offset is null if
    * its lookup has failed and must be repeated, because the queue could otherwise run the jobs of an archive again.
    */
-  async #firstJobOffsets(request: PutQueueRequest): Promise<Map<number, number | null>> {
+  async #firstJobOffsets(
+    request: PutQueueRequest,
+    epochs: Map<number, number | undefined>,
+  ): Promise<Map<number, number | null>> {
     const earliest = await this.#offsetsAt(request, request.from)
     const offsets = new Map<number, number | null>('kind' in earliest ? [] : earliest)
     const route = this.#routes.dataRouteOf(request.topic)
@@ -941,7 +947,8 @@ export class QueueService implements CoordinatorServiceLifecycle {
     const isRequired = deletesFinished && hasArchive && hasFeature(this.#routes.image, 'finishedMarks')
     const statuses = await this.#fetchPath.statuses(route.topic)
     for (const { partition } of route.topic.partitions) {
-      const finishedEnd = statuses.get(partition)?.finishedEnd
+      const { finishedEnd, leaderEpoch } = statuses.get(partition) ?? {}
+      epochs.set(partition, leaderEpoch)
       if (finishedEnd !== undefined) offsets.set(partition, finishedEnd)
       else if (isRequired) offsets.set(partition, null)
     }

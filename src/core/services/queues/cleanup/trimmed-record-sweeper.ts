@@ -137,7 +137,7 @@ export class TrimmedRecordSweeper implements TimerListener {
       const nextOffset = findStart(statuses, partition)
       if (nextOffset === 0) unknown.delete(partition)
       else if (nextOffset !== undefined && this.#coordinator.queue(name) === queue) {
-        const next = { from: 0, nextOffset, offsets: [], keyHashes: [] }
+        const next = { from: 0, nextOffset, offsets: [], keyHashes: [], epoch: statuses.get(partition)!.leaderEpoch }
         const skip = { partition, redeliveries: [], expired: [], gone: [], next, logStartOffset: 0 }
         const { kind } = await this.#coordinator.submit({ kind: 'take', ...queue.name, ...NO_LEASE, ...skip })
         if (kind === 'taken') unknown.delete(partition)

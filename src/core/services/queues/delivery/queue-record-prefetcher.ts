@@ -147,7 +147,7 @@ export class QueueRecordPrefetcher {
       const nextOffset = findStart(statuses, partition)
       if (nextOffset === 0) this.#unknownStarts.delete(partition)
       if (nextOffset === undefined || nextOffset === 0) return []
-      const next = { from: 0, nextOffset, offsets: [], keyHashes: [] }
+      const next = { from: 0, nextOffset, offsets: [], keyHashes: [], epoch: statuses!.get(partition)!.leaderEpoch }
       const take = { partition, recordsMax: 0, redeliveries: [], gone: [], next, logStartOffset: 0 }
       return { take, slice: emptySlice(), isAlone: false }
     })

@@ -33,6 +33,8 @@ export interface PutQueueCommand extends QueueId {
   readonly startsLate?: boolean
   /** Start offsets of a new queue. Unlisted partitions start at their first record. Ignored if the queue exists. */
   readonly starts: readonly { readonly partition: number; readonly nextOffset: number }[]
+  /** The values of `QueuePartition.epoch` for `starts`. */
+  readonly epochs?: ReadonlyMap<number, number | undefined>
   /** The partitions that start after their finished jobs, whose end must be looked up before the first read. */
   readonly unknownStarts?: readonly number[] | undefined
   readonly compactedEnds?: readonly { readonly partition: number; readonly offset: number }[] | undefined

@@ -7,7 +7,7 @@ import { type DecisionContext, type QueueDecision, rejectQueueCommand } from './
 import { constantTagsAfter, haveSameTags } from './endings.ts'
 import { DEFAULT_PUSH_RETRIES, mergePushUpdate, rotatedSecrets } from './push-settings.ts'
 import type { QueueState } from './queue.ts'
-import { type QueueSettingsRecord, type QueueRecord } from './records.ts'
+import { queuePositionRecord, type QueueSettingsRecord, type QueueRecord } from './records.ts'
 import { ZERO_QUEUE_TOTALS } from './totals.ts'
 import { DEFAULT_QUEUE_SETTINGS } from './settings.ts'
 import { lacksRatesSince, servedTimeTombstones } from './served-times.ts'
@@ -90,9 +90,10 @@ export function decidePutQueue(
     ...(put.startsLate === true && starts.some(({ nextOffset }) => nextOffset > 0) && skipped),
   }
   const created = update(defaults)
-  const positions = starts.map(({ partition, nextOffset }) => {
-    return { kind: 'place', topicId, queue: name, partition, nextOffset } as const
-  })
+  const epochs = has('queuePositionEpochs') ? put.epochs : undefined
+  const positions = starts.map(({ partition, nextOffset }) =>
+    queuePositionRecord(queue.name, partition, nextOffset, [], epochs?.get(partition)),
+  )
   const counts = { ready: 0, leased: 0, waiting: 0, dead: 0 }
   const totals = has('queueControls') ? ZERO_QUEUE_TOTALS : null
   const view: QueueView = {

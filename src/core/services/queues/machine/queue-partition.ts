@@ -53,7 +53,10 @@ export class QueuePartition {
    * The first unread offset. Null if the queue has not read anything yet, in which case it starts at the first record.
    */
   nextOffset: number | null = null
-  /** The leader epoch of the record before `nextOffset`, or of a later record in the same read, if it is known. */
+  /**
+   * A leader epoch in which the log had all records below `nextOffset`. It reveals a later truncation, so every position
+   * above the log's start needs one.
+   */
   epoch: number | undefined
   /**
    * The keys whose backlog is too long to track. Each deferred key has undelivered records below `nextOffset`, and no

@@ -213,7 +213,7 @@ export function queuePositionRecord(
   partition: number,
   nextOffset: number,
   deferred: readonly DeferredKey[],
-  epoch?: number,
+  epoch: number | undefined,
 ): QueuePositionRecord {
   return {
     kind: 'place',

@@ -74,8 +74,7 @@ export function rewindTo(
   const deferred = (known?.deferred ?? []).filter(({ offset }) => offset < end)
   for (const { offset, count } of known?.deferred ?? []) if (offset >= end) lostCount += count
   const nextOffset = Math.min(known?.nextOffset ?? 0, end)
-  const epoch = nextOffset === known?.nextOffset ? known.epoch : undefined
-  const position = queuePositionRecord(queue.name, partition, nextOffset, deferred, epoch)
+  const position = queuePositionRecord(queue.name, partition, nextOffset, deferred, known?.epoch)
   records.push({ ...position, ...lossEpochField(lossEpoch), cancelledEpoch: known?.cancelledEpoch })
   return result()
 }

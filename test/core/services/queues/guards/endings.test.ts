@@ -240,6 +240,10 @@ const purge = (rig: QueueRig) => rig.run(rig.broker.queues.purge(JOBS_QUEUE))
 
 test.each<[string, (rig: QueueRig) => unknown]>([
   ['a purge', (rig) => [rig.settle(rig.receive(2)), purge(rig)]],
+  [
+    'the creation of a queue at the end',
+    (rig) => [rig.run(rig.broker.queues.delete(JOBS_QUEUE)), rig.put({}, 'latest')],
+  ],
   ['a lease of a part of a read', (rig) => withLimits({ QUEUE_HELD_MAX: 2 }, () => rig.settle(rig.receive(4)))],
 ])('a job that reuses the offset of a completed one is delivered, if the power was lost after %s', (_, work) => {
   const rig = new QueueRig({ settings: { budgets: { queueStateBytesMax: 0 } } }).start()
