@@ -20,7 +20,7 @@ export interface JobEnding {
 export interface JobFate {
   readonly state: JobState | 'finished'
   readonly ending?: JobEnding
-  /** The total in which the job is counted. It can be known although the ending is not. */
+  /** The broad class of the ending. It can be known although the ending is not. */
   readonly outcome?: 'completed' | 'cancelled' | 'expired' | undefined
 }
 

@@ -75,7 +75,7 @@ test('the largest queue stops at the memory budget, and leaves room for another'
     expect(delivery.kind === 'delivery' && delivery.parts[0].attempts.size).toBe(100)
     rig.run(queues.delete(other))
     rig.run(queues.purge(JOBS_QUEUE))
-    expect(queues.stateBytes).toBe(STATE_BYTES.endingRange)
+    expect(queues.stateBytes).toBe(2 * STATE_BYTES.endingRange)
   })
 })
 

@@ -1,7 +1,7 @@
 // Derives how a finished job has ended from its record and from what its queue stores. The answer is exact or unknown.
 
 import { tagsOf } from '../../redelivery/index.ts'
-import { RecordReader } from '../../../storage/record/index.ts'
+import { appendedAtOf, RecordReader, ttlMsOf } from '../../../storage/record/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import { isExactCause, type RangeCause } from '../machine/ending-ranges.ts'
 import { endingsOf } from '../machine/endings.ts'
@@ -63,8 +63,14 @@ function findEnding(codec: Codec, queue: QueueState, job: StoredJob): JobEnding 
   return isSelected(codec, queue, job) ? (stored ?? { cause: 'completed' }) : { cause: 'filtered' }
 }
 
-function describeRange(cause: RangeCause, at: number, { isExpired }: StoredJob): JobEnding {
+function describeRange(cause: RangeCause, at: number, job: StoredJob): JobEnding {
+  const { isExpired, batch } = job
   if (!isExactCause(cause)) return { cause: 'unknown', why: cause }
+  if (cause === 'purged-waiting') {
+    if (isExpired && at === 0) return { cause: 'unknown', why: 'overflow' }
+    const hadExpired = isExpired && appendedAtOf(batch, 0) + ttlMsOf(batch, 0) <= at
+    return hadExpired ? { cause: 'expired' } : describeRange('purged', at, job)
+  }
   // A queue takes a tracked job for expired if it cannot find its record.
   if (cause === 'expired' && !isExpired) return { cause: 'unknown', why: 'unreadable' }
   return at === 0 ? { cause } : { cause, at }

@@ -15,7 +15,8 @@ export const EXACT_CAUSES = [
 /** Any job in such a range may have left without an acknowledgement. The cause says why no more is known. */
 export const VAGUE_CAUSES = ['upgrade', 'data-loss', 'overflow', 'key-backlog', 'unreadable'] as const
 
-type ExactCause = (typeof EXACT_CAUSES)[number]
+/** A `purged-waiting` job was purged unless its TTL had ended by then, which the queue notices only when it reads. */
+type ExactCause = (typeof EXACT_CAUSES)[number] | 'purged-waiting'
 export type RangeCause = ExactCause | (typeof VAGUE_CAUSES)[number]
 
 /** `at` is the wall-clock time of the ending, or 0 if it is not kept. A list is ascending, and has no overlaps. */
@@ -23,9 +24,9 @@ export type EndingRange = readonly [from: number, until: number, cause: RangeCau
 
 /** Adjacent ranges with one cause are joined if their times are this close, as those of one bulk operation are. */
 const SAME_TIME_MS = 2_000
-const isCause = schema.oneOf(...EXACT_CAUSES, ...VAGUE_CAUSES)
+const isCause = schema.oneOf(...EXACT_CAUSES, 'purged-waiting', ...VAGUE_CAUSES)
 
-export const isExactCause: (cause: RangeCause) => cause is ExactCause = schema.oneOf(...EXACT_CAUSES)
+export const isExactCause: (cause: RangeCause) => cause is ExactCause = schema.oneOf(...EXACT_CAUSES, 'purged-waiting')
 
 export function isEndingRange(value: unknown): value is EndingRange {
   return (
@@ -42,7 +43,8 @@ export function toRangeList(ranges: readonly EndingRange[]): EndingRange[] {
     const last = list.at(-1)
     const from = Math.max(start, last?.[1] ?? 0)
     if (from >= until) continue
-    const isJoined = last?.[1] === from && last[2] === cause && Math.abs(last[3] - at) < SAME_TIME_MS
+    const sameTimeMs = cause === 'purged-waiting' ? 1 : SAME_TIME_MS
+    const isJoined = last?.[1] === from && last[2] === cause && Math.abs(last[3] - at) < sameTimeMs
     if (isJoined) list[list.length - 1] = [last[0], until, cause, last[3]]
     else list.push([from, until, cause, at])
   }
@@ -83,7 +85,7 @@ export function limitRanges(
   if (list.length <= countMax) return list
   const costs = list.slice(1).map((next, i) => {
     const previous = list[i]
-    if (isContinuation(previous, next)) return 0
+    if (commonCauseOf(previous, next) !== null) return 0
     const from = previous[isExactCause(previous[2]) ? 0 : 1]
     return Math.max(0, next[isExactCause(next[2]) ? 1 : 0] - Math.max(from, logStartOffset))
   })
@@ -91,12 +93,15 @@ export function limitRanges(
   const limited: EndingRange[] = []
   for (const [i, range] of list.entries()) {
     const previous = merged.has(i - 1) ? limited.pop() : undefined
-    limited.push(previous ? [previous[0], range[1], isContinuation(previous, range) ? range[2] : 'overflow', 0] : range)
+    limited.push(previous ? [previous[0], range[1], commonCauseOf(previous, range) ?? 'overflow', 0] : range)
   }
   assert(limited.length === countMax, 'each merge removes one range')
   return limited
 }
 
-function isContinuation(previous: EndingRange, next: EndingRange): boolean {
-  return previous[1] === next[0] && previous[2] === next[2]
+/** Returns a cause that describes two adjacent ranges once their times are forgotten, or null if there is none. */
+function commonCauseOf([, end, first]: EndingRange, [start, , second]: EndingRange): RangeCause | null {
+  if (end !== start) return null
+  if (first === second) return first
+  return first.startsWith('purged') && second.startsWith('purged') ? 'purged-waiting' : null
 }

@@ -21,7 +21,7 @@ import type { Removal } from './removals.ts'
 /** The most ranges that one decision stores in all its partitions, so that it fits in a batch. */
 const RANGES_PER_DECISION_MAX = 8_192
 /** The causes that are an operator's action. The others have no single time. */
-const TIMED_CAUSES: ReadonlySet<RangeCause> = new Set(['discarded', 'purged', 'skipped'])
+const TIMED_CAUSES: ReadonlySet<RangeCause> = new Set(['discarded', 'purged', 'purged-waiting', 'skipped'])
 
 interface PartitionChange {
   readonly exits: QueueExit[]

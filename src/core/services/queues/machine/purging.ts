@@ -4,6 +4,7 @@
 import type { TimerChange } from '../../../foundation/machine/index.ts'
 import type { PurgeQueueCommand, QueueCommand } from './commands.ts'
 import { type QueueDecision, type QueueExit, rejectQueueCommand } from './decision.ts'
+import { type RangeCause, toRangeList } from './ending-ranges.ts'
 import type { QueueState } from './queue.ts'
 import { queuePositionRecord, type QueueRecord, type UnacknowledgedOffsetRange } from './records.ts'
 import { removalOfUnread } from './outcomes.ts'
@@ -11,7 +12,7 @@ import type { Removal } from './removals.ts'
 import { assert } from '../../../foundation/base/index.ts'
 import type { QueuePartition } from './queue-partition.ts'
 
-type Run = Pick<UnacknowledgedOffsetRange, 'offset' | 'count'>
+type Run = Pick<UnacknowledgedOffsetRange, 'offset' | 'count' | 'state'>
 
 const BLOCKS_PER_DECISION = 1_000
 /** Beyond this many ranges in one decision, the jobs of a partly finished block are not told apart. */
@@ -37,7 +38,7 @@ export function decidePurge(queue: QueueState, { ends, epochs, gaps }: PurgeQueu
     const deferred = queue.partitions.get(partition)?.deferred ?? []
     exits.push(
       { partition, from: Math.min(...deferred.map(({ offset }) => offset)), until: unread.from, cause: 'key-backlog' },
-      { ...unread, cause: 'purged' },
+      { ...unread, cause: causeOfPurge(queue, 'ready') },
     )
     // Any offset that the queue has read since the count may have been one of the gaps.
     const { from = 0, count = 0 } = gaps?.get(partition) ?? {}
@@ -87,20 +88,24 @@ function removeBlocks(queue: QueueState, records: QueueRecord[]): QueueDecision<
       const runs = listPurgedRuns(known, tombstone)
       const removal = describePurged(known.partition, runs)
       removals.push(removal)
-      if (removal.count === removal.until - removal.from) exits.push({ ...removal, cause: 'purged' })
-      else if (exits.length > EXACT_EXITS_MAX) exits.push({ ...removal, cause: 'overflow' })
-      else
-        for (const { offset, count } of runs)
-          exits.push({ partition: known.partition, from: offset, until: offset + count, cause: 'purged' })
+      const ranges = toRangeList(
+        runs.map(({ offset, count, state }) => [offset, offset + count, causeOfPurge(queue, state), 0]),
+      )
+      if (ranges.length > 1 && exits.length > EXACT_EXITS_MAX) exits.push({ ...removal, cause: 'overflow' })
+      else for (const [from, until, cause] of ranges) exits.push({ partition: known.partition, from, until, cause })
     }
   }
   if (isPurging) records.push(settled)
   return { records, removals, exits, reply: { kind: 'purged', isMore: false } }
 }
 
+function causeOfPurge({ record }: QueueState, state: Run['state']): RangeCause {
+  return state === 'ready' && !record!.settings.deadLetterExpired ? 'purged-waiting' : 'purged'
+}
+
 function listPurgedRuns(known: QueuePartition, tombstone: QueueRecord): readonly Run[] {
   if (tombstone.kind === 'evicted')
-    return known.evicted.offsetsOf(tombstone.page).map((offset) => ({ offset, count: 1 }))
+    return known.evicted.offsetsOf(tombstone.page).map((offset) => ({ offset, count: 1, state: 'dead' }))
   assert(tombstone.kind === 'block-removed', 'a purge removes blocks and evicted pages')
   return known.runsOf(tombstone.block)
 }

@@ -296,3 +296,29 @@ test.each([null, loseAllUnsynced])('a position with the epoch of a later record 
     .map(({ offset }) => offset)
   expect(offsets).toEqual(loss === null ? [3, 4, 5] : [3])
 })
+
+test.each([
+  [false, ['purged', 'expired', 'expired', 'purged']],
+  [true, ['purged', 'purged', 'purged', 'purged']],
+])(
+  'a purge leaves the ending of a job that has expired while waiting (deadLetterExpired %p)',
+  (deadLetterExpired, endings) => {
+    const rig = start().put({ deadLetterExpired })
+    for (const ttlMs of [2_000, 2_000, 2_000, 4_000]) rig.produce('jobs', [{ value: 'v', ttlMs }])
+    rig.settle(rig.receive(2).slice(1), { kind: 'release' })
+    rig.pass(3_000)
+    purge(rig)
+    rig.pass(3_000)
+    expect(answers(rig, 0, 1, 2, 3)).toEqual(endings)
+  },
+)
+
+test('does not guess whether a job had expired before a purge whose time is forgotten', () =>
+  withLimits({ QUEUE_ENDINGS_MAX: 1 }, () => {
+    const rig = start().put().add(1)
+    rig.receive(1)
+    rig.produce('jobs', [{ value: 'v', ttlMs: 1_000 }])
+    purge(rig)
+    rig.pass(2_000)
+    expect(answers(rig, 0, 1)).toEqual(['purged', 'overflow'])
+  }))
