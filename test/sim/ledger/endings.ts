@@ -1,11 +1,15 @@
 // Takes jobs out of a queue in every way, and looks up every record after each step.
 //
-//   L12  The answer is the job's true ending, or `unknown` for a reason that has occurred.
+//   L12  The answer is the job's true ending, or `unknown` for a reason that has occurred. That includes the answer
+//        from a replica that still has a compacted record, and the jobs that reuse the offsets of a lost tail.
 
 import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import type { JobEnding } from '../../../src/core/services/queues/index.ts'
+import { classifyJob } from '../../../src/core/services/queues/inspection/job-ending.ts'
+import { type JobRecord, readJobAt } from '../../../src/core/services/queues/inspection/job-finder.ts'
 import { decodeDelivery, JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
+import { loseAllUnsynced } from '../disk.ts'
 import { SimRandom } from '../random.ts'
 import { withLimits } from '../small-limits.ts'
 
@@ -19,24 +23,31 @@ interface Job {
   readonly tag: string
   readonly hasTtl: boolean
   fate: JobEnding['cause'] | 'pending' | 'dead'
-  /** Only the queue knows which tags it had when it read the record, and whether it noticed an expiry before a purge. */
+  /** Only the queue knows which tags it had when it read the record. */
   readonly alternatives: Set<string>
+  /** The record on a replica that never compacts. */
+  copy?: JobRecord
 }
 
 /** Checks the lookup of a stored record. Returns the answer. */
 export function checkEnding(
   rig: QueueRig,
-  { partition, offset }: Pick<Job, 'partition' | 'offset'>,
+  { partition, offset, copy }: Pick<Job, 'partition' | 'offset' | 'copy'>,
   truths: Iterable<string>,
   reasons: Iterable<string>,
 ): string {
   const found = rig.run(rig.broker.queues.jobs.findAt(JOBS_QUEUE, { partition, offset }))
   assertGuarantee('job' in found, `L12: the lookup of ${partition}:${offset} fails with ${JSON.stringify(found)}`)
-  const { state, ending, outcome } = found.job ?? {}
+  const { state, ending, outcome } = found.job ?? (copy && classifyCopy(rig, copy)) ?? {}
   const answer = ending?.why ?? ending?.cause ?? (state === 'dead' ? state : state ? 'pending' : 'deleted')
   const isRight = [...truths, ...reasons].includes(answer) && (outcome === 'completed') === (answer === 'completed')
   assertGuarantee(isRight, `L12: job ${partition}:${offset} is ${[...truths].join(' or ')}, but reads ${answer}`)
   return answer
+}
+
+function classifyCopy({ broker }: QueueRig, copy: JobRecord) {
+  const queue = broker.queues.localQueue({ topicId: broker.image.topicNamed('jobs')!.id, queue: JOBS_QUEUE.queue })!
+  return classifyJob(broker.codec, queue, copy, true)
 }
 
 /** Returns the answers that have occurred. */
@@ -57,7 +68,10 @@ class EndingSimulation {
   readonly #random: SimRandom
   /** The reasons for which an answer may be unknown. */
   readonly #reasons: Set<string>
+  /** By the value of their records. */
   readonly #jobs: Job[] = []
+  readonly #lost = new Set<Job>()
+  readonly #hazard: 'none' | 'compaction' | 'power-loss'
   readonly #keepsDead: boolean
   #tags: string[]
   #partitions = [0]
@@ -66,6 +80,7 @@ class EndingSimulation {
     this.#rig = new QueueRig({ seed, settings: { raisePolicy: 'hold' } })
     this.#random = random
     this.#reasons = reasons
+    this.#hazard = (['none', 'compaction', 'none', 'power-loss'] as const)[seed % 4]
     this.#keepsDead = random.chance(0.6)
     this.#tags = random.pick(TAG_SETS)
   }
@@ -76,7 +91,11 @@ class EndingSimulation {
     if (upgradeStep >= 0) this.#reasons.add('upgrade')
     rig
       .startAtLevel(upgradeStep < 0 ? NEWEST_FEATURE_LEVEL : 12)
-      .create('jobs', 1, { keep: random.pick(['recent', 'both']) })
+      .create('jobs', 1, {
+        keep: random.pick(['recent', 'both']),
+        ...(this.#hazard === 'compaction' && { segmentMs: 1_000 }),
+        ...(this.#hazard === 'power-loss' && { flush: 'os' }),
+      })
     this.#produce()
     const from = random.pick(['earliest', 'latest'] as const)
     const order = random.pick(['none', 'key'] as const)
@@ -87,10 +106,14 @@ class EndingSimulation {
     for (let step = 0; step < STEPS; step++) {
       if (step === upgradeStep)
         rig.run(rig.broker.member.upgrade({ kind: 'upgrade-cluster', level: NEWEST_FEATURE_LEVEL, isDryRun: false }))
+      if (this.#hazard === 'compaction' && random.chance(0.2)) this.#compact()
+      if (this.#hazard === 'power-loss' && random.chance(0.3)) this.#losePower()
       if (random.chance(0.6)) this.#produce()
       if (random.chance(0.7)) this.#work()
       if (actions.length > 0 && random.chance(0.5)) random.pick(actions)()
-      for (const job of this.#jobs) answers.add(checkEnding(rig, job, [job.fate, ...job.alternatives], this.#reasons))
+      // A lookup makes the queue notice a lost tail, which it must also do by itself.
+      if (this.#hazard === 'power-loss' && random.chance(0.5)) continue
+      for (const job of this.#stored) answers.add(checkEnding(rig, job, [job.fate, ...job.alternatives], this.#reasons))
     }
     assertGuarantee(rig.halts.length === 0, rig.halts.join())
     return answers
@@ -118,13 +141,16 @@ class EndingSimulation {
       () => {
         rig.run(rig.broker.queues.purge(JOBS_QUEUE))
         for (const job of this.#whose('pending', 'dead')) job.fate = 'purged'
-        for (const job of this.#whose('expired')) job.alternatives.add('purged')
       },
     ]
   }
 
+  get #stored(): Job[] {
+    return this.#jobs.filter((job) => !this.#lost.has(job))
+  }
+
   #whose(...fates: Job['fate'][]): Job[] {
-    return this.#jobs.filter(({ fate }) => fates.includes(fate))
+    return this.#stored.filter(({ fate }) => fates.includes(fate))
   }
 
   #end(jobs: readonly Job[], fate: Job['fate']): void {
@@ -136,9 +162,9 @@ class EndingSimulation {
 
   #produce(tags?: readonly string[]): void {
     const random = this.#random
-    const [partition, hasTtl] = [random.pick(this.#partitions), random.chance(0.25)]
+    const [partition, hasTtl] = [random.pick(this.#partitions), random.chance(0.25) && this.#hazard !== 'compaction']
     const records = Array.from({ length: tags?.length ?? random.int(1, 8) }, (_, i) => {
-      const offset = this.#jobs.filter((job) => job.partition === partition).length
+      const offset = this.#stored.filter((job) => job.partition === partition).length
       const tag = tags?.[i] ?? random.pick(['a', 'a', 'b', 'c'])
       const value = String(
         this.#jobs.push({ partition, offset, tag, hasTtl, fate: 'pending', alternatives: new Set() }) - 1,
@@ -146,7 +172,32 @@ class EndingSimulation {
       return { key: `k${partition}${random.int(0, 2)}`, value, tags: [tag], ttlMs: hasTtl ? TTL_MS : 0 }
     })
     assertGuarantee(this.#rig.produce('jobs', records, { partition }).refusal === null, 'the jobs are not stored')
+    if (this.#hazard === 'compaction') for (const job of this.#jobs) job.copy ??= this.#read(job)
     this.#noteFiltered()
+  }
+
+  #read(job: Job): JobRecord {
+    const session = this.#rig.fetch('jobs')
+    session.close()
+    const name = { topicId: session.positions[0].topic.id, queue: JOBS_QUEUE.queue }
+    return this.#rig.run(readJobAt(session.host, session.host.route(name.topicId)!, name, job)) as JobRecord
+  }
+
+  /** Compacts the topic, and usually turns compaction off before the queue reaches the holes. */
+  #compact(): void {
+    const rig = this.#rig
+    const set = (cleanup: string) => rig.submit({ kind: 'alter-topic', name: 'jobs', config: { cleanup } })
+    const before = rig.values('jobs').length
+    set('compact')
+    for (let i = 0; i < 120 && rig.values('jobs').length === before; i++) rig.pass(1_000)
+    if (this.#random.chance(0.7)) set('delete')
+    this.#reasons.add('unreadable')
+  }
+
+  #losePower(): void {
+    const { broker } = this.#rig.crash(loseAllUnsynced)
+    const route = broker.route(broker.image.topicNamed('jobs')!.id)!
+    for (const job of this.#stored) if (job.offset >= route.replica(job.partition)!.endOffset) this.#lost.add(job)
   }
 
   #noteFiltered(): void {
@@ -213,7 +264,7 @@ class EndingSimulation {
   }
 
   #resize(): void {
-    if (this.#partitions.length > 1) return
+    if (this.#partitions.length > 1 || this.#hazard === 'compaction') return
     this.#rig.submit({ kind: 'resize-topic', name: 'jobs', count: 2 })
     this.#rig.pass(5_000)
     this.#partitions = [1, 2]
