@@ -90,13 +90,10 @@ export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
   return sentences[limit]
 }
 
-function explainBusyWorkers({ settings: { push, order }, places }: DescribedQueue): string {
+function explainBusyWorkers({ settings: { push }, places }: DescribedQueue): string {
   if (push !== null)
     return 'The queue is waiting for responses from the endpoint: raise the push concurrency or speed up the endpoint.'
   if (places.every(({ held }) => held.leased === 0))
     return 'The workers hold no lease and are between two requests: add workers, or let them ask again sooner.'
-  // The queue learns the keys of the waiting jobs only when a worker asks for more.
-  return order === 'key'
-    ? 'All workers are busy: speed up the handler. More workers help only if the waiting jobs have other keys than the running ones.'
-    : 'All workers are busy: add workers, raise their concurrency or speed up the handler.'
+  return 'All workers are busy: add workers, raise their concurrency or speed up the handler.'
 }

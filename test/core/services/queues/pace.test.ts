@@ -43,6 +43,21 @@ test.each(LIMITS)('reports the limit %s, and delivers once that limit is lifted'
   expect(rig.receive(1, { waitMs: 10_000 })).toHaveLength(1)
 })
 
+test.each(LIMITS.filter(([limit]) => limit.startsWith('key-')))(
+  'reports the limit %s before a worker asks for more, unless any job has a free key',
+  (limit, settings) => {
+    const rig = start(settings).add(1)
+    rig.receive(1)
+    expect(rig.add(2_500).describe().limitedBy).toBe(limit)
+    expect(rig.add(1, () => 'free').describe().limitedBy).toBe('workers')
+    expect(rig.receive(1, { waitMs: 1_000 })).toMatchObject([{ value: 'free' }])
+    rig.pass(4_000)
+    expect(rig.describe().limitedBy).toBe(limit)
+    rig.produce('jobs', ['no key'])
+    expect(rig.describe().limitedBy).toBe('workers')
+  },
+)
+
 test('blames a blocked key although the worker polls rarely', () => {
   const rig = start({ order: 'key' })
   rig.produce(

@@ -9,6 +9,7 @@ import type { ScheduleService } from '../../schedules/index.ts'
 import type { QueueId, QueueView } from '../machine/commands.ts'
 import type { QueueReceivers } from '../receiver-tracker.ts'
 import type { DescribedQueue, QueuePartitionDescription } from '../requests.ts'
+import { findKeyHold } from './key-hold.ts'
 import { type DeliveryConditions, findQueueLimit } from './queue-limit.ts'
 
 interface CountedPartition extends QueuePartitionDescription {
@@ -26,6 +27,8 @@ interface CountedQueue extends QueueView {
 }
 
 const QUEUES_PER_YIELD = 200
+/** After this time, a list of queues reads the keys of no further queue. */
+const KEY_SEARCH_MS_MAX = 250
 const NO_UNACKNOWLEDGED_RECORDS = {
   isFull: false,
   deferredCount: 0,
@@ -128,7 +131,20 @@ export class QueueDescriber {
       counted.push(await this.#withBacklog(view, counter))
       if (counted.length % QUEUES_PER_YIELD === 0) await this.#fetchPath.waiting.yieldToEventLoop()
     }
-    return this.#withActivity(await this.#withOldestTime(counted, new OldestUnreadTimestampCache(this.#fetchPath)))
+    const timed = await this.#withOldestTime(counted, new OldestUnreadTimestampCache(this.#fetchPath))
+    const deadlineMs = this.#fetchPath.monotonicMs() + KEY_SEARCH_MS_MAX
+    return Array.fromAsync(await this.#withActivity(timed), (queue) =>
+      this.#fetchPath.monotonicMs() < deadlineMs ? this.#withKeyHold(queue) : queue,
+    )
+  }
+
+  /** Blames the keys instead of the workers, if no worker could get a job. */
+  async #withKeyHold(queue: DescribedQueue): Promise<DescribedQueue> {
+    const { limitedBy, places } = queue
+    const conditions =
+      limitedBy === 'workers' || limitedBy === 'no-receivers' ? this.#context.conditionsOf(queue) : null
+    const hold = conditions && (await findKeyHold(this.#fetchPath, conditions, places))
+    return hold === null ? queue : { ...queue, limitedBy: hold }
   }
 
   /** Adds the receivers and the number of delayed records. */

@@ -1,7 +1,6 @@
 // Decides what keeps a queue from delivering its waiting jobs faster.
 
 import { QUEUE_LIMITS, type QueueLimit } from '../explanations.ts'
-import type { QueuePartition } from '../machine/queue-partition.ts'
 import type { QueueState } from '../machine/queue.ts'
 import type { QueueReceivers } from '../receiver-tracker.ts'
 import type { DeliveryHold, QueueTurns } from '../scheduling/queue-turns.ts'
@@ -18,7 +17,6 @@ export interface DeliveryConditions {
 interface Backlog {
   /** Null if the partition is unavailable. */
   readonly backlog: number | null
-  readonly deferredCount: number
   readonly isFull: boolean
   readonly hasHidden?: boolean
   readonly held: { readonly ready: number; readonly waiting: number }
@@ -45,10 +43,6 @@ export function findQueueLimit(
     settings.ratePerKeyPerS !== null &&
     wasHeld('keys') &&
     (turns.wakeAtMs < Infinity || (settings.order !== 'key' && settings.inFlightPerKeyMax === null))
-  const areAllKeysBlocked =
-    settings.order === 'key' &&
-    places.every(({ backlog, deferredCount }) => backlog === deferredCount) &&
-    !queue.partitions.values().some((at) => hasUnblockedJob(queue, at))
   const applies: Record<QueueLimit, boolean> = {
     paused: settings.paused,
     purging: isPurging,
@@ -58,19 +52,14 @@ export function findQueueLimit(
     endpoint: (hasWaiting || hasRetries) && conditions.isEndpointHeld,
     backoff: !hasWaiting && hasRetries,
     transaction: !hasWaiting && places.some(({ hasHidden }) => hasHidden === true),
-    'no-receivers': hasWaiting && !isRunning && isSilent && settings.push === null && !areAllKeysBlocked,
+    'no-receivers': hasWaiting && !isRunning && isSilent && settings.push === null,
     'in-flight': hasWaiting && settings.inFlightMax !== null && (queue.leasableCount === 0 || wasHeld('in-flight')),
     rate: settings.ratePerS !== null && wasHeld('rate'),
     memory: places.some(({ isFull, backlog }) => isFull && backlog !== 0),
-    'key-order': hasWaiting && settings.order === 'key' && !isKeyRateHeld && (wasHeld('keys') || areAllKeysBlocked),
+    'key-order': hasWaiting && settings.order === 'key' && !isKeyRateHeld && wasHeld('keys'),
     'key-rate': isKeyRateHeld,
     'key-in-flight': settings.inFlightPerKeyMax !== null && wasHeld('keys'),
     workers: hasWaiting && (isRunning || receivers.silentMs > 0),
   }
   return QUEUE_LIMITS.find((limit) => applies[limit]) ?? null
-}
-
-function hasUnblockedJob({ keys }: QueueState, at: QueuePartition): boolean {
-  const { fresh, returning } = keys.headsIn(at.partition)
-  return fresh.length + returning.length > 0 || at.has('unkeyed')
 }

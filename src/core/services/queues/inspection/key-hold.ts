@@ -1,0 +1,65 @@
+// Finds out whether the keys of a queue hold back all its waiting jobs, so that more workers would not help. A queue
+// learns the keys of new jobs only when a worker asks for more, so this reads them without changing the queue.
+
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
+import { readRecordsFrom } from '../../redelivery/index.ts'
+import type { QueueLimit } from '../explanations.ts'
+import { NO_KEY_HASH } from '../machine/key-index.ts'
+import type { QueuePartitionDescription } from '../requests.ts'
+import type { DeliveryConditions } from './queue-limit.ts'
+
+type KeyHold = Extract<QueueLimit, `key-${string}`>
+
+/** Beyond these numbers, the further keys and jobs are taken to be like those that were examined. */
+const TRACKED_KEYS_MAX = 20_000
+const READS_MAX = 32
+const RECORDS_PER_READ = 2_000
+
+/** Resolves to null if a worker could get a job. */
+export async function findKeyHold(
+  host: FetchSessionDependencies,
+  conditions: DeliveryConditions,
+  places: readonly QueuePartitionDescription[],
+): Promise<KeyHold | null> {
+  const { keys, partitions, hasKeyLimits, record, name } = conditions.queue
+  const route = host.route(name.topicId)
+  if (record === null || route === null || (record.settings.order !== 'key' && !hasKeyLimits)) return null
+  if (partitions.values().some((at) => at.has('unkeyed'))) return null
+  const { order, inFlightPerKeyMax, tags } = record.settings
+  let hold: KeyHold | null = null
+  const isHeld = (keyHash: number | null): boolean => {
+    if (keyHash === null || keyHash === NO_KEY_HASH || conditions.queue.record === null) return false
+    const key = keys.all.get(keyHash)
+    if (order === 'key' && key?.lanes.every(({ head }) => head === null) === true) hold ??= 'key-order'
+    else if ((key?.leased ?? 0) >= (inFlightPerKeyMax ?? Infinity)) hold ??= 'key-in-flight'
+    else if (conditions.turns.keyRates.available(keyHash, conditions.nowMs) === 0) hold = 'key-rate'
+    else return false
+    return true
+  }
+  for (const { ready, keyHash } of keys.all.values().take(TRACKED_KEYS_MAX))
+    if (ready > 0 && !isHeld(keyHash)) return null
+  for (const { deferred } of partitions.values()) if (!deferred.every(({ keyHash }) => isHeld(keyHash))) return null
+  const wanted = { recordsMax: RECORDS_PER_READ, bytesMax: Infinity, offsets: null, isKeyed: true, takesExpired: false }
+  // The partitions take turns: one with further jobs is appended again.
+  const unread = places.map(({ partition, nextOffset, backlog, deferredCount }) => ({
+    partition,
+    nextOffset,
+    count: (backlog ?? 0) - deferredCount,
+  }))
+  for (const { partition, nextOffset, count } of unread
+    .values()
+    .filter((one) => one.count > 0)
+    .take(READS_MAX)) {
+    const slice = await readRecordsFrom(host, route, partition, nextOffset, {
+      ...wanted,
+      tags: tags.length === 0 ? null : new Set(tags),
+    })
+    if (slice === null) continue
+    const cancelled = partitions.get(partition)?.cancelled
+    const keyHashes = slice.keyHashes.filter((_, i) => cancelled?.has(slice.offsets[i]) !== true)
+    if (!keyHashes.every(isHeld)) return null
+    unread.push({ partition, nextOffset: slice.nextOffset, count: count - keyHashes.length })
+    await host.waiting.yieldToEventLoop()
+  }
+  return hold
+}
