@@ -102,10 +102,10 @@ export class StatsHistory {
       const durations = queues.durationsOf(view)
       if (durations === null) continue
       const { waits, runs } = durations
-      const { completed = 0, failed = 0 } = view.totals ?? {}
+      const { completed = 0, failed = 0, uncountedFailures = 0 } = view.totals ?? {}
       yield [
         `${view.topicId}/${view.queue}`,
-        [completed, failed, waits.sumMs, waits.count, runs.sumMs, runs.count],
+        [completed, failed + uncountedFailures, waits.sumMs, waits.count, runs.sumMs, runs.count],
         view.createdAt > this.#queues.sampledAtMs,
       ]
     }

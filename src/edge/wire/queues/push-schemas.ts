@@ -88,6 +88,12 @@ export const QueuePushSchema = z
           .describe(
             'Share of requests that failed in about the last minute of activity, from 0 to 1. Omitted if none did.',
           ),
+        uncountedFailures: z
+          .int()
+          .optional()
+          .describe(
+            'Total number of failed requests that have used up no attempt, as during an outage, if any. The `failed` total of the queue has the others.',
+          ),
         downSince: timeOrNull('Time when the endpoint was marked as down'),
         nextProbeAt: timeOrNull('Earliest time at which the broker sends the next request'),
         retryAfterUntil: z
@@ -98,7 +104,9 @@ export const QueuePushSchema = z
               'the queue ends the wait. Present only during such a wait.',
           ),
       })
-      .describe('State of the endpoint. It is reset if the queue moves to another broker or the broker restarts.'),
+      .describe(
+        'State of the endpoint. Only the outage and `uncountedFailures` outlast a move of the queue or a restart.',
+      ),
   })
   .openapi('QueuePush', { description: 'Push settings and endpoint state. Present only if the queue pushes to a URL.' })
 

@@ -290,6 +290,14 @@ export interface PurgeQueueCommand extends QueueId {
   readonly gaps?: ReadonlyMap<number, { readonly from: number; readonly count: number }>
 }
 
+/** Stores what a pusher has observed, so that it outlasts the coordinator. */
+export interface NotePushCommand extends QueueId {
+  readonly kind: 'note-push'
+  readonly url: string
+  readonly downSince: number | undefined
+  readonly isUncountedFailure: boolean
+}
+
 export interface UnfinishedRange {
   readonly topicId: TopicId
   readonly partition: number
@@ -301,6 +309,7 @@ export type QueueCommand =
   | (UnfinishedRange & { readonly kind: 'list-unfinished' })
   | PurgeQueueCommand
   | CancelJobCommand
+  | NotePushCommand
   | (QueueId & { readonly kind: 'set-order'; readonly order: QueueSettings['order'] })
   /** Reports that all tracked records have got their keys since `QueueState.reorders` had this value. */
   | (QueueId & { readonly kind: 'end-reordering'; readonly reorders: number })
@@ -467,6 +476,7 @@ export type QueueReply =
       readonly keys: readonly (readonly [keyHash: number, offset: number])[]
     }
   | { readonly kind: 'grouped' }
+  | { readonly kind: 'push-noted' }
   /** The records from `nextOffset` on did not fit in the decision. */
   | { readonly kind: 'keys-set'; readonly nextOffset: number }
   | { readonly kind: 'failures-forgotten' }
@@ -490,6 +500,7 @@ interface ReplyKindByCommand {
   'failures-deleted': 'failures-forgotten'
   'set-keys': 'keys-set'
   truncate: 'moved'
+  'note-push': 'push-noted'
   cancel: 'cancelled' | 'moved'
   'set-order': 'described'
   'end-reordering': 'described'

@@ -48,6 +48,7 @@ export type QueueFeature =
   | 'cancellationOrder'
   | 'cancelledIds'
   | 'jobEndings'
+  | 'storedOutages'
 
 /** The circumstances under which a command is decided. */
 export interface DecisionContext {

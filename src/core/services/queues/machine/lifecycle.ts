@@ -2,7 +2,14 @@
 
 import { isValidResourceName, limits, retainRotatedSecrets } from '../../../foundation/base/index.ts'
 import type { TimerChange } from '../../../foundation/machine/index.ts'
-import type { PutQueueCommand, QueueCommand, QueueView, RotatePushSecretCommand, SetPausedCommand } from './commands.ts'
+import type {
+  NotePushCommand,
+  PutQueueCommand,
+  QueueCommand,
+  QueueView,
+  RotatePushSecretCommand,
+  SetPausedCommand,
+} from './commands.ts'
 import { type DecisionContext, type QueueDecision, rejectQueueCommand } from './decision.ts'
 import { constantTagsAfter, haveSameTags } from './endings.ts'
 import { DEFAULT_PUSH_RETRIES, mergePushUpdate, rotatedSecrets } from './push-settings.ts'
@@ -61,7 +68,7 @@ export function decidePutQueue(
     const isPushChanged = !isSame && record.settings.push !== null
     if (isPushChanged && put.mayChangePushQueue === false) return rejectQueueCommand({ kind: 'push-queue-protected' })
     return {
-      records: isSame ? [] : [changed],
+      records: isSame ? [] : [changed, ...forgetOutage(queue, changed)],
       retagged: isRetagged
         ? queue.view.places.map(({ partition, nextOffset }) => ({ partition, until: nextOffset }))
         : undefined,
@@ -184,6 +191,27 @@ function applyPut(record: QueueSettingsRecord, { settings, push: update }: PutQu
 
 function serializeConfiguration({ settings, pushCredentials }: QueueSettingsRecord): string {
   return JSON.stringify([settings, pushCredentials])
+}
+
+export function decideNotePush(
+  { name, record, totals }: QueueState,
+  { url, downSince, isUncountedFailure }: NotePushCommand,
+  { has }: DecisionContext,
+): QueueDecision<'note-push'> {
+  const reply = { kind: 'push-noted' } as const
+  if (totals === null || !has('storedOutages')) return { records: [], reply }
+  const noted = {
+    ...totals,
+    ...(url === record!.settings.push?.url && { downSince }),
+    ...(isUncountedFailure && { uncountedFailures: (totals.uncountedFailures ?? 0) + 1 }),
+  }
+  return { records: [{ kind: 'totals', ...name, totals: noted }], reply }
+}
+
+/** An outage belongs to one URL. */
+function forgetOutage({ name, record, totals }: QueueState, { settings }: QueueSettingsRecord): QueueRecord[] {
+  if (totals?.downSince === undefined || settings.push?.url === record!.settings.push?.url) return []
+  return [{ kind: 'totals', ...name, totals: { ...totals, downSince: undefined } }]
 }
 
 export function decideRotatePushSecret(

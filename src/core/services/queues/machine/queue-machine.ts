@@ -15,6 +15,7 @@ import {
   decidePutQueue,
   decideDeleteQueue,
   decideEndPause,
+  decideNotePush,
   decideRotatePushSecret,
   decideSetPaused,
   endPauseTimers,
@@ -236,6 +237,8 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         return decideSettleReceipts(queue, command, context)
       case 'rotate-push-secret':
         return decideRotatePushSecret(queue.record, command, now)
+      case 'note-push':
+        return decideNotePush(queue, command, context)
       case 'time-up':
         return decideQueueTimerExpiry(queue, command.timer, context)
       case 'group-dead':

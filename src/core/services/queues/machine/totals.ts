@@ -28,6 +28,10 @@ export const QUEUE_TOTALS_SCHEMA = {
   completed: isCount,
   /** Number of failed deliveries. */
   failed: isCount,
+  /** Number of failed pushes that did not count as deliveries, as in an outage. Stored from feature level 13. */
+  uncountedFailures: optional(isCount),
+  /** The time at which the present outage of the push endpoint began. Stored from feature level 13. */
+  downSince: optional(isCount),
   /** Number of offsets that were deleted from the topic before the queue processed them. */
   lost: isCount,
   /** The other outcomes (see outcomes.ts). Stored from feature level 9. */

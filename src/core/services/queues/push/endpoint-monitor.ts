@@ -6,7 +6,7 @@
 // - Otherwise the records may be the cause, which only sending the other records can show. The queue sweeps: it tries
 //   every record once, and repeats a limited number of failed records at growing intervals.
 //
-// The state is not replicated: a new coordinator assumes that the endpoint is up.
+// Only the start of an outage is replicated. A new coordinator sends as if the endpoint were up.
 
 import { Backoff, limits } from '../../../foundation/base/index.ts'
 import type { Clock, PushResult } from '../../../foundation/ports/index.ts'
@@ -91,19 +91,22 @@ export class PushEndpointMonitor {
   #lowestAttempt = Infinity
   /** The highest attempt number that `chargesAttempt` accepts. */
   #chargedAttemptMax = 0
-  #downSince: number | null = null
+  #isDown = false
+  /** The start of the outage, which an earlier coordinator may have observed. */
+  downSince: number | undefined
   #lastSuccessAt: number | null = null
   #lastFailureAt: number | null = null
   #lastFailure: string | null = null
   /** Counts of requests, in which older ones weigh less. */
   readonly #recent = { all: 0, failed: 0, atMs: 0 }
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, downSince?: number) {
+    this.downSince = downSince
     this.#clock = clock
   }
 
   get isDown(): boolean {
-    return this.#downSince !== null
+    return this.#isDown
   }
 
   /** Whether the endpoint is down and receives one request at a time. */
@@ -125,7 +128,7 @@ export class PushEndpointMonitor {
       lastFailureAt: this.#lastFailureAt,
       lastFailure: this.#lastFailure,
       failedShare: this.#recent.failed / Math.max(this.#recent.all, 1),
-      downSince: this.#downSince,
+      downSince: this.downSince ?? null,
       nextProbeAt: toFutureTime(Math.max(this.resumeAtMs, this.isSweeping ? this.repeatAtMs : 0)),
       retryAfterUntil: toFutureTime(this.#pausedUntilMs),
     }
@@ -176,7 +179,8 @@ export class PushEndpointMonitor {
       // counts separately.
       this.#failedRecords.add(result.kind === 'unreachable' ? `${messageId}/${attempt}` : messageId)
       if (outcome !== 'denied' && this.#failedRecords.size < FAILURES_UNTIL_DOWN) return
-      this.#downSince = this.#clock.now()
+      this.#isDown = true
+      this.downSince ??= Math.floor(this.#clock.now())
     }
     this.#isProbing = callsForProbing(result)
     // Requests that were in flight together extend the interval only once.
@@ -196,9 +200,10 @@ export class PushEndpointMonitor {
   }
 
   #markUp(): void {
+    this.downSince = undefined
     if (this.#failedRecords.size === 0) return
     this.#failedRecords.clear()
-    this.#downSince = null
+    this.#isDown = false
     this.#isProbing = false
     this.#probeAtMs = this.#chargedAttemptMax = 0
     this.#probeBackoff.reset()

@@ -152,7 +152,7 @@ export class QueuePusher {
     this.#record = record
     this.#coordinator = coordinator
     this.#context = context
-    this.#endpoint = new PushEndpointMonitor(context.clock)
+    this.#endpoint = new PushEndpointMonitor(context.clock, coordinator.queue(record)?.totals?.downSince)
     this.#messageIdPrefix = buildMessageIdPrefix(record, context.codec)
     this.#settler = new PushSettler(this.name, coordinator, context, () => {
       if (this.#isStopped) this.#resume?.()
@@ -380,7 +380,7 @@ export class QueuePusher {
     requestSeconds.observe(elapsedMs / 1_000)
     this.#isEndpointFast =
       outcome === 'delivered' && elapsedMs <= PREFETCH_LATENCY_MS_MAX && bytes <= PREFETCH_RECORD_BYTES_MAX
-    const { isDown: wasDown, isProbing: wasProbing } = endpoint
+    const { isDown: wasDown, isProbing: wasProbing, downSince: downBefore } = endpoint
     const isCausedByRecord =
       outcome !== 'delivered' && !wasDown && !callsForProbing(result) && this.#failed.isSuspect(receipt)
     endpoint.observe(result, messageId, attempt, isCausedByRecord)
@@ -395,6 +395,10 @@ export class QueuePusher {
       isCounted = true
     } else if (endpoint !== this.#endpoint) void this.#settler.settle([receipt], RELEASE)
     else isCounted = this.#settleFailure(leased, result, startedWhileDown || endpoint.isDown)
+    if (!isCounted || endpoint.downSince !== downBefore) {
+      const observed = { url: record.settings.push!.url, downSince: endpoint.downSince, isUncountedFailure: !isCounted }
+      void this.#coordinator.submit({ kind: 'note-push', ...this.name, ...observed })
+    }
     const { attemptsMax } = this.#record.settings
     const isDead = outcome !== 'delivered' && isCounted && attemptsMax > 0 && attempt >= attemptsMax
     const owner = { topicId: record.topicId, name: record.queue, createdAt: record.createdAt }

@@ -67,7 +67,10 @@ export function QueueStatusSummary({ queue }: { queue: Queue }) {
             value={queue.oldestAt === null ? 'none' : <RelativeTime at={queue.oldestAt} />}
           />
           <LabeledValue name="Completed" value={formatCount(queue.completed)} />
-          <LabeledValue name="Failed attempts" value={formatCount(queue.failed)} />
+          <LabeledValue
+            name="Failed attempts"
+            value={formatCount(queue.failed + (queue.push?.status.uncountedFailures ?? 0))}
+          />
           <LabeledValue name="Mean wait" value={formatMean(queue.waitMs)} />
           <LabeledValue name="Mean run" value={formatMean(queue.runMs)} />
           {queue.oldestLeasedAt !== undefined && (

@@ -23,6 +23,7 @@ export function buildQueueView(
   const downSince = formatOptionalTime(status?.downSince)
   const retryAfterUntil = formatOptionalTime(status?.retryAfterUntil)
   const failedShare = Number((status?.failedShare ?? 0).toFixed(8))
+  const { uncountedFailures } = described.totals ?? {}
   const mayPush = caller.mayOnTopic('push', topic)
   const { setBy, ...settings } = push
   view.push = {
@@ -39,6 +40,7 @@ export function buildQueueView(
       lastFailureAt: formatOptionalTime(status?.lastFailureAt),
       lastFailure: status?.lastFailure ?? null,
       ...(failedShare > 0 && { failedShare }),
+      ...(uncountedFailures !== undefined && { uncountedFailures }),
       downSince,
       nextProbeAt: formatOptionalTime(status?.nextProbeAt),
       ...(retryAfterUntil !== null && { retryAfterUntil }),
