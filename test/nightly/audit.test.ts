@@ -443,7 +443,7 @@ test('lists every marked operation and no other, also without an audit file', as
     'putWebhook',
   ])
   expect(actionsOver('kafka')).toEqual(
-    new Set(['alterTopic', 'deleteGroup', 'trimTopic', 'addPartitions', 'deleteTopic']),
+    new Set(['alterTopic', 'resetGroupOffsets', 'deleteGroup', 'trimTopic', 'addPartitions', 'deleteTopic']),
   )
   expect(actionsOver('sqs')).toEqual(new Set(['alterTopic', 'purgeQueue', 'deleteTopic']))
   await kafka.disconnect()

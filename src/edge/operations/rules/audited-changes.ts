@@ -12,6 +12,7 @@ import { pushOrigin, type QueueSettingsRecord } from '../../../core/services/que
 import type { TopicId } from '../../../core/foundation/base/index.ts'
 import type { AuditDetails } from '../../auth/index.ts'
 import type { Broker } from '../broker.ts'
+import type { ListedOffset } from './change-entry.ts'
 import type { AuditedResource, OperationRule } from './rule.ts'
 
 type Names = Readonly<
@@ -244,6 +245,30 @@ interface GivenOffset {
   readonly topicId: TopicId
   readonly partition: number
   readonly nextOffset: number
+}
+
+/** Returns the offsets that a commit would replace. One is null if the group has none, or is not loaded here. */
+export function peekOffsets(
+  { groups }: Pick<Broker, 'groups'>,
+  group: string,
+  given: readonly GivenOffset[],
+): (number | null)[] {
+  const coordinator = groups.coordinators.localCoordinator(group)
+  return given.map(({ topicId, partition }) => coordinator?.committedOffset(group, topicId, partition) ?? null)
+}
+
+/** Lists the offsets that a commit has moved. A negative offset deletes the previous one. */
+export function listMovedOffsets(
+  { image }: Pick<Broker, 'image'>,
+  given: readonly GivenOffset[],
+  before: readonly (number | null)[],
+): ListedOffset[] {
+  return given.flatMap(({ topicId, partition, nextOffset: wanted }, i) => {
+    const [topic, previous, nextOffset] = [image.topicById(topicId)?.name, before.at(i), wanted < 0 ? null : wanted]
+    return topic === undefined || previous === nextOffset
+      ? []
+      : { topic, partition, previous: previous ?? undefined, nextOffset }
+  })
 }
 
 /**

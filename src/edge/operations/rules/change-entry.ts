@@ -19,7 +19,8 @@ const VALUE_CHARS_MAX = 400
 const OFFSET_SCHEMA = {
   topic: schema.isString,
   partition: schema.isCount,
-  nextOffset: schema.isCount,
+  /** Null if the offset was deleted. */
+  nextOffset: schema.nullable(schema.isCount),
   previous: schema.optional(schema.nullable(schema.isCount)),
   /** The name of `previous` in the result of a reset. */
   before: schema.optional(schema.nullable(schema.isCount)),

@@ -97,7 +97,7 @@ export class ChangeLister {
     this.#commits.set(key, { atMs: nowMs, count, offsets: offsets.slice(0, OFFSETS_KEPT_MAX) })
     if (this.#commits.size > COMMITTERS_MAX) this.#commits.delete(this.#commits.keys().next().value!)
     const movesBack = ({ topic, partition, previous, nextOffset }: ListedOffset): boolean =>
-      nextOffset <
+      (nextOffset ?? -1) <
       (previous ?? run?.offsets.find((one) => one.topic === topic && one.partition === partition)?.nextOffset ?? 0)
     return count > COMMITS_LISTED_MAX && !offsets.some(movesBack)
   }

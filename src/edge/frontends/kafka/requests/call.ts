@@ -19,6 +19,7 @@ import { type ErrorName, Failure } from '../protocol/errors.ts'
 import type { RequestHeader } from '../protocol/frames.ts'
 import { ProtocolError } from '../protocol/message-reader.ts'
 import type { HandlerContext } from './context.ts'
+import type { MemberResets } from './member-reset.ts'
 import { OPERATION_OF } from './operations.ts'
 import type { KafkaFetchSession } from './fetch-session.ts'
 import type { RefusedSequences } from './refused-sequences.ts'
@@ -40,6 +41,7 @@ export interface ClientSession {
   /** The memory of the fetch in progress, until its response is in the channel. */
   readonly responseMemory: MemoryReservation
   fetchCount: number
+  resets?: MemberResets
   fetchSession: KafkaFetchSession | null
   /** The group that has rejected this client's membership, until the client joins it again. */
   expulsion: { readonly group: string; readonly atMs: number } | null
@@ -158,9 +160,10 @@ export class Call {
     this.#record({ ...this.#auditFields, resource, status: 200, ...details })
   }
 
-  /** Lists offsets that a client outside the group has set. The audit log selects its commits by other rules. */
-  listOffsets(group: string, offsets: readonly object[]): void {
-    this.context.recorder.changes.add('putGroupOffsets', {
+  /** Lists offsets that a tool may have set. The audit log selects its commits by other rules. */
+  listOffsets(action: 'putGroupOffsets' | 'resetGroupOffsets', group: string, offsets: readonly object[]): void {
+    if (offsets.length === 0) return
+    this.context.recorder.changes.add(action, {
       ...this.#auditFields,
       resource: { group },
       status: 200,

@@ -199,6 +199,8 @@ export async function leaveGroup(
   const isOperator = call.caller.mayOnGroup('alter', escapeName(groupId))
   const denial = call.groupDenial(isOperator ? 'resetGroupOffsets' : 'actAsMember', escapeName(groupId))
   if (denial !== null) return denial
+  const reset = call.session.resets?.finish(escapeName(groupId), call.broker.monotonicMs())
+  call.listOffsets('resetGroupOffsets', escapeName(groupId), reset ?? [])
   const isBatched = call.header.version >= 3
   const leaving: (Omit<MemberFields, 'groupId'> & { reason?: string | null })[] = isBatched
     ? request.members

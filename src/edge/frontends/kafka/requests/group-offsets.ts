@@ -4,6 +4,7 @@
 import { limits, setStartOf, type TopicId } from '../../../../core/foundation/base/index.ts'
 import { hasFeature, type TopicImage } from '../../../../core/cluster/metadata/index.ts'
 import type { ClassicOffset, GroupService } from '../../../../core/services/groups/index.ts'
+import { listMovedOffsets, peekOffsets } from '../../../operations/index.ts'
 import { CONSUMER_PROTOCOL_TYPE } from '../protocol/consumer-protocol.ts'
 import { ErrorCode, Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
@@ -45,22 +46,19 @@ export async function offsetCommit(
   const ifUnknown = call.header.version >= 9 ? 'GROUP_ID_NOT_FOUND' : 'ILLEGAL_GENERATION'
   return commitValidOffsets(request, call, denial ?? (isOperator ? 'getTopic' : 'fetch'), async (offsets) => {
     const overwritten = await call.context.commitAudit?.describe(call, sender.group, offsets, isOperator)
+    const { resets } = call.session
+    const before =
+      isOperator || resets?.has(sender.group) === true ? peekOffsets(call.permitted, sender.group, offsets) : null
     const refusal = await call.permitted.groups.classic.submit({
       kind: 'classic-commit',
       ...sender,
       generation,
       offsets,
     })
-    if (refusal === null && isOperator) {
-      const { image } = call.broker
-      call.listOffsets(
-        sender.group,
-        offsets.map(({ topicId, partition, nextOffset }) => ({
-          topic: image.topicById(topicId)?.name,
-          partition,
-          nextOffset,
-        })),
-      )
+    if (refusal === null && before !== null) {
+      const moved = listMovedOffsets(call.broker, offsets, before)
+      if (isOperator) call.listOffsets('putGroupOffsets', sender.group, moved)
+      else resets?.noteCommit(sender.group, offsets, moved)
     }
     if (refusal === null && overwritten) call.auditChange({ group: sender.group }, overwritten)
     return refusal && noteExpulsion(call, sender, groupFailure(refusal, ifUnknown))

@@ -15,6 +15,7 @@ import { groupFailure } from '../protocol/refusals.ts'
 import { groupOperations } from './authorized-operations.ts'
 import type { Call } from './call.ts'
 import { isListed } from './cluster.ts'
+import { MemberResets } from './member-reset.ts'
 import { assignmentOf, metadataOf } from './group-members.ts'
 
 type DescribedGroup = NonNullable<KafkaResponse<'DescribeGroups'>['groups']>[number]
@@ -80,6 +81,9 @@ export async function describeGroups(
     const reply = call.groupDenial('getGroup', name) ?? (await call.permitted.groups.read(name))
     if (reply instanceof Failure) return { groupId, ...reply }
     const authorizedOperations = request.includeAuthorizedOperations ? groupOperations(call.caller, name) : undefined
+    const isEmpty = reply.kind === 'unknown-group' || (reply.kind === 'described' && reply.group.members.size === 0)
+    if (isEmpty && request.groups.length === 1)
+      (call.session.resets ??= new MemberResets()).noteEmpty(name, call.broker.monotonicMs())
     if (reply.kind === 'unknown-group') return { groupId, groupState: 'Dead', authorizedOperations }
     if (reply.kind !== 'described') return { groupId, ...groupFailure(reply) }
     const { group } = reply
