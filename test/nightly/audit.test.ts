@@ -446,6 +446,7 @@ test('lists every marked operation and no other, also without an audit file', as
     new Set(['alterTopic', 'resetGroupOffsets', 'deleteGroup', 'trimTopic', 'addPartitions', 'deleteTopic']),
   )
   expect(actionsOver('sqs')).toEqual(new Set(['alterTopic', 'purgeQueue', 'deleteTopic']))
+  expect(listed.filter((one) => /Queue|Schedule|Webhook/.test(one) && !one.includes(' topic'))).toEqual([])
   await kafka.disconnect()
   await cluster.end()
   key = initial.key
@@ -454,9 +455,7 @@ test('lists every marked operation and no other, also without an audit file', as
   for (const [, , act] of OTHER_WAYS) await act()
   for (const [action, { prepare, body, query, isIdempotent }] of Object.entries(CASES) as [OperationName, Case][]) {
     await prepare?.()
-    for (let times = isIdempotent ? 2 : 1; times > 0; times--) await perform(action, body, query)
+    for (let times = isIdempotent ? 4 : 1; times > 0; times--) await perform(action, body, query)
   }
-  // Without the file, a broker does not ask others for the earlier state, so it can list a repeat that changes nothing.
-  const withoutRepeats = (list: string[]) => list.filter((one, i) => one !== list[i - 1])
-  expect(withoutRepeats(await listChanges())).toEqual(withoutRepeats(listed))
+  expect(await listChanges()).toEqual(listed)
 })

@@ -15,6 +15,7 @@ import type {
   RoutingRefusal,
   ProduceRefusal,
   PartitionLimitRefusal,
+  TrimResult,
 } from '../data/contracts/index.ts'
 import { countLocalRecords, type FetchSession } from '../data/fetch/index.ts'
 import type { GroupService } from '../services/groups/index.ts'
@@ -414,7 +415,7 @@ export class Broker {
   }
 
   /** Advances the log start offset of one partition. Resolves when the new offset is durable. */
-  trim(topic: string, partition: number, beforeOffset: number): Promise<FetchRefusal | { logStartOffset: number }> {
+  trim(topic: string, partition: number, beforeOffset: number): Promise<FetchRefusal | TrimResult> {
     return this.#parts.fetchPath.trim(topic, partition, beforeOffset)
   }
 }

@@ -5,7 +5,7 @@ import { isInternalName, limits } from '../foundation/base/index.ts'
 import { RemoteCommandHandler, type RemoteCommandHandlerContext } from '../services/coordinator/index.ts'
 import { type FetchService, LargeBatchHeaders, RemoteFetchHandler } from '../data/fetch/index.ts'
 import type { KeyService } from '../services/keys/index.ts'
-import type { FetchWaitManager, FetchRefusal } from '../data/contracts/index.ts'
+import type { FetchWaitManager, FetchRefusal, TrimResult } from '../data/contracts/index.ts'
 import type { ReadableReplica } from '../data/replicas/index.ts'
 import type {
   PeerRequestItem,
@@ -154,11 +154,11 @@ export class PeerRequestHandler implements PeerRequestServer {
     await this.#context.routes.whenOpen(this.#context.routes.image.topicById(topicId))
     const { peers, fetchPath, routes } = this.#context
     const route = this.#context.isReady() ? routes.route(topicId) : null
-    const trimmed: FetchRefusal | { logStartOffset: number } =
+    const trimmed: FetchRefusal | TrimResult =
       route === null || !route.has(partition) || isInternalName(route.topic.name)
         ? { kind: 'not-leader', topic: '', leader: null }
         : await fetchPath.trimLocal(route, partition, beforeOffset)
     if ('kind' in trimmed) return peers.send(from, { kind: 'stopped', id, turn: 0, offset: null, refusal: trimmed })
-    peers.send(from, { kind: 'trimmed', id, logStartOffset: trimmed.logStartOffset })
+    peers.send(from, { kind: 'trimmed', id, ...trimmed })
   }
 }

@@ -89,18 +89,13 @@ class EndingSimulation {
     const [rig, random] = [this.#rig, this.#random]
     const upgradeStep = random.chance(0.25) ? random.int(2, 12) : -1
     if (upgradeStep >= 0) this.#reasons.add('upgrade')
-    rig
-      .startAtLevel(upgradeStep < 0 ? NEWEST_FEATURE_LEVEL : 12)
-      .create('jobs', 1, {
-        keep: random.pick(['recent', 'both']),
-        ...(this.#hazard === 'compaction' && { segmentMs: 1_000 }),
-        ...(this.#hazard === 'power-loss' && { flush: 'os' }),
-      })
+    rig.startAtLevel(upgradeStep < 0 ? NEWEST_FEATURE_LEVEL : 12).create('jobs', 1, {
+      keep: random.pick(['recent', 'both']),
+      ...(this.#hazard === 'compaction' && { segmentMs: 1_000 }),
+      ...(this.#hazard === 'power-loss' && { flush: 'os' }),
+    })
     this.#produce()
-    const from = random.pick(['earliest', 'latest'] as const)
-    const order = random.pick(['none', 'key'] as const)
-    rig.put({ attemptsMax: 0, keepDead: this.#keepsDead, tags: this.#tags, order, fair: random.chance(0.3) }, from)
-    if (from === 'latest') this.#end(this.#jobs, 'skipped')
+    this.#createQueue(random.pick(['earliest', 'latest']))
     const actions = this.#actions.filter(() => random.chance(0.7))
     const answers = new Set<string>()
     for (let step = 0; step < STEPS; step++) {
@@ -117,6 +112,12 @@ class EndingSimulation {
     }
     assertGuarantee(rig.halts.length === 0, rig.halts.join())
     return answers
+  }
+
+  #createQueue(from: 'earliest' | 'latest'): void {
+    const [order, fair] = [this.#random.pick(['none', 'key'] as const), this.#random.chance(0.3)]
+    this.#rig.put({ attemptsMax: 0, keepDead: this.#keepsDead, tags: this.#tags, order, fair }, from)
+    if (from === 'latest') for (const job of this.#jobs) job.fate = 'skipped'
   }
 
   get #actions(): (() => void)[] {
@@ -194,10 +195,18 @@ class EndingSimulation {
     this.#reasons.add('unreadable')
   }
 
+  /** Loses the records that the queue has just passed in some way, and reuses their offsets before it reads again. */
   #losePower(): void {
+    this.#produce()
+    if (this.#random.chance(0.8)) this.#random.pick(this.#actions)()
+    else {
+      this.#rig.run(this.#rig.broker.queues.delete(JOBS_QUEUE))
+      this.#createQueue('latest')
+    }
     const { broker } = this.#rig.crash(loseAllUnsynced)
     const route = broker.route(broker.image.topicNamed('jobs')!.id)!
     for (const job of this.#stored) if (job.offset >= route.replica(job.partition)!.endOffset) this.#lost.add(job)
+    for (let i = this.#random.int(0, 4); i > 0; i--) this.#produce()
   }
 
   #noteFiltered(): void {

@@ -6,6 +6,7 @@ export {
   lastReadEpoch,
   type FetchPosition,
   type FetchRequest,
+  type TrimResult,
   type FetchStart,
   type StateBasis,
   type StateProgress,

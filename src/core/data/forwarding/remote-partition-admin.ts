@@ -3,7 +3,7 @@
 
 import type { TopicImage } from '../../cluster/metadata/index.ts'
 import type { PartitionStatus } from '../../storage/partition/index.ts'
-import type { FetchRefusal } from '../contracts/index.ts'
+import type { FetchRefusal, TrimResult } from '../contracts/index.ts'
 import type { LeaderLocator } from './locator.ts'
 import type { PeerDataTransport } from './peer-data-transport.ts'
 
@@ -27,7 +27,7 @@ export class RemotePartitionAdmin {
     { id: topicId, name }: TopicImage,
     partition: number,
     beforeOffset: number,
-  ): Promise<FetchRefusal | { logStartOffset: number }> {
+  ): Promise<FetchRefusal | TrimResult> {
     const { peers, locator } = this.#context
     const location = locator.locate(topicId, name, partition)
     const notLed = locator.notLeaderRefusal(topicId, name, partition)
@@ -35,7 +35,8 @@ export class RemotePartitionAdmin {
     const response = await peers.request(location.nodeId, TRIM_TIMEOUT_MS, (id) => {
       return { kind: 'trim', id, topicId, partition, beforeOffset }
     })
-    if (response?.kind === 'trimmed') return { logStartOffset: response.logStartOffset }
+    if (response?.kind === 'trimmed')
+      return { logStartOffset: response.logStartOffset, previousOffset: response.previousOffset }
     if (response?.kind !== 'stopped') return { kind: 'leader-lost', topic: name, partition }
     // Use the local error, because the remote one lacks the topic name.
     return response.refusal.kind === 'not-leader' ? notLed : response.refusal

@@ -332,6 +332,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
           isPushNew,
           isPushChanged,
           readWithOldTags,
+          before: known.kind === 'described' ? known.view.settings : null,
           missesRecords: isNew && !put.startsLate && put.starts.length > 0,
           queue: await this.#describer.describe(view),
         }
@@ -554,7 +555,9 @@ export class QueueService implements CoordinatorServiceLifecycle {
    * Drops all records of a queue, including leased and dead ones, after waiting for dead records to be copied to the
    * dead-letter topic. The records stay in the topic. Once a purge has started, it ends even if this call fails.
    */
-  async purge(address: QualifiedQueueName): Promise<DescribedQueue | QueueServiceRefusal> {
+  async purge(
+    address: QualifiedQueueName,
+  ): Promise<(DescribedQueue & { readonly purgedCount?: number }) | QueueServiceRefusal> {
     const { featureLevel } = this.#routes.image
     if (!hasFeature(featureLevel, 'queuePurge')) return queueUpgradeRefusal(featureLevel, FEATURE_LEVELS.queuePurge)
     const epochs = hasFeature(featureLevel, 'queuePositionEpochs') ? new Map<number, number | undefined>() : undefined
@@ -565,6 +568,7 @@ export class QueueService implements CoordinatorServiceLifecycle {
     if (!(await this.#rewindBeforePurge(queue, epochs))) return { kind: 'coordinator-loading' }
     const gaps = await countUnreadGaps(this.#fetchPath, queue, ends)
     const deadlineMs = this.#timers.nowMs() + BULK_WAIT_MS
+    const cancelledBefore = queue.totals?.cancelled ?? 0
     let reply: ReplyTo<'purge'>
     do reply = await this.#request(address, (name) => ({ kind: 'purge', ...name, ends, epochs, gaps }))
     while (reply.kind === 'moved' || (reply.kind === 'uncopied' && (await this.#pauseBefore(deadlineMs))))
@@ -573,7 +577,10 @@ export class QueueService implements CoordinatorServiceLifecycle {
     while (reply.kind === 'purged' && reply.isMore)
       reply = await this.#request(address, (name) => ({ kind: 'continue-purge', ...name }))
     const described = reply.kind === 'purged' ? await this.describe(address) : reply
-    if (!('kind' in described)) return described
+    if (!('kind' in described)) {
+      const purgedCount = (described.totals?.cancelled ?? 0) - cancelledBefore
+      return hasFeature(featureLevel, 'jobOutcomes') ? { ...described, purgedCount } : described
+    }
     if (started !== undefined && isCoordinatorChange(described)) return this.#describer.describeAfterPurge(started)
     // Other errors would tell the caller that nothing was changed.
     return { kind: 'unknown-outcome' }

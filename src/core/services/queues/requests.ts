@@ -101,6 +101,8 @@ export interface QueuePreview {
 }
 
 export interface PutQueueResult {
+  /** The earlier settings, if the queue existed. */
+  readonly before: QueueView['settings'] | null
   readonly isNew: boolean
   /** Whether this request enabled push. If so, the request's `secretIfNew` is now the signing secret. */
   readonly isPushNew: boolean

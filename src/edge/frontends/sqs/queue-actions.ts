@@ -150,7 +150,11 @@ function redriveSettingsFor(
 }
 
 /** Creates or updates the native queue. */
-function configure(call: SqsCall, queue: SqsQueue, policy: ReturnType<typeof redrivePolicyOf>): Promise<void> {
+function configure(
+  call: SqsCall,
+  queue: SqsQueue,
+  policy: ReturnType<typeof redrivePolicyOf>,
+): Promise<object | undefined> {
   const isFifo = isFifoName(queue.name)
   const isFair = !isFifo && !queue.sqs.isComplete && hasFeature(call.broker.image, 'queueBlocks')
   const request = {
@@ -160,7 +164,11 @@ function configure(call: SqsCall, queue: SqsQueue, policy: ReturnType<typeof red
     ...redriveSettingsFor(call, policy),
     mayChangePushQueue: call.caller.mayOnTopic('push', queue.name),
   }
-  return call.retry(true, async () => expectReply(await call.deps.queues.configure(request), 'done', queue))
+  return call.retry(true, async () => {
+    const reply = await call.deps.queues.configure(request)
+    expectReply(reply, 'done', queue)
+    return reply.redrive
+  })
 }
 
 /** Rejects the attributes that an older broker would not enforce. */
@@ -367,12 +375,9 @@ async function setRedrivePolicy(
   policy: ReturnType<typeof redrivePolicyOf>,
 ): Promise<void> {
   const before = call.watch?.isExact === true ? await call.deps.queues.count(addressOf(queue)) : null
-  await configure(call, queue, policy)
-  if (before === null) return
-  const { changes } = describeChanges(
-    { ...(before.kind === 'counted' && before.redrive) },
-    redriveSettingsFor(call, policy),
-  )
+  const replaced = await configure(call, queue, policy)
+  const redrive = before?.kind === 'counted' ? before.redrive : replaced
+  const { changes } = describeChanges({ ...redrive }, redriveSettingsFor(call, policy))
   if (changes !== undefined) call.auditDetails = { changes }
 }
 
@@ -385,7 +390,17 @@ export async function purgeQueue(call: SqsCall, parameters: Parameters): Promise
     call.auditDetails =
       visible + inFlight + delayed === 0 ? { unchanged: true } : { result: { purged: { visible, inFlight, delayed } } }
   }
-  await call.retry(true, async () => expectReply(await call.deps.queues.purge(addressOf(queue)), 'done', queue))
+  let isRetry = false
+  await call.retry(true, async () => {
+    // The count of a retry would omit what an earlier attempt has removed.
+    const isCounted = !isRetry && call.watch?.isExact === false
+    isRetry = true
+    const reply = await call.deps.queues.purge(addressOf(queue))
+    expectReply(reply, 'done', queue)
+    if (!isCounted || reply.purgedCount === undefined) return
+    const count = reply.purgedCount + delayed
+    call.auditDetails = count === 0 ? { unchanged: true } : { result: { count } }
+  })
   return null
 }
 

@@ -66,11 +66,9 @@ export async function changeQueue(
     }
     case 'purge': {
       const before = request.watch?.isExact === true ? await queues.describe(address) : undefined
-      const topicId = broker.image.topicNamed(address.topic)?.id
-      const totals = topicId && queues.localQueue({ topicId, queue: address.queue })?.totals
       const purged = await queues.purge(address)
       if ('kind' in purged) return purged
-      const count = totals ? (purged.totals?.cancelled ?? 0) - (totals.cancelled ?? 0) : undefined
+      const count = purged.purgedCount
       const counted: AuditDetails = count === 0 ? { unchanged: true } : { result: { count } }
       return {
         queue: purged,

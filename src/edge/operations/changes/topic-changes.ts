@@ -50,7 +50,8 @@ async function submitPlanned(
 ): Promise<TopicChangeReply> {
   const reply = await coreOf(broker).submit(command)
   const result = changedTopicOf(reply)
-  if (result !== null) watch?.claim(settingsSetBy(command, plan.before, changedTopicOf(plan.reply), result))
+  if (result !== null)
+    watch?.claim(settingsSetBy(command, plan.before, changedTopicOf(plan.reply), result), plan.before)
   else if (reply.kind === 'exists') watch?.claim({})
   return reply
 }

@@ -20,16 +20,12 @@ export async function trimPartition(
     const logStartOffset = previewTrim(broker, request.topic, partition, beforeOffset)
     return logStartOffset instanceof Problem ? logStartOffset : { logStartOffset, effects }
   }
-  const audited = broker.image.topicNamed(request.topic)
-  const startOffset =
-    audited &&
-    (request.watch?.isExact === true
-      ? (await broker.statuses(audited)).get(partition)
-      : broker.route(audited.id)?.replica(partition)
-    )?.startOffset
+  const audited = request.watch?.isExact === true ? broker.image.topicNamed(request.topic) : null
+  const status = audited && (await broker.statuses(audited)).get(partition)
   const trimmed = await coreOf(broker).trim(request.topic, partition, beforeOffset)
   if ('kind' in trimmed) return refusalToProblem(trimmed)
-  const { logStartOffset } = trimmed
+  const { logStartOffset, previousOffset } = trimmed
+  const startOffset = status?.startOffset ?? previousOffset
   return { logStartOffset, effects, audit: describeChanges({ logStartOffset: startOffset }, { logStartOffset }) }
 }
 

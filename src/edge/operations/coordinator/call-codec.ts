@@ -187,6 +187,8 @@ const isEncodedDelivery = objectWith({
   ),
 })
 
+const isRedrive = optional(objectWith({ attemptsMax: isCount, deadLetter: nullable(isString) }))
+
 /**
  * Validators for the replies that the calling broker processes. Any other reply is an error, which the broker only
  * passes to the client.
@@ -199,9 +201,11 @@ const REPLY_VALIDATORS: ReadonlyMap<unknown, Validator> = new Map<unknown, Valid
       visible: isCount,
       inFlight: isCount,
       waiting: optional(isCount),
-      redrive: optional(objectWith({ attemptsMax: isCount, deadLetter: nullable(isString) })),
+      redrive: isRedrive,
     }),
   ],
+  ['done', objectWith({ redrive: isRedrive, purgedCount: optional(isCount) })],
+  ['committed', objectWith({ previous: optional(listOf(nullable(isCount))) })],
   ['joined', objectWith(MEMBERSHIP_FIELDS)],
   ['alive', objectWith(MEMBERSHIP_FIELDS)],
   [

@@ -5,7 +5,10 @@ import type { CoordinatorCall, QueueAddress } from './call-codec.ts'
 
 export type ConfigureQueueRequest = Extract<CoordinatorCall, { kind: 'configure' }>['request']
 type RedriveSettings = Pick<ConfigureQueueRequest, 'attemptsMax' | 'deadLetter'>
-export type QueueCallResult = { readonly kind: 'done' } | QueueServiceRefusal
+/** `redrive` has the settings before the call. An earlier version omits both fields. */
+export type QueueCallResult =
+  | { readonly kind: 'done'; readonly redrive?: RedriveSettings; readonly purgedCount?: number | undefined }
+  | QueueServiceRefusal
 export type QueueCountResult =
   | {
       readonly kind: 'counted'
@@ -36,12 +39,17 @@ export async function configureQueue(
     deadLetterIfNew: null,
     from: { kind: 'earliest' },
   })
-  return 'kind' in put ? put : { kind: 'done' }
+  if ('kind' in put) return put
+  const { before } = put
+  return {
+    kind: 'done',
+    ...(before && { redrive: { attemptsMax: before.attemptsMax, deadLetter: before.deadLetter } }),
+  }
 }
 
 export async function purgeQueue(queues: QueueService, address: QueueAddress): Promise<QueueCallResult> {
   const purged = await queues.purge(address)
-  return 'kind' in purged ? purged : { kind: 'done' }
+  return 'kind' in purged ? purged : { kind: 'done', purgedCount: purged.purgedCount }
 }
 
 export async function retryNow(queues: QueueService, address: QueueAddress): Promise<QueueCallResult> {

@@ -39,9 +39,9 @@ export interface ChangeWatch extends Disposable {
   readonly isExact: boolean
   /**
    * States the values that this request has set. Other differences then count as the work of concurrent requests. It is
-   * needed for the resources that any broker can change.
+   * needed for the resources that any broker can change. `topic` is a more recent reading from before the change.
    */
-  claim(settings: Settings): void
+  claim(settings: Settings, topic?: TopicImage | null): void
   /** Call it after the operation. Resolves to the details of the audit entry, or to null if there is none. */
   finish(): Promise<AuditDetails | null>
 }
@@ -188,14 +188,20 @@ export async function watchChanges(
   const isInMetadata = audit !== 'queue' && audit !== 'schedule'
   const isBehind =
     isExact && isInMetadata && (await Promise.race([broker.member.catchUp(), Bun.sleep(CATCH_UP_WAIT_MS)])) !== null
-  const before = isBehind ? 'unavailable' : await read(false)
+  let before = isBehind ? 'unavailable' : await read(false)
   let claimed: Settings | null = null
   return {
     isExact,
-    claim: (settings) => void (claimed = { ...claimed, ...settings }),
+    claim(settings, topic) {
+      if (topic && claimed === null && !isExact) before = { settings: settingsOfTopic(topic) }
+      claimed = { ...claimed, ...settings }
+    },
     async finish() {
       const after = await read(!isInMetadata && lists?.[0] === 'deletion')
       if (before === 'unavailable' || after === 'unavailable') return claimed === null ? {} : { parameters: claimed }
+      // The name of a schedule does not reveal its topic.
+      if (audit === 'schedule' && after !== null)
+        return { ...compare(before, after), result: { topic: after.settings['topic'] } }
       if (claimed === null) return before === null && after === null ? {} : compare(before, after)
       // A request replaces all settings of a webhook.
       const kept = audit === 'webhook' ? {} : before?.settings
@@ -257,6 +263,21 @@ export function peekOffsets(
   return given.map(({ topicId, partition }) => coordinator?.committedOffset(group, topicId, partition) ?? null)
 }
 
+/** `previous` has the offsets that a commit from outside the group has replaced. An earlier version omits it. */
+export type CommitResult = Awaited<ReturnType<Broker['groups']['commit']>> & {
+  readonly previous?: readonly (number | null)[]
+}
+
+/** Commits offsets on the group's coordinator. */
+export function commitOffsets(
+  broker: Broker,
+  request: Parameters<Broker['groups']['commit']>[0],
+): Promise<CommitResult> {
+  if (request.member !== null) return broker.groups.commit(request)
+  const previous = peekOffsets(broker, request.group, request.offsets)
+  return broker.groups.commit(request).then((reply) => (reply.kind === 'committed' ? { ...reply, previous } : reply))
+}
+
 /** Lists the offsets that a commit has moved. A negative offset deletes the previous one. */
 export function listMovedOffsets(
   { image }: Pick<Broker, 'image'>,
@@ -279,8 +300,7 @@ export async function describeOffsets(
   { image, groups }: Broker,
   group: string,
   given: readonly GivenOffset[],
-  select = ({ nextOffset }: GivenOffset, previous: number | undefined): object | null =>
-    previous === nextOffset ? null : {},
+  select: (offset: GivenOffset, previous: number | undefined) => object | null,
 ): Promise<AuditDetails | null> {
   const reply = await groups.read(group)
   const stored = new Map(

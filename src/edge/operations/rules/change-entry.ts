@@ -37,7 +37,8 @@ export function describeChange(
   const parameters: Fields = { ...entry.parameters }
   const outcome = entry.status < 400 ? 'done' : 'unknown'
   const changes = listChangedValues(action, entry)
-  const count = countAffected({ ...entry.result })
+  const result: Fields = { ...entry.result }
+  const count = countAffected(result)
   const isOneJob = Array.isArray(parameters['records']) && parameters['records'].length === 1
   const isDeclaration =
     DECLARATIONS.has(action) &&
@@ -45,7 +46,8 @@ export function describeChange(
   if (entry.unchanged === true || parameters['dryRun'] === true || isOneJob || isDeclaration) return null
   const topics = new Set(offsetsOf(entry).map(({ topic }) => topic))
   const names: Fields = {
-    topic: topics.size === 1 ? [...topics][0] : (parameters['topic'] ?? entry.changes?.['topic']?.from),
+    topic:
+      topics.size === 1 ? [...topics][0] : (parameters['topic'] ?? result['topic'] ?? entry.changes?.['topic']?.from),
     partition: parameters['partition'],
     key:
       action === 'createKey'

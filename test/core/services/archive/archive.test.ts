@@ -86,7 +86,7 @@ test('advancing the log start offset also removes archived records, and deleting
   const kept = rig.fillSegments('kept', 3)
   rig.pass(60_000)
   const trimmed = rig.run(rig.broker.trim('t', 0, 2 * RECORDS_PER_SEGMENT + 3))
-  expect(trimmed).toEqual({ logStartOffset: 2 * RECORDS_PER_SEGMENT + 3 })
+  expect(trimmed).toMatchObject({ logStartOffset: 2 * RECORDS_PER_SEGMENT + 3 })
   expect(rig.values('t')).toEqual(values.slice(2 * RECORDS_PER_SEGMENT + 3))
   rig.pass(60_000)
   const before = rig.archive.recordObjects.length
@@ -300,7 +300,7 @@ test.each([0, 2])(
     rig.pass(2_000)
     rig.archive.putMs = 20
     const start = (before + 1) * RECORDS_PER_SEGMENT + 3
-    expect(rig.run(rig.broker.trim('t', 0, start))).toEqual({ logStartOffset: start })
+    expect(rig.run(rig.broker.trim('t', 0, start))).toMatchObject({ logStartOffset: start })
     rig.pass(60_000)
     expect(rig.values('t').length).toBe(values.length - start)
     rig.restart()

@@ -2,7 +2,7 @@
 // assigned partitions. An operator can change the offsets of a partition only while no member consumes it.
 
 import type { OffsetResetRequest, OffsetCommit } from '../../../../core/services/groups/index.ts'
-import { describeOffsets, authorizePart, authorizePositions } from '../../../operations/index.ts'
+import { listMovedOffsets, authorizePart, authorizePositions } from '../../../operations/index.ts'
 import { parseCursorCommits, withoutDeletedPartitions } from './group-commits.ts'
 import {
   OffsetCommitResponseSchema,
@@ -148,11 +148,10 @@ async function putOffsets(
   // The permission on an unknown topic has not been checked.
   if (mayBeBehind && offsets.some(({ topicId }) => path.broker.image.topicById(topicId) === null)) return retry()
   const { member = null, generation = null } = given
-  // Only the coordinator knows the previous offsets, which the audit entry shows.
+  // The audit entry shows the previous offsets, which a coordinator of an earlier version does not return.
   const coordinator =
     member === null && call.watch?.isExact === true && path.broker.groups.remoteCoordinator(group)?.leader
   if (coordinator && !isForwardedRequest(call)) return forwardControlRequest(path, call, coordinator.address)
-  const overwritten = member === null ? await describeOffsets(path.broker, group, offsets) : null
   const reply = await path.groups.commit({
     group,
     member,
@@ -162,7 +161,9 @@ async function putOffsets(
   })
   if (reply.kind === 'committed') {
     const response = jsonResponse({ group, count: offsets.length })
-    return member === null ? withAuditDetails(response, overwritten) : response
+    if (member !== null) return response
+    const moved = listMovedOffsets(path.broker, offsets, reply.previous ?? [])
+    return withAuditDetails(response, moved.length === 0 ? null : { parameters: { offsets: moved } })
   }
   if (mayBeBehind && (reply.kind === 'foreign-topic' || reply.kind === 'unknown-partition')) return retry()
   return member === null
