@@ -158,6 +158,10 @@ test('tells who has changed what, and omits requests that change nothing or conc
   await expectView('groups/billing', 'reset offsets: orders')
   await expectView('cluster/changes', 'created the API key')
   await expectAccessibleLayout(page, 'changes')
+  await page.getByLabel('Filter changes').pressSequentially('Operator purged')
+  await page.getByText('deleted the topic').waitFor({ state: 'detached' })
+  await page.getByText('purged the queue').waitFor()
+  expect(await cli('cluster', 'changes', '--search=operator purged')).toMatch(/^TIME.*\n.*purged the queue.*\n$/)
 })
 
 test('shows the events about keys only with the access permission', async () => {

@@ -12,6 +12,7 @@ interface ChangesOptions {
   topic?: string
   queue?: string
   group?: string
+  search?: string
   limit: number
 }
 
@@ -22,17 +23,18 @@ export function addChangesCommand(sub: AddRemoteSubcommand): void {
     .option('--topic <topic>', 'show only the changes of this topic and its queues, even if it was deleted')
     .option('--queue <queue>', 'show only the changes of this queue')
     .option('--group <group>', 'show only the changes of this consumer group')
+    .option('--search <words>', 'show only the changes that contain all these words, such as "alice deleted"')
     .option('--limit <number>', 'maximum number of changes', parseNonNegativeIntegerOption, 50)
     .action(listChanges)
 }
 
-async function listChanges({ topic, queue, group, limit, ...options }: ChangesOptions): Promise<void> {
+async function listChanges({ topic, queue, group, search, limit, ...options }: ChangesOptions): Promise<void> {
   const api = new ApiClient(options)
   const changes: Change[] = []
   let after: string | null | undefined
   while (after !== null && changes.length < limit) {
     const query = new URLSearchParams({ limit: String(Math.min(limit - changes.length, PAGE_MAX)) })
-    for (const [name, value] of Object.entries({ topic, queue, group, after }))
+    for (const [name, value] of Object.entries({ topic, queue, group, q: search, after }))
       if (value !== undefined) query.set(name, value)
     const page = await api.call<ChangePage>('GET', `/v1/changes?${query}`)
     changes.push(...page.changes)

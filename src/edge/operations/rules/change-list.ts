@@ -16,6 +16,8 @@ interface ChangeQuery {
   readonly topic?: string | undefined
   readonly queue?: string | undefined
   readonly group?: string | undefined
+  /** Words that must all occur in the actor, the resource or the summary, in any case. */
+  readonly q?: string | undefined
   readonly includesAccess: boolean
   readonly before: readonly number[]
   readonly limit: number
@@ -112,6 +114,7 @@ export async function listChanges(
   const isWanted = ({ resource }: StoredChange): boolean =>
     (queue === undefined || ((resource['queue'] ?? (topic && queue)) === queue && !('group' in resource))) &&
     (group === undefined || resource['group'] === group)
+  const words = [...new Set(query.q?.toLowerCase().split(' '))]
   const changes: ChangeView[] = []
   let next: readonly number[] | null = query.before
   for (let reads = 0; next !== null && changes.length < limit && reads < READS_PER_PAGE_MAX; reads++) {
@@ -122,12 +125,23 @@ export async function listChanges(
     })
     if ('kind' in page) return page
     for (const { subject, detail } of page.entries) {
-      const change = JSON.parse(detail!) as StoredChange
-      if ((includesAccess || subject !== ACCESS_SUBJECT) && isWanted(change))
-        changes.push({ ...change, summary: summarizeChange(change) })
+      const stored = JSON.parse(detail!) as StoredChange
+      if ((!includesAccess && subject === ACCESS_SUBJECT) || !isWanted(stored)) continue
+      const change = { ...stored, summary: summarizeChange(stored) }
+      if (hasWords(change, words)) changes.push(change)
     }
     next = page.next
   }
   // The brokers' entries are stored in the order of their arrival.
   return { changes: changes.sort((a, b) => Date.parse(b.time) - Date.parse(a.time)), next }
+}
+
+function hasWords(
+  { keyName, principal, address, transport, resource, summary }: ChangeView,
+  words: readonly string[],
+): boolean {
+  const text = [keyName, principal, address, transport, ...Object.entries(resource).flat(), summary]
+    .join(' ')
+    .toLowerCase()
+  return words.every((word) => text.includes(word))
 }

@@ -5,7 +5,7 @@ import { isAllowedOnCluster } from '../api/access.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { ApiError } from '../api/request.ts'
 import { withQueryParams } from '../api/urls.ts'
-import { currentRoute, linkWithQuery } from '../router.ts'
+import { currentRoute, linkWithQuery, replaceRouteQuery } from '../router.ts'
 import { escapeBidiControls, formatDateTime } from './format.ts'
 import { ErrorNotice, LoadingIndicator } from './notice.tsx'
 import { DataTable, type TableColumn } from './table.tsx'
@@ -33,18 +33,38 @@ const COLUMNS: readonly TableColumn<Change>[] = [
 ]
 
 export function ChangeTable({ of = {} }: { of?: ChangeScope }) {
-  const isAllowed = isAllowedOnCluster('operate')
-  const after = currentRoute.value.query.get('older') ?? undefined
-  const { answer, problem, reload } = usePolledResource<ChangePage>(
-    isAllowed ? withQueryParams('v1/changes', { ...of, after }) : null,
-  )
-  if (!isAllowed)
+  if (!isAllowedOnCluster('operate'))
     return <p class="muted">Your key may not see who has changed what. That needs operate on the cluster.</p>
+  const words = currentRoute.value.query.get('changed') ?? ''
+  return (
+    <>
+      <div class="tools">
+        <input
+          type="search"
+          class="wide"
+          placeholder="Filter changes"
+          aria-label="Filter changes"
+          value={words}
+          onInput={({ currentTarget }) => replaceRouteQuery({ changed: currentTarget.value, older: null })}
+        />
+      </div>
+      <ChangeRows of={of} q={words.trim() || undefined} />
+    </>
+  )
+}
+
+function ChangeRows({ of, q }: { of: ChangeScope; q: string | undefined }) {
+  const after = currentRoute.value.query.get('older') ?? undefined
+  const { answer, problem, reload } = usePolledResource<ChangePage>(withQueryParams('v1/changes', { ...of, q, after }))
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
   return (
     <>
       {answer.changes.length === 0 ? (
-        <p class="muted">No deletions or changes of settings are on record.</p>
+        <p class="muted">
+          {q === undefined
+            ? 'No deletions or changes of settings are on record.'
+            : `No ${answer.after === null ? '' : 'recent '}change matches the filter.`}
+        </p>
       ) : (
         <DataTable label="Changes" columns={COLUMNS} rows={answer.changes} keyOf={(change) => JSON.stringify(change)} />
       )}

@@ -20,10 +20,13 @@ const PAGE_TOKEN = /^[0-9]{1,16}\.[0-9]{1,16}$/
 
 const CHANGES_QUERY = {
   topic: textParameter(
-    'Return only the changes of this topic and of its queues and webhooks. The topic need not exist.',
+    'Return only the changes of this topic and of its queues, schedules and webhooks. The topic need not exist.',
   ),
   queue: textParameter('Return only the changes of queues with this name, and those of `topic` itself if it is given.'),
   group: textParameter('Return only the changes of this consumer group.'),
+  q: textParameter(
+    'Return only the changes that have all these words in their actor, resource or summary, in any case.',
+  ),
   after: textParameter('Pagination token: the `after` value of the previous page.', z.string().regex(PAGE_TOKEN)),
   limit: integerParameter(
     'Maximum number of changes to return. A page before the last can have fewer.',
