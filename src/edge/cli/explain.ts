@@ -12,7 +12,7 @@ import { escapeControlChars } from '../../core/foundation/base/index.ts'
 import { ApiClient, BrokerResponseError } from './api-client.ts'
 import { parseJsonLossless } from './exact-json.ts'
 import { parseNonNegativeIntegerOption } from './non-negative-integer.ts'
-import { CommandError, formatRecordCount, print, printJson, UsageError, warn } from './output.ts'
+import { CommandError, print, printJson, UsageError, warn } from './output.ts'
 import { formatJob } from './queues/job-report.ts'
 import { parseRecordLocation, type RecordLocation } from './queues/record-location.ts'
 import { searchTopic } from './records/search.ts'
@@ -75,15 +75,10 @@ async function explain(name: string, options: ExplainOptions): Promise<void> {
   const path = `/v1/topics/${encodeURIComponent(name)}`
   const topic = { api, name, path, queues: (await api.call<QueueList>('GET', `${path}/queues`)).queues }
   const records = await findRecords(topic, options)
-  for (const { queue, expired = 0 } of records.length === 0 ? topic.queues : [])
-    if (expired > 0)
-      warn(
-        `${formatRecordCount(expired)} expired in queue ${queue}. To keep such jobs searchable, set deadLetterExpired`,
-      )
   if (records.length === 0)
     throw new CommandError(
       'no such record was found. It may be delayed or behind an open transaction. ' +
-        'A search omits records whose TTL has ended, which only --id and --record find. ' +
+        (topic.queues.length === 0 ? 'Without the alter permission, a search omits expired records. ' : '') +
         'Retention, keep=unfinished, deleteDone or a trim may also have deleted it. ' +
         `See naru topic describe ${name} and naru cluster changes --topic ${name}`,
     )
@@ -125,7 +120,7 @@ async function findRecords(
   await searchTopic(
     topic.name,
     topic.api,
-    { terms, from, limit: limit + 1, query: { preview: PREVIEW } },
+    { terms, from, limit: limit + 1, query: { preview: PREVIEW, expired: 'true' } },
     (lines) => void found.push(...lines),
   )
   if (found.length > limit) warn(`stopped after ${limit} records. Increase --limit, or start later with --from.`)
@@ -207,11 +202,12 @@ function findNote(
 }
 
 function formatLife({ record, queues, groups }: RecordLife): string {
-  const { partition, offset, appendedAt, key, tags, valuePreview } = JSON.parse(record) as StoredRecord
+  const { partition, offset, appendedAt, ttlMs, key, tags, valuePreview } = JSON.parse(record) as StoredRecord
   const { value = valuePreview } = parseJsonLossless(record) as StoredRecord
   const indent = (text: string): string => text.replace(/^(?=.)/gm, '  ')
   const facts = Object.entries({
     stored: new Date(appendedAt).toISOString(),
+    'TTL ends': ttlMs === undefined ? undefined : new Date(appendedAt + ttlMs).toISOString(),
     key,
     tags: tags?.join(', '),
     value: JSON.stringify(value) as string | undefined,

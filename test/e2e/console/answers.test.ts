@@ -136,6 +136,23 @@ test('tells that an open transaction hides a job', async () => {
   await call('POST', `/v1/transactions/${transaction}/abort`)
 })
 
+test('finds an expired order by every selection, but only for a key that could look it up as a job', async () => {
+  await call('PUT', '/v1/topics/offers', { partitions: 1 })
+  await call('POST', '/v1/topics/offers/records', [{ key: 'o-7', value: 77, ttlMs: 1, headers: { 'job-id': 'j-7' } }])
+  const finds = async (key: string, expired = true) => {
+    const path = `/v1/topics/offers/search?key=o-7&expired=${expired}`
+    return (await (await request({ broker: cluster.broker(1), key }, 'GET', path)).text()).includes('o-7')
+  }
+  await pollUntilTrue(Date.now() + 60_000, async () => !(await finds(keys.alice, false)))
+  expect([await finds(keys.alice), await finds(keys.reader)]).toEqual([true, false])
+  await call('PUT', '/v1/topics/offers/queues/send', {})
+  expect(await finds(keys.reader)).toBe(true)
+  for (const selection of ['--key=o-7', '--id=j-7', '--contains=77', '--record=0:0'])
+    expect(await cli('explain', 'offers', selection)).toMatch(/ending +expired/)
+  await expectView('topics/offers?find=key:o-7&at=0.0', '1 result', 'Expired')
+  await expectView('topics/offers?find=key:o-8', 'it may have been deleted')
+})
+
 test('tells who has changed what, and omits requests that change nothing or concern one job', async () => {
   for (const _ of cluster.up) {
     await call('PUT', `${QUEUES}/audit`, { inFlightMax: 1 })

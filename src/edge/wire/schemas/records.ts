@@ -325,6 +325,7 @@ export const SearchResponseLineSchema = z
             'True if the search reached the end. If false, continue the search by repeating the request with the returned' +
               ' `cursor`.',
           ),
+        includesExpired: z.literal(true).optional().describe('Present if expired records were searched too.'),
       }).describe('Final totals of the search request.'),
     }),
     z.object({ problem: ProblemSchema }),

@@ -73,3 +73,7 @@ export function looksBinary(text: string): boolean {
 export function recordKeyText({ key, keyBase64 }: ConsoleRecord): string | null {
   return key ?? keyBase64 ?? null
 }
+
+export function hasExpired({ appendedAt, ttlMs = Infinity }: ConsoleRecord): boolean {
+  return appendedAt + ttlMs <= Date.now()
+}

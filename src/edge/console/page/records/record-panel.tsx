@@ -6,7 +6,7 @@ import { useEffect, useState } from 'preact/hooks'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath } from '../api/urls.ts'
 import { buildCurlCommand } from '../api/curl.ts'
-import { formatRecordPosition, type ConsoleRecord } from '../api/record.ts'
+import { formatRecordPosition, hasExpired, type ConsoleRecord } from '../api/record.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { formatTimeAgo, formatDateTime, escapeBidiControls, timeZoneLabel } from '../parts/format.ts'
 import { Icon } from '../parts/icon.tsx'
@@ -101,7 +101,7 @@ function Detail({ topic, record, onCopy, onLoad, renderLife }: DetailProps) {
       <RecordMetadataList record={record} />
       <RecordValueViewer record={record} stored={stored} onLoad={onLoad} />
       {!topic.startsWith('__') && renderLife({ topic, partition, offset })}
-      <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />
+      {!hasExpired(record) && <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />}
       {isAllowedOnTopic('write', topic) && record.valueBytes === undefined && (
         <p>
           <a class="button" href={linkWithQuery({ at: null, publish: 1 })} onClick={() => onCopy(record)}>
@@ -121,13 +121,18 @@ export function RecordMetadataList({
   record: ConsoleRecord
   children?: preact.ComponentChildren
 }) {
-  const { appendedAt, timestamp, key, keyBase64, tags = [], headers = {} } = record
+  const { appendedAt, ttlMs, timestamp, key, keyBase64, tags = [], headers = {} } = record
   return (
     <dl class="facts">
       {children}
       <RecordMetadataRow name="Appended">
         {formatDateTime(appendedAt)} {timeZoneLabel()}, {formatTimeAgo(appendedAt)}
       </RecordMetadataRow>
+      {ttlMs !== undefined && (
+        <RecordMetadataRow name={hasExpired(record) ? 'Expired' : 'Expires'}>
+          {formatDateTime(appendedAt + ttlMs)} {timeZoneLabel()}
+        </RecordMetadataRow>
+      )}
       {timestamp !== appendedAt && (
         <RecordMetadataRow name="Timestamp">
           {formatDateTime(timestamp)} {timeZoneLabel()}

@@ -31,7 +31,8 @@ export function SearchStatus({ search }: { search: TopicSearch }) {
       </div>
       {state === 'complete' && search.rows.value.length === 0 && (
         <p class="hint">
-          A search omits records whose TTL has ended. To find such a job, enter its id on the page of its queue.
+          The record may be delayed or behind an open transaction, or it may have been deleted.
+          {!search.includesExpired && ' This search has omitted the records whose TTL has ended.'}
         </p>
       )}
       <ErrorNotice error={search.problem.value} />

@@ -30,6 +30,7 @@ export class TopicSearch {
   readonly progress = signal<Progress>({ scannedRecords: 0, leftRecords: 0 })
   readonly state = signal<'running' | 'stopped' | 'complete'>('running')
   readonly problem = signal<Error | null>(null)
+  includesExpired = false
   readonly #options: TopicSearchOptions
   /** Number of records scanned by earlier requests of this search. */
   #scanned = 0
@@ -66,9 +67,15 @@ export class TopicSearch {
     }
     try {
       if (text.startsWith('job:') && (await this.#findJob(text.slice('job:'.length).trim()))) return
-      await fetchLines(withQueryParams(apiPath`v1/topics/${topic}/search`, query), aborted, (line) =>
-        this.#handleLine(line, partition),
-      )
+      const search = (expired?: 'true'): Promise<void> =>
+        fetchLines(withQueryParams(apiPath`v1/topics/${topic}/search`, { ...query, expired }), aborted, (line) =>
+          this.#handleLine(line, partition),
+        )
+      await search('true').catch((error: unknown) => {
+        // During an upgrade, a balancer may choose a broker of an earlier version.
+        if (error instanceof ApiError && error.problem.code === 'unknown-parameter') return search()
+        throw error
+      })
     } catch (error) {
       if (aborted.aborted) return
       this.problem.value = error as Error
@@ -109,6 +116,7 @@ export class TopicSearch {
     this.#cursor = status.cursor
     const { scannedRecords, leftRecords } = status
     this.progress.value = { scannedRecords: this.#scanned + scannedRecords, leftRecords }
+    if ('done' in line) this.includesExpired = line.done.includesExpired === true
     if ('done' in line && line.done.isComplete) this.state.value = 'complete'
   }
 }

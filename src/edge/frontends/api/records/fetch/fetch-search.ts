@@ -47,6 +47,10 @@ const PROGRESS_INTERVAL_MS = 500
 const REMOTE_READ_TIMEOUT_MS = 10_000
 const encoder = new TextEncoder()
 
+interface SearchRequest extends ParsedFetchRequest {
+  readonly wantsExpired: boolean
+}
+
 export async function searchRecords(
   path: DataPathDeps,
   address: RouteParams,
@@ -64,6 +68,7 @@ export async function searchRecords(
   }
   let isStreaming = false
   try {
+    const includesExpired = fetchCall.wantsExpired && (await maySeeExpired(path, address.topic, call))
     const session = await path.broker.openFetch(fetchCall.request)
     if (!(session instanceof FetchSession)) return problemResponse(refusalToProblem(session))
     const denied = call.permit.denial
@@ -71,6 +76,7 @@ export async function searchRecords(
       session.close()
       return problemResponse(denied)
     }
+    session.includesExpired = includesExpired
     isStreaming = true
     return startSearch(path, fetchCall, session, call)
   } finally {
@@ -78,7 +84,18 @@ export async function searchRecords(
   }
 }
 
-function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: number): ParsedFetchRequest | Problem {
+/** A search reveals an expired record only to a caller who could also look it up as a job. */
+async function maySeeExpired(
+  { broker }: DataPathDeps,
+  topic: string,
+  { caller }: HttpRequestContext,
+): Promise<boolean> {
+  if (caller.mayOnTopic('alter', topic)) return true
+  const topicId = broker.image.topicNamed(topic)?.id
+  return topicId !== undefined && (await broker.queues.listEverywhere(topicId)).length > 0
+}
+
+function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: number): SearchRequest | Problem {
   const query = QueryParams.parse(queryText, SEARCH_PARAMETERS)
   if (query instanceof Problem) return query
   const [key, contains, pointer, equals] = ['key', 'contains', 'pointer', 'equals'].map((name) => query.get(name))
@@ -103,6 +120,8 @@ function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: nu
   if (isUncommitted instanceof Problem) return isUncommitted
   const recordsMax = SEARCH_QUERY.limit.parse(query, 'limit')
   if (recordsMax instanceof Problem) return recordsMax
+  const wantsExpired = SEARCH_QUERY.expired.parse(query, 'expired')
+  if (wantsExpired instanceof Problem) return wantsExpired
   const previewBytes = parsePreviewParam(query, 'records')
   if (previewBytes instanceof Problem) return previewBytes
   const request = { topics: [topic], partition: null, start, until: until ?? { kind: 'latest' }, clamp: true } as const
@@ -118,6 +137,7 @@ function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: nu
     tags,
     match,
     previewBytes,
+    wantsExpired,
   }
 }
 
@@ -213,7 +233,13 @@ class RecordSearch {
       // Sleep for as long as the step took, which limits a search to half of the CPU time.
       await new Promise((resolve) => setTimeout(resolve, workedMs))
     }
-    this.#end({ done: { ...this.#progress(), isComplete: session.isComplete } })
+    this.#end({
+      done: {
+        ...this.#progress(),
+        isComplete: session.isComplete,
+        includesExpired: session.includesExpired || undefined,
+      },
+    })
   }
 
   /** Waits for the client or for memory. Releases the search slot meanwhile, so that other searches are not blocked. */
