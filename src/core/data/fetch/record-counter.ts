@@ -55,6 +55,8 @@ export class RecordCounter {
   readonly #offsetsMax: number
   /** The most recent scan. Scans run one at a time, so that concurrent calls respect the budget. */
   #scanning: Promise<unknown> = Promise.resolve()
+  /** Readers at the same position share a scan. */
+  readonly #counts = new Map<string, Promise<Readonly<RecordCount>>>()
 
   constructor(
     host: FetchSessionDependencies,
@@ -71,13 +73,18 @@ export class RecordCounter {
     return this.#bytesLeft <= 0
   }
 
-  count(range: RecordCountQuery): Promise<RecordCount> {
-    const { from, end } = range
+  count(range: RecordCountQuery): Promise<Readonly<RecordCount>> {
+    const { topicId, partition, from, end, tags, includesExpired } = range
     if (from >= end || end - from > this.#offsetsMax || this.isExhausted)
       return Promise.resolve(addUnreadOffsets(emptyCount(), from, end))
-    const counted = this.#scanning.then(() => this.#scan(range))
-    this.#scanning = counted.catch(() => {})
-    return counted
+    return this.#counts.getOrInsertComputed(
+      JSON.stringify([topicId, partition, from, end, tags, includesExpired]),
+      () => {
+        const counted = this.#scanning.then(() => this.#scan(range))
+        this.#scanning = counted.catch(() => {})
+        return counted
+      },
+    )
   }
 
   /**
@@ -95,7 +102,15 @@ export class RecordCounter {
     const route = host.route(topicId)
     if (this.isExhausted || route?.has(partition) !== true) return addUnreadOffsets(total, from, end)
     const start = { kind: 'cursor', entries: [{ topicId, partition, offset: from, epoch: null }] } as const
-    const request = { topics: [], partition: null, start, until: null, clamp: true, isStanding: true }
+    const request = {
+      topics: [],
+      partition: null,
+      start,
+      until: null,
+      clamp: true,
+      isStanding: true,
+      measuredRange: range,
+    }
     const position = await host.positionIn(route, partition, request)
     if (!('reader' in position)) return addUnreadOffsets(total, from, end)
     const session = new FetchSession(host, [position], [route], false)

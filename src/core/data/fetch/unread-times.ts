@@ -36,6 +36,7 @@ const LOOKUP_REQUEST: Omit<FetchRequest, 'start'> = {
   until: null,
   clamp: true,
   isStanding: true,
+  expectedRecords: 1,
 }
 
 export class OldestUnreadTimestampCache {
@@ -52,9 +53,11 @@ export class OldestUnreadTimestampCache {
     const before = this.#cache
     this.#cache = new Map()
     const aged: (Place & WithAppendTime)[] = []
+    const reads = new Map<string, Promise<number | null>>()
     const age = async (position: Place): Promise<void> => {
       const key = `${position.topicId}/${position.partition}/${position.nextOffset}`
-      const appendedAt = this.#cache.get(key) ?? before.get(key) ?? (await appendedAtOffset(this.#host, position))
+      const appendedAt =
+        before.get(key) ?? (await reads.getOrInsertComputed(key, () => appendedAtOffset(this.#host, position)))
       if (appendedAt === null) return
       this.#cache.set(key, appendedAt)
       aged.push({ ...position, appendedAt })
@@ -76,7 +79,11 @@ export async function appendedAtOffset(
   const route = host.route(topicId)
   if (route?.has(partition) !== true) return null
   const start = { kind: 'cursor', entries: [{ topicId, partition, offset, epoch: null }] } as const
-  const position = await host.positionIn(route, partition, { ...LOOKUP_REQUEST, start })
+  const position = await host.positionIn(route, partition, {
+    ...LOOKUP_REQUEST,
+    start,
+    measuredRange: { from: offset, end: offset + 1 },
+  })
   if (!('reader' in position)) return null
   const session = new FetchSession(host, [position], [route], false)
   try {

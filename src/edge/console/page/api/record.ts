@@ -74,6 +74,6 @@ export function recordKeyText({ key, keyBase64 }: ConsoleRecord): string | null 
   return key ?? keyBase64 ?? null
 }
 
-export function hasExpired({ appendedAt, ttlMs = Infinity }: ConsoleRecord): boolean {
-  return appendedAt + ttlMs <= Date.now()
+export function hasExpired({ appendedAt, ttlMs = Infinity }: ConsoleRecord, now: number): boolean {
+  return appendedAt + ttlMs <= now
 }

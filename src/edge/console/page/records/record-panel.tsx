@@ -101,7 +101,9 @@ function Detail({ topic, record, onCopy, onLoad, renderLife }: DetailProps) {
       <RecordMetadataList record={record} />
       <RecordValueViewer record={record} stored={stored} onLoad={onLoad} />
       {!topic.startsWith('__') && renderLife({ topic, partition, offset })}
-      {!hasExpired(record) && <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />}
+      {!hasExpired(record, Date.now()) && (
+        <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />
+      )}
       {isAllowedOnTopic('write', topic) && record.valueBytes === undefined && (
         <p>
           <a class="button" href={linkWithQuery({ at: null, publish: 1 })} onClick={() => onCopy(record)}>
@@ -129,7 +131,7 @@ export function RecordMetadataList({
         {formatDateTime(appendedAt)} {timeZoneLabel()}, {formatTimeAgo(appendedAt)}
       </RecordMetadataRow>
       {ttlMs !== undefined && (
-        <RecordMetadataRow name={hasExpired(record) ? 'Expired' : 'Expires'}>
+        <RecordMetadataRow name={hasExpired(record, Date.now()) ? 'Expired' : 'Expires'}>
           {formatDateTime(appendedAt + ttlMs)} {timeZoneLabel()}
         </RecordMetadataRow>
       )}
