@@ -2086,7 +2086,7 @@ export type QueuePush = {
      */
     secret?: string;
     /**
-     * State of the endpoint. It is reset if the queue moves to another broker or the broker restarts.
+     * State of the endpoint. Only the outage and `uncountedFailures` outlast a move of the queue or a restart.
      */
     status: {
         /**
@@ -2113,6 +2113,10 @@ export type QueuePush = {
          * Share of requests that failed in about the last minute of activity, from 0 to 1. Omitted if none did.
          */
         failedShare?: number;
+        /**
+         * Total number of failed requests that have used up no attempt, as during an outage, if any. The `failed` total of the queue has the others.
+         */
+        uncountedFailures?: number;
         /**
          * Time when the endpoint was marked as down, in RFC 3339 format. Null if there is none.
          */
@@ -6801,6 +6805,10 @@ export type SearchLine = Record | {
          * True if the search reached the end. If false, continue the search by repeating the request with the returned `cursor`.
          */
         isComplete: boolean;
+        /**
+         * Present if expired records were searched too.
+         */
+        includesExpired?: true;
     };
 } | {
     problem: Problem;
@@ -13416,7 +13424,7 @@ export type ListChangesData = {
     path?: never;
     query?: {
         /**
-         * Return only the changes of this topic and of its queues and webhooks. The topic need not exist.
+         * Return only the changes of this topic and of its queues, schedules and webhooks. The topic need not exist.
          */
         topic?: string;
         /**
@@ -13427,6 +13435,10 @@ export type ListChangesData = {
          * Return only the changes of this consumer group.
          */
         group?: string;
+        /**
+         * Return only the changes that have all these words in their actor, resource or summary, in any case.
+         */
+        q?: string;
         /**
          * Pagination token: the `after` value of the previous page.
          */
@@ -17390,6 +17402,10 @@ export type SearchData = {
          * Value to compare with the JSON field that the `pointer` parameter selects. Write a string without quotes, such as `alice`. Write any other value as JSON, such as `42` or `true`.
          */
         equals?: string;
+        /**
+         * Also search the stored records whose TTL has ended. This takes effect if the topic has a queue, or with the `alter` permission.
+         */
+        expired?: boolean;
         /**
          * Maximum number of matching records to return.
          */
