@@ -49,14 +49,6 @@ const ASSIGNMENTS: Record<string, (cluster: ServedCluster) => Promise<unknown>> 
     await operate(cluster, { kind: 'drain-broker', nodeId: 3, drains: 'leaders' })
     cluster.crash(1)
   },
-  async 'an operator who names it'(cluster) {
-    const { partition } = cluster.sim.image!.topicNamed('single')!.partitions.find(({ leader }) => leader === 1)!
-    for (const command of [
-      { kind: 'move-leader', name: 't', partition: 0, nodeId: STOPPING },
-      { kind: 'reassign-partition', name: 'single', partition, replicas: [STOPPING] },
-    ])
-      expect(await operate(cluster, command)).toMatchObject({ why: 'stopping-broker' })
-  },
 }
 
 test.each(Object.entries(ASSIGNMENTS))('a stopping broker gets no role from %s', (_, assign) => {
@@ -69,6 +61,22 @@ test.each(Object.entries(ASSIGNMENTS))('a stopping broker gets no role from %s',
   sim.pass(12_000)
   expect(listRoles(cluster)).toEqual(before)
   expect(sim.image!.topicNamed('t')!.partitions.map(({ leader }) => leader)).not.toContain(null)
+})
+
+test('an operator can still name a stopping broker, which passes the leadership on', () => {
+  const cluster = start()
+  const { sim } = cluster
+  announce(cluster)
+  sim.finish(cluster.frontOf(STOPPING).broker.transferLeaderships())
+  const { partition } = sim.image!.topicNamed('single')!.partitions.find(({ leader }) => leader === 1)!
+  const before = listRoles(cluster)
+  for (const command of [
+    { kind: 'move-leader', name: 't', partition: 0, nodeId: STOPPING },
+    { kind: 'reassign-partition', name: 'single', partition, replicas: [1, STOPPING] },
+  ])
+    expect(sim.finish(operate(cluster, command))).not.toHaveProperty('why')
+  sim.pass(2_000)
+  expect(listRoles(cluster).filter((role) => !before.includes(role))).toEqual([`stores single/${partition}`])
 })
 
 test('the only staying broker leads a new topic, which still gets three replicas', () => {

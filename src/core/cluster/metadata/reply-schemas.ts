@@ -151,7 +151,6 @@ export type OperationRefusalReason =
   | 'bad-replicas'
   | 'unknown-broker'
   | 'fenced-broker'
-  | 'stopping-broker'
   | 'not-in-sync'
   /** The partition has a leader, so it needs no recovery. */
   | 'has-leader'

@@ -67,8 +67,6 @@ export function decideReassign(
   if (unknown.length > 0) return refuseOperation('unknown-broker', { nodeIds: unknown })
   const fenced = target.filter((nodeId) => !known.replicas.includes(nodeId) && image.broker(nodeId)?.isFenced !== false)
   if (fenced.length > 0) return refuseOperation('fenced-broker', { nodeIds: fenced })
-  const stopping = target.filter((nodeId) => !known.replicas.includes(nodeId) && image.broker(nodeId)?.isStopping)
-  if (stopping.length > 0) return refuseOperation('stopping-broker', { nodeIds: stopping })
   // If the operator chose fewer replicas than the topic's replication factor, store that count in the partition.
   // Otherwise the controller would add replicas again when the next broker returns.
   const isFewer = known.replicasWanted !== undefined || target.length < topic.replicationFactor
@@ -121,8 +119,6 @@ export function decideMoveLeader(
   if (hasFeature(image, 'cutOffFailover') && known.elr.includes(nodeId) && election.isLive(nodeId))
     return partitionChangeDecision(topic, known, transferLeadershipToElr(known, nodeId, election))
   if (!known.isr.includes(nodeId)) return refuseOperation('not-in-sync', { nodeIds: [nodeId] })
-  if (known.leader !== nodeId && election.isStopping(nodeId))
-    return refuseOperation('stopping-broker', { nodeIds: [nodeId] })
   return partitionChangeDecision(topic, known, withNewLeader(image, known, nodeId))
 }
 

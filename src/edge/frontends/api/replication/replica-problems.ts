@@ -56,7 +56,6 @@ const CONFLICT_DETAILS: Readonly<
 > = {
   'level-too-low': () => 'Replica operations require feature level 2. Run `naru cluster upgrade`.',
   'fenced-broker': (brokers) => `Broker ${brokers} is not live. Start it first.`,
-  'stopping-broker': (brokers) => `Broker ${brokers} is stopping. Choose another broker, or retry after its restart.`,
   'not-in-sync': (brokers) => `Broker ${brokers} does not have an in-sync replica of this partition`,
   'has-leader': (brokers) => `The partition does not need recovery because broker ${brokers} leads it`,
   'no-room': (brokers, partitions) =>
