@@ -1,7 +1,9 @@
 // Tests the guards against doubled, lost and reordered sends, with a scripted `fetch` and a virtual clock.
 
 import { afterEach, beforeEach, describe, expect, jest, spyOn, test } from 'bun:test'
+import { checkConnection, sendHedged } from '../../src/client/hedged-request.ts'
 import { KeyStore, Producer, send } from '../../src/client/index.ts'
+import { StopController } from '../../src/client/stop.ts'
 
 interface Call {
   readonly request: Request
@@ -11,15 +13,19 @@ interface Call {
 const STORED = { count: 2, records: [0, 1].map((offset) => ({ partition: 0, offset, appendedAt: 0 })) }
 const REFUSED = { code: 'not-allowed', outcome: 'none', retryable: false }
 let calls: Call[]
+let probes: AbortSignal[]
 let probeMs: number
 let brokers: string
 
 beforeEach(() => {
-  ;[calls, probeMs, brokers] = [[], 1, `http://${crypto.randomUUID()}.invalid`]
+  ;[calls, probes, probeMs, brokers] = [[], [], 1, `http://${crypto.randomUUID()}.invalid`]
   jest.useFakeTimers()
-  const scripted = (request: Request | string) =>
+  const scripted = (request: Request | string, { signal } = {}) =>
     new Promise<Response>((resolve, reject) => {
-      if (typeof request === 'string') return void setTimeout(() => resolve(new Response()), probeMs)
+      if (typeof request === 'string') {
+        probes.push(signal)
+        return void setTimeout(() => resolve(new Response()), probeMs)
+      }
       request.signal.addEventListener('abort', reject)
       calls.push({ request, respond: (body = STORED, status = 200) => resolve(Response.json(body, { status })) })
     })
@@ -88,6 +94,63 @@ describe('a silent request', () => {
   })
 })
 
+describe('the search for a live connection', () => {
+  /** Starts a request that is silent until it is aborted. `copies` has the `isRepeat` of each attempt. */
+  function start(stopping = new StopController()) {
+    const copies: boolean[] = []
+    const attempt = (ended, isRepeat) => {
+      copies.push(isRepeat)
+      const { promise, resolve } = Promise.withResolvers()
+      if (ended.aborted) resolve('aborted')
+      ended.addEventListener('abort', () => resolve('aborted'))
+      return promise
+    }
+    const hedge = { url: brokers, afterMs: 50, stopping, attempt, isSuspect: () => true, isFinal: () => true }
+    return { copies, stopping, call: track(sendHedged(hedge)) }
+  }
+
+  test('sends three growing rounds of checks for all requests together, and then single ones', async () => {
+    probeMs = 60_000
+    const requests = [start(), start()]
+    await pass(4_000)
+    expect(probes).toHaveLength(1 + 4 + 16 + 2)
+    for (const { stopping } of requests) stopping.abort(null)
+    await pass(3_000)
+    expect(probes.map(({ aborted }) => aborted)).toEqual(Array(23).fill(true))
+    probeMs = 1
+    const { copies } = start()
+    await pass(500)
+    expect(copies).toEqual([false, true])
+  })
+
+  test('sends only single checks to a broker that was slow', async () => {
+    probeMs = 1_100
+    const { stopping } = start()
+    await pass(1_500)
+    stopping.abort(null)
+    probes = []
+    start()
+    await pass(1_500)
+    expect(probes).toHaveLength(1)
+  })
+
+  test('leaves no timer or listener after a request that was aborted from the start', async () => {
+    const stopping = new StopController()
+    const removal = spyOn(stopping, 'removeEventListener')
+    stopping.abort(null)
+    const { call } = start(stopping)
+    await pass(25)
+    expect([call.result, jest.getTimerCount(), removal.mock.calls.length]).toEqual([['aborted'], 0, 1])
+  })
+
+  test('closes its connections at the timeout', async () => {
+    probeMs = 60_000
+    track(checkConnection(brokers, new StopController(), 100))
+    await pass(1_000)
+    expect(probes.map(({ aborted }) => aborted)).toEqual([true])
+  })
+})
+
 describe('in a request-scoped host', () => {
   beforeEach(() => Reflect.set(globalThis, 'EdgeRuntime', 'test'))
 
@@ -125,6 +188,60 @@ describe('in a request-scoped host', () => {
       0,
     ])
   })
+
+  test.each([
+    ['a flush', {}, (producer) => track(producer.flush())],
+    ['the end of lingerMs', {}, () => pass(1_000)],
+    ['a record that fills it', { batchBytes: 1_024 }, (producer) => producer.add('t', { value: 'x'.repeat(1_024) })],
+  ])('a batch lingers until %s, and leaves no timer', async (_, options, trigger) => {
+    const producer = new Producer({ brokers, lingerMs: 1_000, deliveryTimeoutMs: 60_000, ...options })
+    track(producer.send('t', { value: 0 }))
+    await pass(200)
+    expect(calls).toHaveLength(0)
+    await trigger(producer)
+    await pass()
+    calls[0].respond()
+    await pass()
+    const flushed = track(producer.flush())
+    await pass()
+    expect([flushed, calls.length, jest.getTimerCount()]).toStrictEqual([{ result: undefined }, 1, 0])
+  })
+
+  test('a record gets its own delivery time after lingering, instead of that of an old batch', async () => {
+    const producer = new Producer({ brokers, lingerMs: 2_000, deliveryTimeoutMs: 1_000 })
+    const sent = track(producer.send('t', { value: 0 }))
+    await pass(1_000)
+    track(producer.send('t', { value: 1 }))
+    await pass(1_500)
+    expect([await bodyOf(0), calls[0].request.signal.aborted, sent]).toMatchObject([[{ value: 0 }], false, {}])
+  })
+
+  test('a failed send reports the outcome that the broker gave, and no later flush repeats the error', async () => {
+    const producer = new Producer({ brokers })
+    const sent = track(producer.send('t', { value: 0 }))
+    await pass()
+    calls[0].respond({ ...REFUSED, outcome: 'partial' }, 403)
+    await pass()
+    expect(sent.result.outcome).not.toBe('none')
+    expect(await producer.flush()).toBeUndefined()
+  })
+
+  test.each([
+    [true, 0],
+    [false, undefined],
+  ])(
+    'with createTopics %p and partition %p, nothing is sent until the topic is known',
+    async (createTopics, partition) => {
+      const producer = new Producer({ brokers, createTopics })
+      for (const at of [0, 1]) {
+        track(producer.send('t', { value: 0, partition }))
+        await pass()
+        calls[at].respond(REFUSED, 403)
+        await pass()
+      }
+      expect(calls.map(({ request }) => request.method)).toEqual(['GET', 'GET'])
+    },
+  )
 
   test('a record joins an earlier batch only if it passes none that can share its partition', async () => {
     const producer = new Producer({ brokers })

@@ -51,3 +51,22 @@ test('rejects a missing secret or tolerance instead of accepting every request',
     expect(await failureOf(verifyPush(requestOf(sign()), given))).toBeInstanceOf(TypeError)
   expect(await failureOf(verifyPush(requestOf(sign(999)), secret, { toleranceMs: NaN }))).toBeInstanceOf(TypeError)
 })
+
+test.each([
+  [{}, {}],
+  [
+    { 'naru-key': 'a%20b', 'naru-trigger': 'test' },
+    { key: 'a b', trigger: 'test' },
+  ],
+  [
+    { 'naru-key': 'base64:/w==', 'naru-trigger': 'resend' },
+    { key: Uint8Array.of(255), trigger: 'resend' },
+  ],
+  [{ 'naru-tombstone': 'true', 'naru-trigger': 'other' }, { tombstone: true }],
+])('returns the job of a push with the headers %j', async (optional, fields) => {
+  const place = { topic: 't', queue: 'q', partition: 1, offset: 2, attempt: 3 }
+  const named = Object.fromEntries(Object.entries(place).map(([name, value]) => [`naru-${name}`, `${value}`]))
+  const request = requestOf({ ...sign(), 'content-type': 'application/json', ...named, ...optional })
+  const content = { value: JSON.parse(BODY), body: new TextEncoder().encode(BODY) }
+  expect(await verifyPush(request, secret)).toEqual({ id: 'id', ...content, ...place, ...fields })
+})
