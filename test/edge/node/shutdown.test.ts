@@ -131,6 +131,11 @@ test.each([
     { drainMs: 0, endMs: { http: NEVER, handlers: NEVER } },
     { finished: 250, answer: 500 },
   ],
+  [
+    'the last requests and sockets add up',
+    { endMs: { quorum: 0, handlers: NEVER, sockets: NEVER } },
+    { finished: 0, 'no sockets': 250 },
+  ],
   ['a broker stays for others that stop', { endMs: { successors: 0, quorum: 7_000 } }, { finished: 0, close: 7_000 }],
   ['it stays no longer than its own settlements could take', { endMs: { successors: 0 } }, { close: 12_000 }],
   ['a slow reader has until the deadline', { endMs: { quorum: 0, connections: NEVER } }, { close: 0, exit: 10_000 }],

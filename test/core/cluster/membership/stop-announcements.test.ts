@@ -7,8 +7,9 @@ const encode = (state: string) => Buffer.from(JSON.stringify({ state, brokerEpoc
 /** `states` lists the brokers from 1 upwards. Broker 1 is the local one. */
 function start(states: string, voters = [1, 2, 3], featureLevel = 13) {
   const sent: unknown[] = []
+  const listeners = {}
   const peers = {
-    listen() {},
+    listen: (subject, listener) => (listeners[subject] = listener),
     send: (to, _, __, [bytes]) => sent.push([to, JSON.parse(Buffer.from(bytes).toString())]),
   }
   const image = { featureLevel, broker: (nodeId: number) => ({ brokerEpoch: 5, isStopping: nodeId === 4 }) }
@@ -23,7 +24,7 @@ function start(states: string, voters = [1, 2, 3], featureLevel = 13) {
   const [own, ...others] = states.split(' ')
   for (const [n, state] of others.entries()) {
     const peer = { nodeId: n + 2 }
-    stops.onUp(peer)
+    listeners.stop.onUp(peer)
     if (state === 'down') stops.onDown(peer)
     if (state !== 'staying') stops.onMessage(peer, encode(state === 'down' ? 'stopping' : state))
   }
@@ -34,6 +35,7 @@ function start(states: string, voters = [1, 2, 3], featureLevel = 13) {
 test.each([
   ['staying down down', [1, 2, 3], ''],
   ['finished', [1], ''],
+  ['finished staying down', [1, 2, 3], ''],
   ['finished stopping staying', [1, 2, 3], ''],
   ['finished stopping down', [1, 2, 3], 'lacksSuccessors isNeeded'],
   ['finished stopping stopping staying', [1, 2, 3], 'lacksSuccessors isNeeded'],
