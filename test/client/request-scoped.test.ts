@@ -104,3 +104,17 @@ test.each([true, false])('every flush that waits for a failed batch rejects (req
     expect(error).toBeInstanceOf(Error)
   await producer.flush()
 })
+
+test.each([true, false])(
+  "warns of a loss that another caller's flush has taken (request-scoped: %p)",
+  async (isScoped) => {
+    if (!isScoped) Reflect.deleteProperty(globalThis, 'EdgeRuntime')
+    await broker.setUp('PUT', `/v1/topics/${topic}`, { config: { recordBytesMax: 1 } })
+    const warnings: string[] = []
+    const producer = create({ onWarning: ({ message }) => warnings.push(message) })
+    await producer.add(topic, { value: 'too large' })
+    expect(await failureOf(producer.flush())).toBeInstanceOf(Error)
+    await producer.flush()
+    expect(warnings).toEqual([expect.stringContaining('use send()')])
+  },
+)
