@@ -13,7 +13,7 @@ export interface PageRequest {
 }
 
 /** Returns the matching records of a bounded session, or null if it cannot be read to its end. */
-export async function readMatches(session: FetchSession, keys: PageRequest['keys']) {
+export async function readMatches(session: FetchSession, keys: PageRequest['keys'], onRead?: (read) => void) {
   const records = []
   while (!session.isComplete) {
     const read = await session.next(20_000)
@@ -21,6 +21,7 @@ export async function readMatches(session: FetchSession, keys: PageRequest['keys
       if (session.isPending && (await session.waitForInFlight(session.host.monotonicMs() + 500))) continue
       break
     }
+    onRead?.(read)
     const { position, bytes, nextOffset } = read
     for (const record of decodeBatchRecords(bytes, position.offset))
       if (record.offset < position.untilOffset && keys?.has(record.key!) !== false)

@@ -276,6 +276,7 @@ export class ClusterSimulation {
     this.#impairment = this.#options.impairments === true ? new ImpairmentScenario(this) : null
     this.#impairment?.run()
     this.#nemesis = new ClusterNemesis(this)
+    if (this.filters !== null) this.filters.startTimes.nemesis = this.#nemesis
     this.pass(this.swarm.troubleMs)
     this.say('all faults healed')
     this.isCalm = true

@@ -19,6 +19,7 @@ import type { SimBrokerClient, SimClientContext } from '../broker/clients.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import type { SimRandom } from '../random.ts'
 import { HistoryClients } from './history-clients.ts'
+import { StartTimeClients } from './start-time-clients.ts'
 
 const TOPIC = 'rooms'
 const READS_MAX = 100
@@ -37,13 +38,16 @@ export class FilterClients {
   /** The number of records that filtered reads did not have to load. */
   skippedCount = 0
   readonly history: HistoryClients
+  readonly startTimes: StartTimeClients
   readonly #random: SimRandom
 
   constructor(random: SimRandom) {
     this.#random = random
     this.history = new HistoryClients(random)
+    this.startTimes = new StartTimeClients(random)
     const reader = { thinkMsMean: 100, step: (site: SimClientContext) => this.#compare(site) }
     this.clients = [{ step: (site) => this.#write(site) }, reader, reader, reader, ...this.history.clients]
+    this.clients.push(...this.startTimes.clients)
   }
 
   async #write({ broker, ledger }: SimClientContext): Promise<void> {

@@ -126,4 +126,5 @@ test('filtered reads skip records, and agree with scans of every topic during fa
   cluster.run()
   expect(cluster.filters!.skippedCount).toBeGreaterThan(0)
   expect(cluster.filters!.history.comparedCount).toBeGreaterThan(0)
+  expect(cluster.filters!.startTimes.checkedCount).toBeGreaterThan(0)
 })

@@ -191,6 +191,10 @@ export class ClusterNemesis extends Nemesis<ClusterFaultKind> {
     )
   }
 
+  hasCorrupted(topicId: TopicId, partition: number): boolean {
+    return this.#corruptedPartitions.has(`topics/${topicId}/${partition}`)
+  }
+
   /** Flips one bit in a random segment, unless another replica of that partition has been corrupted before. */
   #flip({ nodeId, disk }: SimBroker): boolean {
     const segments = disk.paths().filter((path) => /^topics\/.*\.log$/.test(path) && disk.contentOf(path).length > 0)
