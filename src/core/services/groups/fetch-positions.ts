@@ -65,6 +65,11 @@ export async function openAssignedPositions(
   return { kind: 'unreadable', refusal }
 }
 
+/** Releases the readers of positions that no session will use. */
+export function leaveAssignedPositions(opened: AssignedFetchPositions | GroupServiceRefusal): void {
+  if ('positions' in opened) for (const { reader } of opened.positions) reader.leave()
+}
+
 /** Opens one position. Returns null if the topic or partition was removed or is not open on this broker. */
 async function openPosition(
   host: FetchSessionDependencies,

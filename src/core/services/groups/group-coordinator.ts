@@ -140,10 +140,13 @@ export class GroupCoordinator implements TimerListener {
   }
 
   /** Submits a command and resolves to its reply once the result is committed. */
-  async submit(command: GroupCommand): Promise<GroupReply | CoordinatorRefusal> {
+  async submit(
+    command: GroupCommand,
+    onApplied?: (reply: GroupReply) => void,
+  ): Promise<GroupReply | CoordinatorRefusal> {
     const subscribes = command.kind === 'join' || command.kind === 'consumer-heartbeat'
     if (subscribes) this.#joins.add(command)
-    const reply = await this.#coordinator.submit(command)
+    const reply = await this.#coordinator.submit(command, onApplied)
     if (subscribes) this.#joins.delete(command)
     this.#context.traffic.recordReply(command, reply)
     if (reply.kind === 'settled' && this.#view !== null) this.#checkWatchers(command.group, this.#view)

@@ -65,6 +65,7 @@ import { PollLossCheck } from './poll-loss-check.ts'
 import {
   type AssignedFetchPositions,
   type GroupPollReply,
+  leaveAssignedPositions,
   openAssignedPositions,
   finishingCommits,
 } from './fetch-positions.ts'
@@ -108,6 +109,8 @@ interface OpenPollOptions {
   readonly isParked: boolean
   /** The metadata from before the poll's positions were decided. Defaults to the current metadata. */
   readonly image?: TopicRouter['image']
+  /** Set if the positions are already being opened. */
+  readonly opening?: Promise<AssignedFetchPositions | GroupServiceRefusal> | undefined
 }
 
 export class GroupService implements CoordinatorServiceLifecycle {
@@ -347,17 +350,27 @@ export class GroupService implements CoordinatorServiceLifecycle {
    */
   async poll(request: GroupPollRequest, isUncommitted = false): Promise<MemberPoll | GroupServiceRefusal> {
     const { image } = this.#routes
-    const reply = await this.submitPoll(request)
-    if (reply.kind !== 'polled') return reply
+    let opening = undefined as OpenPollOptions['opening']
+    // The leaders send the next page while the offsets commit. The poll exists only once they have committed.
+    const reply = await this.submitPoll(request, (applied) => {
+      if (applied.kind === 'polled' && this.#routes.forwardsPerPartition)
+        opening = openAssignedPositions(this.#fetchPath, applied, isUncommitted)
+    })
     const coordinator = this.coordinators.localCoordinator(request.group)
-    if (coordinator === null) return this.coordinators.refusalOf(request.group)
+    if (reply.kind !== 'polled' || coordinator === null) {
+      void opening?.then(leaveAssignedPositions)
+      return reply.kind === 'polled' ? this.coordinators.refusalOf(request.group) : reply
+    }
     const watcher = coordinator.watch(reply, reply.undecided)
-    return this.openPoll(reply, watcher, this, { isUncommitted, isParked: request.waitMs > 0, image })
+    return this.openPoll(reply, watcher, this, { isUncommitted, isParked: request.waitMs > 0, image, opening })
   }
 
   /** Runs the coordinator's part of a poll. Resolves to the membership and the position in each assigned partition. */
-  async submitPoll(request: GroupPollRequest): Promise<GroupPollReply | GroupServiceRefusal> {
-    const reply = await this.#request({ kind: 'poll', ...request }, 'polled')
+  async submitPoll(
+    request: GroupPollRequest,
+    onApplied?: (reply: GroupReply) => void,
+  ): Promise<GroupPollReply | GroupServiceRefusal> {
+    const reply = await this.#request({ kind: 'poll', ...request }, 'polled', false, onApplied)
     if (reply.kind !== 'polled') return reply
     for (const { topicId } of reply.positions) {
       const topic = this.#unreadableRemoteTopic(topicId)
@@ -376,10 +389,11 @@ export class GroupService implements CoordinatorServiceLifecycle {
     polled: GroupPollReply,
     watcher: PollWatcher,
     coordinator: MemberPollDependencies,
-    { isUncommitted, isParked, image = this.#routes.image }: OpenPollOptions,
+    { isUncommitted, isParked, image = this.#routes.image, opening }: OpenPollOptions,
   ): Promise<MemberPoll | GroupServiceRefusal> {
     const losses = new PollLossCheck(image, this.#routes)
-    const assigned = await this.#openPositions(polled, coordinator, isUncommitted, losses)
+    const opened = await (opening ?? openAssignedPositions(this.#fetchPath, polled, isUncommitted))
+    const assigned = await this.#commitTruncations(polled, coordinator, opened, losses)
     if (!('positions' in assigned)) {
       watcher.end()
       return assigned
@@ -412,23 +426,21 @@ export class GroupService implements CoordinatorServiceLifecycle {
     return { kind: watcher.isChanged || reason === 'closing' || !this.#hasLease() ? 'changed' : 'unchanged' }
   }
 
-  /**
-   * Opens the fetch positions of a poll. If a log was truncated below the committed offset, first commits the
-   * truncation offset.
-   */
-  async #openPositions(
+  /** Commits the truncation offset of each log that was truncated below the committed offset. */
+  async #commitTruncations(
     polled: GroupPollReply,
     coordinator: MemberPollDependencies,
-    isUncommitted: boolean,
+    assigned: AssignedFetchPositions | GroupServiceRefusal,
     losses: PollLossCheck,
   ): Promise<AssignedFetchPositions | GroupServiceRefusal> {
-    const assigned = await openAssignedPositions(this.#fetchPath, polled, isUncommitted)
     if (!('positions' in assigned) || assigned.cut.length === 0) return assigned
     const { group, member } = polled
     const { member: name, generation } = member
     const offsets = assigned.cut.filter(({ topicId, partition }) => !losses.isUnsafe(topicId, partition))
     const reply = await coordinator.commit({ group, member: name, generation, offsets })
-    return reply.kind === 'committed' ? assigned : reply
+    if (reply.kind === 'committed') return assigned
+    leaveAssignedPositions(assigned)
+    return reply
   }
 
   /** Removes a member. A static member keeps its assignment until its session expires. */
@@ -745,18 +757,20 @@ export class GroupService implements CoordinatorServiceLifecycle {
     command: GroupCommand & { group: string },
     _kind: Kind,
     createIfMissing = false,
+    onApplied?: (reply: GroupReply) => void,
   ): Promise<ReplyOf<Kind> | GroupServiceRefusal> {
-    return (await this.#submit(command, createIfMissing)) as ReplyOf<Kind> | GroupServiceRefusal
+    return (await this.#submit(command, createIfMissing, onApplied)) as ReplyOf<Kind> | GroupServiceRefusal
   }
 
   async #submit(
     command: GroupCommand & { group: string },
     createIfMissing: boolean,
+    onApplied?: (reply: GroupReply) => void,
   ): Promise<GroupReply | GroupServiceRefusal> {
     const coordinator = await this.coordinators.of(command.group, createIfMissing)
     if (coordinator === null) return { kind: 'unknown-group', group: command.group }
     if (!(coordinator instanceof GroupCoordinator)) return coordinator
-    let reply = await coordinator.submit(command)
+    let reply = await coordinator.submit(command, onApplied)
     while (reply.kind === 'too-many-groups' && (await evictIdleGroup(this.coordinators.all(), this.#events)))
       reply = await coordinator.submit(command)
     if (reply.kind === 'offsets-pending') void this.#undecided.forceResolution(reply.group, reply.transaction, true)
