@@ -158,14 +158,14 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
   brokerPushRequestsMax: {
     counts: 'push requests in flight',
     per: 'broker',
-    atLimit: 'Each push queue sends one request at a time.',
+    atLimit: 'Each push queue sends one request at a time, or up to eight small ones.',
     remedy: 'Lower the concurrency or the timeout of slow endpoints, or add brokers.',
     measure: ({ queues }) => [{ used: queues.push.usage.requests, max: limits.BROKER_PUSH_REQUESTS_MAX }],
   },
   brokerPushBytesMax: {
     counts: 'bytes in push requests',
     per: 'broker',
-    atLimit: 'Each push queue sends one request at a time.',
+    atLimit: 'Each push queue sends one request at a time, or up to eight small ones.',
     remedy: 'Lower the concurrency or the timeout of slow endpoints, or add brokers.',
     measure: ({ queues }) => [{ used: queues.push.usage.bytes, max: queues.push.usage.bytesMax }],
   },

@@ -113,7 +113,7 @@ export const MEMORY_BUDGETS = {
     limit: 'BROKER_PUSH_BYTES_MAX',
     share: 1 / 32,
     holds: 'Jobs that are being pushed to URLs',
-    whenFull: 'Each queue pushes one job at a time',
+    whenFull: 'Each queue pushes one job at a time, or eight small ones',
   },
   recentBytesMax: {
     limit: 'RECENT_BYTES_MAX',

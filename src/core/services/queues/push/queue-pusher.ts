@@ -100,6 +100,10 @@ const PREFETCH_RECORDS = 64
 /** Records are leased in advance only while they are small and the endpoint accepts them within this time. */
 const PREFETCH_LATENCY_MS_MAX = 25
 const PREFETCH_RECORD_BYTES_MAX = 16 << 10
+/** The requests that a queue of small records may have in flight on a full broker. It is the default concurrency. */
+const SMALL_REQUESTS_MAX = 8
+/** The number by which such requests may exceed the broker's limit. */
+const SPARE_REQUESTS = 512
 /** A retry delay is extended by a random fraction up to this value. */
 const JITTER_RATIO = 0.2
 const GONE_REASON = 'the endpoint responded with HTTP 410 (Gone)'
@@ -249,19 +253,24 @@ export class QueuePusher {
   }
 
   /**
-   * Returns the number of requests that may start now. A queue without requests in flight may always start one, so that
-   * slow endpoints cannot stop other queues by using up the limits of the broker.
+   * Returns the number of requests that may start now. Slow endpoints can use up the limits of the broker, so a queue may
+   * always have one request in flight, and a few if they fit in the allowance of a transfer.
    */
   #freeSlots(): number {
     const { requests, bytes } = this.#usage
-    const { brokerUsage } = this.#context
-    const isLimited =
-      this.#endpoint.isProbing || bytes >= limits.QUEUE_PUSH_BYTES_MAX || brokerUsage.bytes >= brokerUsage.bytesMax
+    const brokerSlots = limits.BROKER_PUSH_REQUESTS_MAX - this.#context.brokerUsage.requests
+    const smallSlots = Math.min(SMALL_REQUESTS_MAX - requests, brokerSlots + SPARE_REQUESTS)
     const free = Math.min(
       this.#record.settings.push!.concurrency - requests,
-      limits.BROKER_PUSH_REQUESTS_MAX - brokerUsage.requests,
+      Math.max(this.#isBrokerFull ? 0 : brokerSlots, bytes < limits.TRANSFER_ALLOWANCE_BYTES ? smallSlots : 0),
     )
+    const isLimited = this.#endpoint.isProbing || bytes >= limits.QUEUE_PUSH_BYTES_MAX
     return Math.max(requests === 0 ? 1 : 0, isLimited ? 0 : free)
+  }
+
+  get #isBrokerFull(): boolean {
+    const { bytes, bytesMax } = this.#context.brokerUsage
+    return bytes >= bytesMax
   }
 
   /** Returns the number of records to lease now. */
@@ -286,7 +295,7 @@ export class QueuePusher {
     const delivery = await this.#coordinator.receive(this.name, {
       receiver: { name: this.origin, transport: 'push' },
       recordsMax: this.#wantedRecords(),
-      bytesMax: RECEIVE_BYTES_MAX,
+      bytesMax: this.#isBrokerFull && !this.#endpoint.isProbing ? limits.TRANSFER_ALLOWANCE_BYTES : RECEIVE_BYTES_MAX,
       leaseMs: this.#record.settings.push!.timeoutMs + LEASE_MARGIN_MS,
       isDone: false,
       deadlineMs: this.#receiveDeadlineMs,
