@@ -4,6 +4,7 @@ import type { FrameMemoryHost } from '../../src/edge/frontends/subscriptions/fra
 
 export const UNLIMITED_HOST: FrameMemoryHost = {
   memoryBytes: 2 ** 40,
+  borrowers: new Set(),
   residentBytes: () => 0,
   findConnections: (remotes) => Promise.resolve(remotes.map(() => null)),
 }

@@ -94,6 +94,8 @@ export function createCollectionCheck(memoryBytes: number, runtime = BUN_RUNTIME
 
 export interface WatchedMemory {
   readonly memoryBytes: number
+  /** The budgets that borrow free memory report their loans here. */
+  readonly borrowers: Set<() => number>
   /** Runs the collection check. Call it about ten times per second. */
   readonly check: (nowMs: number) => void
   /** Runs an overdue check first, so that garbage neither fills the memory nor makes it look full. */
@@ -108,6 +110,7 @@ export function watchMemory(memoryBytes: number, collectIfDue = createCollection
   }
   return {
     memoryBytes,
+    borrowers: new Set(),
     check,
     residentBytes() {
       const nowMs = performance.now()

@@ -15,7 +15,7 @@ afterEach(() => mock.restore())
 /** The buffers have a budget of 3 MiB, and may borrow the memory up to 800 MiB. No deadline ever expires. */
 function createBroker(residentMib: number) {
   const deadlines = { add() {}, delete() {}, bringForward() {} }
-  const host = { memoryBytes: 1_000 * MIB, residentBytes: () => residentMib * MIB }
+  const host = { memoryBytes: 1_000 * MIB, borrowers: new Set(), residentBytes: () => residentMib * MIB }
   const reader = new RequestBodyReader(deadlines, LIMITS, new ReadAheadMemory(3 * MIB, host))
   const memory = new BodyMemoryBudget(deadlines, 8 * MIB, 0, 16 * MIB)
   function open(chunkBytes: number) {
@@ -45,7 +45,7 @@ test.each([
 })
 
 test('the buffers are bounded on a host without a memory limit', () => {
-  const memory = new ReadAheadMemory(256 * MIB, { memoryBytes: 2 ** 40, residentBytes: () => 0 })
+  const memory = new ReadAheadMemory(256 * MIB, { memoryBytes: 2 ** 40, borrowers: new Set(), residentBytes: () => 0 })
   expect(Array.from({ length: 1_000 }, () => memory.tryAdd({})).filter(Boolean)).toHaveLength(409)
 })
 

@@ -311,7 +311,7 @@ describe('while the budgets are full', () => {
   /** Both budgets have 56 MiB, and every wait times out at once. */
   function createBudget(memoryMib: number, residentMib: number) {
     const deadlines = { add: (wait: Deadline) => queueMicrotask(() => wait.expire()), delete() {} }
-    const host = { memoryBytes: memoryMib * MIB, residentBytes: () => residentMib * MIB }
+    const host = { memoryBytes: memoryMib * MIB, borrowers: new Set(), residentBytes: () => residentMib * MIB }
     return new BodyMemoryBudget(deadlines, 64 * MIB, 56 * MIB, 0, host)
   }
 
@@ -335,7 +335,7 @@ describe('while the budgets are full', () => {
   })
 
   test('a line borrows before it waits or takes the spare memory, but not while the budget has room', async () => {
-    const host = { memoryBytes: 1_000 * MIB, residentBytes: () => 0 }
+    const host = { memoryBytes: 1_000 * MIB, borrowers: new Set(), residentBytes: () => 0 }
     const room = new BodyMemoryBudget({ add() {}, delete() {} }, 64 * MIB, 0, 16 * MIB, host)
     const share = room.reserve()
     const borrowed = []

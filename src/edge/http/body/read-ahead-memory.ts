@@ -22,20 +22,22 @@ export class ReadAheadMemory {
   constructor(budgetBytes: number, host?: ResidentMemory) {
     this.#budgetBytes = budgetBytes
     this.#host = host
+    host?.borrowers.add(() => this.#borrowedBytes)
+  }
+
+  get #borrowedBytes(): number {
+    this.#forgetFilled()
+    return Math.max(0, this.#usedBytes - this.#budgetBytes)
   }
 
   /** Counts the buffer of a body that has at most `bytes` left, until `delete`. Returns false if there is no room. */
   tryAdd(body: object, bytes = Infinity): boolean {
-    const nowMs = performance.now()
-    for (const [oldest, { untilMs }] of this.#buffers) {
-      if (untilMs > nowMs) break
-      this.delete(oldest)
-    }
-    const buffer = { bytes: Math.min(bytes, READ_AHEAD_BYTES), untilMs: nowMs + FILL_MS }
+    this.#forgetFilled()
+    const buffer = { bytes: Math.min(bytes, READ_AHEAD_BYTES), untilMs: performance.now() + FILL_MS }
     const totalBytes = this.#usedBytes + buffer.bytes
     if (totalBytes > this.#budgetBytes && totalBytes > Math.min(BORROWED_BYTES_MAX, this.#freeBytes)) return false
     this.#buffers.set(body, buffer)
-    this.#usedBytes = totalBytes
+    this.#usedBytes += buffer.bytes
     return true
   }
 
@@ -44,7 +46,16 @@ export class ReadAheadMemory {
     this.#buffers.delete(body)
   }
 
+  #forgetFilled(): void {
+    const nowMs = performance.now()
+    for (const [oldest, { untilMs }] of this.#buffers) {
+      if (untilMs > nowMs) break
+      this.delete(oldest)
+    }
+  }
+
+  /** The free memory that no other budget has borrowed. */
   get #freeBytes(): number {
-    return this.#host === undefined ? Infinity : borrowableBytesOf(this.#host)
+    return this.#host === undefined ? Infinity : borrowableBytesOf(this.#host) + this.#borrowedBytes
   }
 }

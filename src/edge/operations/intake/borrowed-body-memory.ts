@@ -12,17 +12,16 @@ export class BorrowedBodyMemory {
   /** Without a host, there is nothing to borrow. */
   constructor(host?: ResidentMemory) {
     this.#host = host
+    host?.borrowers.add(() => this.#usedBytes)
   }
 
   get usedBytes(): number {
     return this.#usedBytes
   }
 
-  /** Earlier loans count in addition to the resident memory, because their buffers may not have filled yet. */
   tryTake(bytes: number): boolean {
     const totalBytes = this.#usedBytes + bytes
-    if (this.#host === undefined || totalBytes > this.limitBytes || totalBytes > borrowableBytesOf(this.#host))
-      return false
+    if (this.#host === undefined || totalBytes > this.limitBytes || bytes > borrowableBytesOf(this.#host)) return false
     this.#usedBytes = totalBytes
     return true
   }

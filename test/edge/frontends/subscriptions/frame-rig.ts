@@ -71,7 +71,7 @@ export function createBroker(memoryMib: number, otherMib: number) {
   const residentBytes = () => clients.reduce((sum, { heldBytes }) => sum + heldBytes, broker.otherMib * MIB)
   const findConnections = (remotes) => Promise.resolve(remotes.map(({ port }) => clients[port].connection))
   const events = { info() {}, error() {}, warn: (name: string) => void warnings.push(name) }
-  const host = { memoryBytes: memoryMib * MIB, residentBytes, findConnections }
+  const host = { memoryBytes: memoryMib * MIB, borrowers: new Set(), residentBytes, findConnections }
   const frames = new FrameMemory(BUDGET_BYTES, host, clock, events)
   const broker = {
     frames,

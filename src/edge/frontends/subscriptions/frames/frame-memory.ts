@@ -8,7 +8,7 @@
 import { limits, yieldToEventLoop } from '../../../../core/foundation/base/index.ts'
 import type { Clock, EventLogger } from '../../../../core/foundation/ports/index.ts'
 import type { KernelConnection, RemoteAddress } from '../../../host/index.ts'
-import { EXHAUSTED_SHARE, type ResidentMemory } from '../../../operations/index.ts'
+import { EXHAUSTED_SHARE, lentBytesOf, type ResidentMemory } from '../../../operations/index.ts'
 import { FrameBuffer, type FrameSender } from './frame-buffer.ts'
 
 /** The share of the memory limit above which resident memory is short. */
@@ -138,7 +138,8 @@ export class FrameMemory {
 
   /** Applies the three steps, or lets every socket continue. */
   #restrict(): void {
-    const isShort = this.usedBytes > this.#allowedBytes(SHORT_SHARE)
+    // The loans of other budgets may never fill, so they make sockets take turns, but close no active one.
+    const isShort = this.usedBytes > this.#allowedBytes(SHORT_SHARE, lentBytesOf(this.#host))
     const wasRestricting = this.#isRestricting
     this.#isRestricting = isShort || sumBytes(this.#growing) > limits.SOCKET_INPUT_BYTES_MAX
     if (!this.#isRestricting && !wasRestricting) return
@@ -163,8 +164,8 @@ export class FrameMemory {
   }
 
   /** Returns how large the buffers may be if resident memory is to stay within a share of its limit. */
-  #allowedBytes(share: number): number {
-    const freeBytes = Math.floor(share * this.#host.memoryBytes) - this.#residentBytes
+  #allowedBytes(share: number, lentBytes = 0): number {
+    const freeBytes = Math.floor(share * this.#host.memoryBytes) - this.#residentBytes - lentBytes
     return Math.max(this.#budgetBytes, this.usedBytes + freeBytes)
   }
 
