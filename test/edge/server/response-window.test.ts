@@ -1,6 +1,6 @@
 // Tests the windows of forwarded responses, from the serving broker's stream to the client of the forwarding one.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { MemoryPool } from '../../../src/core/foundation/base/index.ts'
 import { ResponseBufferPool, ResponseMemoryBudget } from '../../../src/edge/http/index.ts'
 import { ForwardedRequestClient } from '../../../src/edge/peer/requests/request-client.ts'
@@ -14,7 +14,7 @@ const MIB = 1 << 20
 const STALL_MS = 30_000
 const BODY = new Uint8Array(3 * MIB).map((_, i) => i + (i >> 12))
 
-function connect(poolBytes = 16 * MIB) {
+function connect(poolBytes = 48 * MIB) {
   const clock = new SimClock()
   const pool = new MemoryPool(poolBytes, clock, STALL_MS)
   const windows = new ResponseWindows(pool)
@@ -26,26 +26,27 @@ function connect(poolBytes = 16 * MIB) {
       setImmediate(() => receiver().onMessage({ nodeId: 1 }, head, bytes))
       return true
     }
-    return { isUp: () => true, send, trySend: send, sendHeader: send }
+    return { isUp: () => true, send, sendHeader: send }
   }
   const client = new ForwardedRequestClient(linkTo(() => server))
   const server = new ForwardedRequestServer(linkTo(() => client))
-  const forward = async (bytes: number, ready?: Promise<void>) => {
+  const forward = async (bytes: number, ready?: Promise<void>, owner = 'g', signal?: AbortSignal) => {
     server.handler = async (request) => {
       await ready
       return served.reserve({ request, connection: null, caller: {} }, 't').send(BODY.subarray(0, bytes), 'a/b', {})
     }
-    const responseWindow = new ResponseWindow(windows, 'g')
-    const { body } = await client.fetch(1, '/', { responseWindow })
+    const responseWindow = new ResponseWindow(windows, owner, () => relay.fail(new Error('too slowly')))
+    const { body } = await client.fetch(1, '/', { responseWindow, signal })
     const listener = { onWait() {}, onChunk() {}, onEnd: () => responseWindow.release() }
-    return new Response(new ResponseRelay(body!, 'a/b', responseWindow, listener).readable)
+    const relay = new ResponseRelay(body!, 'a/b', responseWindow, listener)
+    return new Response(relay.readable)
   }
-  const countChunks = async (bytes: number) => {
+  const countChunks = async (bytes: number, owner?: string) => {
     chunks.length = 0
-    expect(Buffer.compare(await (await forward(bytes)).bytes(), BODY.subarray(0, bytes))).toBe(0)
+    expect(Buffer.compare(await (await forward(bytes, undefined, owner)).bytes(), BODY.subarray(0, bytes))).toBe(0)
     return chunks.length
   }
-  return { clock, pool, windows, chunks, forward, countChunks }
+  return { clock, pool, client, server, chunks, forward, countChunks }
 }
 
 test.each([
@@ -53,37 +54,91 @@ test.each([
   [MIB, 1],
   [3 * MIB, 3],
 ])('a response of %d bytes takes %d round trips, and returns its memory', async (bytes, roundTrips) => {
-  const { pool, windows, countChunks } = connect()
-  expect(await countChunks(bytes)).toBe(roundTrips)
-  expect([pool.usedBytes, pool.lent.size, windows.readers.size, windows.speculative.size]).toEqual([0, 0, 0, 0])
+  const { pool, countChunks } = connect()
+  for (let n = 0; n < 6; n++) expect(await countChunks(bytes)).toBe(roundTrips)
+  expect([pool.usedBytes, pool.lent.size]).toEqual([0, 0])
 })
 
 test('a pool that is too small for a window gets small chunks', async () => {
   expect(await connect(MIB).countChunks(MIB)).toBe(16)
 })
 
-test('waiting polls take at most a quarter of the pool, and soon return it', async () => {
-  const { pool, chunks, forward } = connect()
-  const ready = Promise.withResolvers<void>()
-  const polls = Array.from({ length: 20 }, () => forward(MIB, ready.promise))
-  expect(pool.usedBytes).toBeWithin(3 * MIB, 4 * MIB)
-  await waitForCondition(() => pool.usedBytes === 0)
-  ready.resolve()
-  const responses = await Promise.all(polls)
-  expect(chunks).toEqual(Array(20).fill(64 * 1024))
-  for (const response of responses) await response.bytes()
-  expect(chunks).toHaveLength(40)
+test('waiting polls hold nothing, and each takes one round trip', async () => {
+  const { pool, server, chunks, forward } = connect()
+  const polls = []
+  for (let n = 1; n <= 50; n++) {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    polls.push({ wake: resolve, response: forward(MIB, promise) })
+    await waitForCondition(() => server.count === n)
+  }
+  expect(pool.usedBytes).toBe(0)
+  for (const { wake, response } of polls) await (wake(), await response).bytes()
+  expect(chunks).toEqual(Array(50).fill(MIB))
 })
 
-test('the chunks of stalled clients stay within the pool, and give way to a client that reads', async () => {
-  const { clock, pool, chunks, forward, countChunks } = connect()
-  const stalled: Response[] = []
-  for (let n = 0; n < 30; n++) stalled.push(await forward(2 * MIB))
-  expect(pool.usedBytes).toBe(chunks.filter((bytes) => bytes > 64 * 1024).reduce((sum, bytes) => sum + bytes))
-  expect(pool.usedBytes).toBeLessThanOrEqual(pool.limitBytes)
+/** Parks 30 polls, and wakes one after another. Nobody reads their responses. */
+async function stallCrowd({ server, forward }, ownerOf = (_: number) => 'g') {
+  const polls = []
+  for (let n = 1; n <= 30; n++) {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    polls.push({ wake: resolve, response: forward(MIB, promise, ownerOf(n)) })
+    await waitForCondition(() => server.count === n)
+  }
+  return Array.fromAsync(polls, ({ wake, response }) => (wake(), response))
+}
+
+test.each([
+  ['one group', () => 'g', 4],
+  ['many groups', String, 8],
+])('stalled clients of %s hold only their share and the credit, and then give way', async (_, ownerOf, poolMib) => {
+  const link = connect()
+  const { clock, pool, chunks, countChunks } = link
+  const stalled = await stallCrowd(link, ownerOf)
+  expect([pool.usedBytes / MIB, chunks.filter((bytes) => bytes > 64 * 1024).length]).toEqual([poolMib, poolMib + 4])
   expect(await countChunks(MIB)).toBe(16)
   clock.pass(STALL_MS + 1)
-  expect([await countChunks(MIB), await countChunks(MIB)]).toEqual([2, 1])
+  await countChunks(MIB)
+  expect(await countChunks(MIB)).toBe(1)
   expect(await stalled[0].bytes().catch(String)).toContain('too slowly')
-  expect(await stalled[1].bytes()).toHaveLength(2 * MIB)
+  expect(await stalled[poolMib + 3].bytes()).toHaveLength(MIB)
+})
+
+test('a group that has filled its share leaves the credit to others', async () => {
+  const { forward, countChunks } = connect()
+  for (let n = 0; n < 30; n++) await forward(MIB)
+  expect([await countChunks(MIB), await countChunks(MIB, 'other')]).toEqual([16, 1])
+})
+
+test('a lost link drops the chunks that hold its credit, and the next one has all of it', async () => {
+  const link = connect()
+  const stalled = await stallCrowd(link)
+  link.client.onDown(2)
+  expect(await stalled[5].bytes()).toHaveLength(MIB)
+  await link.forward(MIB, undefined, 'other')
+  for (const side of [link.client, link.server]) side.onDown(1)
+  expect(await stalled[0].bytes()).toHaveLength(MIB)
+  expect(await stalled[4].bytes().catch(String)).toContain('too slowly')
+  expect(await link.countChunks(2 * MIB + 1, 'other')).toBe(2)
+})
+
+test('a chunk whose request was cancelled returns its credit', async () => {
+  const { chunks, forward, countChunks } = connect()
+  for (let n = 0; n < 6; n++) {
+    const abort = new AbortController()
+    using _ = spyOn(chunks, 'push').mockImplementation(() => abort.abort())
+    expect(await forward(MIB, undefined, 'g', abort.signal).catch(String)).toContain('cancelled')
+  }
+  expect(await countChunks(MIB)).toBe(1)
+})
+
+test('a response that fails within a chunk returns its credit', async () => {
+  const { client, server, countChunks } = connect()
+  server.handler = () => {
+    let left = 15
+    const pull = (stream) => (left-- > 0 ? stream.enqueue(new Uint8Array(65_536)) : stream.error(new Error('failed')))
+    return new Response(new ReadableStream({ pull }))
+  }
+  for (let n = 0; n < 6; n++)
+    expect(await client.fetch(1, '/', { responseWindow: { open: () => MIB } }).catch(String)).toContain('aborted')
+  expect(await countChunks(MIB)).toBe(1)
 })

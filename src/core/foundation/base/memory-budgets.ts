@@ -169,6 +169,12 @@ export const MEMORY_BUDGETS = {
     holds: 'Records on their way to the readers on one other broker',
     whenFull: 'Readers wait',
   },
+  forwardedCreditBytesMax: {
+    limit: 'FORWARDED_CREDIT_BYTES_MAX',
+    share: null,
+    holds: 'Forwarded responses on their way from one other broker',
+    whenFull: 'Smaller pieces',
+  },
 } as const satisfies Record<string, MemoryBudgetRow>
 
 export type MemoryBudgets = Readonly<Record<keyof typeof MEMORY_BUDGETS, number>>

@@ -15,7 +15,7 @@ import {
 } from './request-message.ts'
 
 const SEND_RETRY_INTERVAL_MS = 5
-const SERVER_MESSAGE_KINDS = new Set<ForwardingHeader['kind']>(['took', 'answer', 'piece', 'broke', 'idle'])
+const SERVER_MESSAGE_KINDS = new Set<ForwardingHeader['kind']>(['took', 'answer', 'piece', 'broke'])
 
 export class ForwardedRequestChannel implements PeerListener, ForwardingMessageSender {
   readonly #transport: PeerTransport
@@ -81,14 +81,14 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
     this.#server.onDown(nodeId)
   }
 
-  trySend(to: number, head: ForwardingHeader, bytes: Uint8Array): boolean {
+  #trySend(to: number, head: ForwardingHeader, bytes: Uint8Array): boolean {
     const sent = this.#channel.send(to, { head, bytes })
     if (sent === 'invalid') throw new Error(`node ${to} would refuse the message`)
     return sent === 'sent'
   }
 
   async send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void> {
-    while (!this.trySend(to, head, bytes)) {
+    while (!this.#trySend(to, head, bytes)) {
       if (!this.isUp(to)) throw new Error(`the connection to node ${to} was lost`)
       await Bun.sleep(SEND_RETRY_INTERVAL_MS)
     }

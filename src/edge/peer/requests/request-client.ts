@@ -20,9 +20,12 @@ const EMPTY_BODY = new Uint8Array(0)
 
 /** The memory for the next chunk of a response. */
 interface ResponseWindow {
-  /** Reserves the memory and returns its size, if there is any. */
+  /** Returns the size that the chunk may have, or undefined if it must be small. */
   open(): number | undefined
-  release(): void
+  /** Takes a chunk that has used the link's credit. It must call `returnCredit` once. */
+  fill(bytes: number, returnCredit: () => void): void
+  /** Drops the chunk, and fails the response. */
+  close(): void
 }
 
 export type PeerRequestInit = RequestInit & {
@@ -43,6 +46,8 @@ interface PendingRequest {
 export class ForwardedRequestClient {
   readonly #channel: ForwardingMessageSender
   readonly #pending = new PendingRequests<PendingRequest>(0)
+  /** The windows that hold the credit of a link, and the broker at its other end. */
+  readonly #creditHolders = new Map<ResponseWindow, number>()
 
   constructor(sender: ForwardingMessageSender) {
     this.#channel = sender
@@ -97,6 +102,8 @@ export class ForwardedRequestClient {
 
   onMessage({ nodeId }: Peer, head: ForwardingHeader, bytes: Uint8Array): void {
     const pending = this.#pending.matchResponse(nodeId, head.id)
+    if ('usesCredit' in head && head.usesCredit)
+      this.#takeCredit(nodeId, head.id, bytes.length, pending?.responseWindow)
     if (pending === undefined) return
     switch (head.kind) {
       case 'took':
@@ -107,15 +114,26 @@ export class ForwardedRequestClient {
       case 'piece':
         pending.pieces.put(bytes, head.more)
         return head.more ? undefined : this.#finish(head.id, null)
-      case 'idle':
-        return pending.responseWindow?.release()
       case 'broke':
         return this.#finish(head.id, new Error('the remote broker aborted the response'))
       default:
     }
   }
 
+  #takeCredit(from: number, id: number, bytes: number, window: ResponseWindow | undefined): void {
+    const returnCredit = (): void => this.#channel.sendHeader(from, { kind: 'credit', id, bytes })
+    if (window === undefined) return returnCredit()
+    this.#creditHolders.set(window, from)
+    window.fill(bytes, () => this.#creditHolders.delete(window) && returnCredit())
+  }
+
   onDown(nodeId: number): void {
+    // The next link starts with its whole credit.
+    for (const [window, from] of this.#creditHolders) {
+      if (from !== nodeId) continue
+      this.#creditHolders.delete(window)
+      window.close()
+    }
     const error = new Error(`the connection to node ${nodeId} was lost`)
     for (const pending of this.#pending.removeLost((to) => to === nodeId)) endRequest(pending, error)
   }

@@ -8,12 +8,14 @@ export const FORWARDED_HEADERS_MAX = 256
 
 const Id = z.int().min(0)
 const Headers = z.array(z.tuple([z.string(), z.string()])).max(FORWARDED_HEADERS_MAX)
-/** The size of the next response chunk for which the forwarding broker has memory. Requires feature level 13. */
+/** The size of the next response chunk up to which the link's credit may be used. Requires feature level 13. */
 const WindowBytes = z
   .int()
   .min(1)
   .max(4 << 20)
   .optional()
+/** Set if the chunk has used the link's credit. Only a chunk with a window does. */
+const UsesCredit = z.literal(true).optional()
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
 
 /**
@@ -36,8 +38,10 @@ const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('next'), id: Id, windowBytes: WindowBytes }),
   z.strictObject({ kind: z.literal('gone'), id: Id }),
   z.strictObject({ kind: z.literal('end-wait'), id: Id }),
+  // From feature level 13, `credit` returns the credit that a response chunk has used.
+  z.strictObject({ kind: z.literal('credit'), id: Id, bytes: WindowBytes.unwrap() }),
   // Sent by the serving broker: `took` requests the next request chunk, `answer` starts the response, `piece` carries a
-  // response chunk, and `broke` aborts the response. `idle` returns a window for which no chunk is ready.
+  // response chunk, and `broke` aborts the response.
   z.strictObject({ kind: z.literal('took'), id: Id }),
   z.strictObject({
     kind: z.literal('answer'),
@@ -45,10 +49,10 @@ const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
     status: z.int().min(200).max(599),
     headers: Headers,
     more: z.boolean(),
+    usesCredit: UsesCredit,
   }),
-  z.strictObject({ kind: z.literal('piece'), id: Id, more: z.boolean() }),
+  z.strictObject({ kind: z.literal('piece'), id: Id, more: z.boolean(), usesCredit: UsesCredit }),
   z.strictObject({ kind: z.literal('broke'), id: Id }),
-  z.strictObject({ kind: z.literal('idle'), id: Id }),
 ])
 
 export type ForwardingHeader = z.output<typeof ForwardingHeaderSchema>
@@ -58,8 +62,6 @@ export type ForwardedMethod = (typeof METHODS)[number]
 /** The part of the peer link that request forwarding needs. */
 export interface ForwardingMessageSender {
   isUp(nodeId: number): boolean
-  /** Sends a message now. Returns false if the channel's buffer is full or the link is lost, and throws if it is invalid. */
-  trySend(to: number, head: ForwardingHeader, bytes: Uint8Array): boolean
   /** Sends a message. If the channel's buffer is full, waits for space first. Rejects if the link is lost. */
   send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void>
   /** Sends a header without a body and ignores failures. */

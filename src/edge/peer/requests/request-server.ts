@@ -9,8 +9,6 @@ import type { ForwardingHeader, ForwardingHeaderOfKind, ForwardingMessageSender 
 const UNREAD_TIMEOUT_MS = 120_000
 /** A shutdown does not wait for a response whose next chunk has not been requested for this long. */
 const STALLED_AFTER_MS = 1_000
-/** A window is returned if no chunk is ready within this time, so that a waiting long poll holds no memory. */
-const WINDOW_HOLD_MS = 250
 const EMPTY_BODY = new Uint8Array(0)
 
 /** Handles a forwarded request. If `isOverLimit` is true, too many are in flight and it must reject this one. */
@@ -25,16 +23,22 @@ interface InFlightRequest {
   readonly abort: AbortController
   /** The time since which the response has waited for its reader, or infinity if it is not waiting. */
   unreadSinceMs: number
-  /** The size up to which the next chunk may join pieces of the response, and the timer that returns that window. */
-  window: { readonly bytes: number; readonly timer: Timer } | null
+  /** The size up to which the next chunk may join pieces of the response. */
+  windowBytes: number
   /** Called when the forwarding broker requests the next chunk of the response. */
   next(): void
+}
+
+/** The joined chunks whose credit another broker has not returned. Invariant: they fit in `FORWARDED_CREDIT_BYTES_MAX`. */
+interface LinkCredit {
+  usedBytes: number
 }
 
 export class ForwardedRequestServer {
   readonly #channel: ForwardingMessageSender
   /** In-flight requests, keyed by the forwarding broker's node id and its request id. */
   readonly #inFlight = new Map<string, InFlightRequest>()
+  readonly #credits = new Map<number, LinkCredit>()
   /** The local HTTP handler. Null while this broker is starting. */
   handler: ForwardedRequestHandler | null = null
 
@@ -62,8 +66,14 @@ export class ForwardedRequestServer {
       case 'next': {
         const inFlight = this.#inFlight.get(key)
         if (inFlight === undefined) return
-        this.#holdWindow(inFlight, head)
+        inFlight.windowBytes = head.windowBytes ?? 0
         return inFlight.next()
+      }
+      case 'credit': {
+        const credit = this.#creditOf(nodeId)
+        // A message that has waited for room can outlast the link whose credit it returns.
+        credit.usedBytes = Math.max(0, credit.usedBytes - head.bytes)
+        return
       }
       case 'end-wait':
         return this.#inFlight.get(key)?.endWait.abort()
@@ -74,6 +84,7 @@ export class ForwardedRequestServer {
   }
 
   onDown(nodeId: number): void {
+    this.#credits.delete(nodeId)
     for (const [key, { from }] of [...this.#inFlight]) if (from === nodeId) this.#abortRequest(key)
   }
 
@@ -98,11 +109,10 @@ export class ForwardedRequestServer {
       endWait: new AbortController(),
       abort: new AbortController(),
       unreadSinceMs: Infinity,
-      window: null,
+      windowBytes: requestHeader.windowBytes ?? 0,
       next: () => {},
     }
     this.#inFlight.set(key, inFlight)
-    this.#holdWindow(inFlight, requestHeader)
     const body = more ? pieces.readable : first.length === 0 ? null : (first as Uint8Array<ArrayBuffer>)
     const { signal } = inFlight.endWait
     try {
@@ -120,7 +130,6 @@ export class ForwardedRequestServer {
       this.#abortRequest(key)
       this.#channel.sendHeader(from, { kind: 'broke', id })
     } finally {
-      takeWindow(inFlight)
       this.#inFlight.delete(key)
     }
   }
@@ -145,25 +154,42 @@ export class ForwardedRequestServer {
       return read
     }
     let following = readAhead()
-    /** Joins the pieces that are ready in this tick, as far as they fit in the window. */
-    const takeChunk = async (): Promise<{ bytes: Uint8Array; more: boolean }> => {
+    const credit = this.#creditOf(to)
+    /** Joins the pieces that are ready in this tick, as far as they fit in the window and in the link's credit. */
+    const takeChunk = async (): Promise<{ bytes: Uint8Array; more: boolean; usesCredit?: true }> => {
       const nextTick = new Promise<undefined>((resolve) => setImmediate(() => resolve(undefined)))
       const pieces: Uint8Array[] = []
-      for (let roomBytes = takeWindow(inFlight); ; following = readAhead()) {
-        const piece = await Promise.race([following, nextTick])
-        if (!piece || (pieces.length > 0 && piece.length > roomBytes))
-          return { bytes: pieces.length === 1 ? pieces[0] : Buffer.concat(pieces), more: piece !== null }
-        pieces.push(piece)
-        roomBytes -= piece.length
+      let creditBytes = 0
+      try {
+        for (let totalBytes = 0; ; following = readAhead()) {
+          const piece = await Promise.race([following, nextTick])
+          totalBytes += piece?.length ?? 0
+          const roomBytes = Math.min(
+            inFlight.windowBytes,
+            creditBytes + limits.FORWARDED_CREDIT_BYTES_MAX - credit.usedBytes,
+          )
+          if (!piece || (pieces.length > 0 && totalBytes > roomBytes)) {
+            const more = piece !== null
+            return creditBytes === 0
+              ? { bytes: pieces[0] ?? EMPTY_BODY, more }
+              : { bytes: Buffer.concat(pieces), more, usesCredit: true }
+          }
+          if (pieces.push(piece) === 1) continue
+          credit.usedBytes += totalBytes - creditBytes
+          creditBytes = totalBytes
+        }
+      } catch (error) {
+        credit.usedBytes -= creditBytes
+        throw error
       }
     }
     // Most responses have a single chunk and fit in one message. The headers of a stream do not wait for its data.
     const head = { kind: 'answer', id, status, headers: [...headers] as [string, string][] } as const
     /** Resolves to whether more chunks follow. The chunk is not retained during the wait for its reader. */
     const sendChunk = async (header: typeof head | { kind: 'piece'; id: number }): Promise<boolean> => {
-      const { bytes, more } = await takeChunk()
-      await this.#channel.send(to, { ...header, more }, bytes)
-      return more
+      const { bytes, ...fields } = await takeChunk()
+      await this.#channel.send(to, { ...header, ...fields }, bytes)
+      return fields.more
     }
     for (let more = await sendChunk(head); more && !signal.aborted;) {
       await waitForReader(inFlight)
@@ -173,14 +199,8 @@ export class ForwardedRequestServer {
     }
   }
 
-  #holdWindow(inFlight: InFlightRequest, { id, windowBytes }: ForwardingHeaderOfKind<'ask' | 'next'>): void {
-    if (windowBytes === undefined) return
-    const timer = setTimeout(() => {
-      // A delayed message could arrive after the next chunk, and release the memory that holds that chunk.
-      if (this.#channel.trySend(inFlight.from, { kind: 'idle', id }, EMPTY_BODY)) inFlight.window = null
-      else timer.refresh()
-    }, WINDOW_HOLD_MS).unref()
-    inFlight.window = { bytes: windowBytes, timer }
+  #creditOf(nodeId: number): LinkCredit {
+    return this.#credits.getOrInsertComputed(nodeId, () => ({ usedBytes: 0 }))
   }
 
   #abortRequest(key: string): void {
@@ -190,14 +210,6 @@ export class ForwardedRequestServer {
     inFlight?.endWait.abort()
     inFlight?.pieces.fail(new Error('the forwarding broker disconnected'))
   }
-}
-
-/** Uses up the request's window, and returns its size. */
-function takeWindow(inFlight: InFlightRequest): number {
-  const { window } = inFlight
-  inFlight.window = null
-  clearTimeout(window?.timer)
-  return window?.bytes ?? 0
 }
 
 /** Resolves when the next chunk is requested or the request is aborted. Rejects after `UNREAD_TIMEOUT_MS`. */

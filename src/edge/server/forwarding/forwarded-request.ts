@@ -130,7 +130,9 @@ export class ForwardedRequest extends Deadline {
     this.#isLongPoll = QueryParams.valueIn(call.queryText, 'wait') !== null
     this.#endWait = this.#isLongPoll && hasFeature(image, 'handover') ? new AbortController() : undefined
     this.#topicOrGroup = call.path.split('/')[3]
-    if (hasFeature(image, 'responseWindows')) this.#window = new ResponseWindow(context.windows, this.#topicOrGroup)
+    const close = (): void => this.#relay?.fail(new Error('the client is reading too slowly'))
+    if (hasFeature(image, 'responseWindows'))
+      this.#window = new ResponseWindow(context.windows, this.#topicOrGroup, close)
     this.#isWrite = call.request.method !== 'GET' && call.request.method !== 'HEAD'
   }
 

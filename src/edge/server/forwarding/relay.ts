@@ -74,7 +74,6 @@ export class ResponseRelay {
       if (this.#hasEnded) return
       this.#listener.onChunk()
       if (done || value === undefined) return this.#close()
-      this.#window?.fill(value.length, () => this.fail(new Error('the client is reading too slowly')))
       this.#sendPiece(value)
     } catch (error) {
       this.fail(error instanceof Error ? error : new Error(String(error)))

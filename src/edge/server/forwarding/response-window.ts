@@ -1,7 +1,9 @@
-// Reserves memory for the chunks of forwarded responses. Each chunk costs a round trip, but this broker must hold it
-// until the client has read it. A request therefore names a window: the size of the chunk for which it has memory.
+// Counts the large chunks of forwarded responses. Each chunk costs a round trip, but this broker must hold it until the
+// client has read it.
 //
-// Nobody waits for a window. Without one, a response arrives in chunks that need no reservation.
+// A large chunk arrives on the credit of its link, which all requests share, so a waiting poll holds nothing. This broker
+// returns the credit at once if the chunk fits in its pool of responses, and otherwise when it has been read. Nobody
+// waits for credit. Without it, a response arrives in chunks that need no reservation.
 
 import {
   limits,
@@ -12,79 +14,97 @@ import {
 
 /** Holds a page of 1 MiB with its envelope. */
 const WINDOW_BYTES = (1 << 20) + (64 << 10)
-/** The share of the pool for windows whose responses may turn out to be small. */
-const SPECULATIVE_SHARE_MAX = 1 / 4
+/** The shares of the pool for all chunks, and for those of one topic or group. */
+const POOL_SHARE = 1 / 6
+const OWNER_SHARE = POOL_SHARE / 2
 
-/** The state that the windows of one broker share. */
+/** A large chunk that its client has yet to read. */
+interface UnreadChunk {
+  /** Invariant: it covers the chunk unless `returnCredit` is set. */
+  readonly memory: MemoryReservation
+  readonly reader: MemoryReader
+  readonly returnCredit: (() => void) | null
+}
+
+/** The unread chunks of one broker. */
 export class ResponseWindows {
-  readonly pool: MemoryPool
-  /** The open windows that no large chunk has preceded. Invariant: they stay within `SPECULATIVE_SHARE_MAX`. */
-  readonly speculative = new Set<ResponseWindow>()
-  /** The clients that have yet to read a chunk. */
-  readonly readers = new Set<MemoryReader>()
+  readonly #pool: MemoryPool
+  /** Oldest first. */
+  readonly #chunks = new Set<UnreadChunk>()
 
   constructor(pool: MemoryPool) {
-    this.pool = pool
+    this.#pool = pool
   }
 
-  get maySpeculate(): boolean {
-    return (this.speculative.size + 1) * WINDOW_BYTES <= this.pool.limitBytes * SPECULATIVE_SHARE_MAX
+  /** Whether a further chunk of `owner` stays within the shares. */
+  hasRoom(owner: string, bytes: number): boolean {
+    let [totalBytes, ownerBytes] = [bytes, bytes]
+    for (const { memory } of this.#chunks) {
+      totalBytes += memory.bytes
+      if (memory.topic === owner) ownerBytes += memory.bytes
+    }
+    return totalBytes <= this.#pool.limitBytes * POOL_SHARE && ownerBytes <= this.#pool.limitBytes * OWNER_SHARE
+  }
+
+  add(owner: string, bytes: number, returnCredit: () => void, close: () => void): UnreadChunk {
+    const memory = this.#pool.reserve(owner)
+    const isReserved = this.hasRoom(owner, bytes) && memory.tryGrow(bytes)
+    const chunk = { memory, reader: memory.lend(close), returnCredit: isReserved ? null : returnCredit }
+    this.#chunks.add(chunk)
+    if (isReserved) returnCredit()
+    return chunk
+  }
+
+  delete(chunk: UnreadChunk): void {
+    this.#chunks.delete(chunk)
+    chunk.reader.end()
+    chunk.returnCredit?.()
   }
 
   /** The pool closes stalled clients only for its waiters, so they could otherwise hold every window. */
   closeStalledClient(): void {
-    const nowMs = this.pool.clock.monotonic()
-    this.readers
+    const nowMs = this.#pool.clock.monotonic()
+    this.#chunks
       .values()
-      .find(({ dueAtMs }) => dueAtMs <= nowMs)
-      ?.evict()
+      .find(({ reader }) => reader.dueAtMs <= nowMs)
+      ?.reader.evict()
   }
 }
 
 /** The memory of one forwarded response, which holds one chunk at a time. */
 export class ResponseWindow {
   readonly #windows: ResponseWindows
-  readonly #memory: MemoryReservation
-  #reader: MemoryReader | null = null
-  #wasChunkLarge = false
+  readonly #owner: string
+  readonly close: () => void
+  #chunk: UnreadChunk | null = null
+  #passedBytes = 0
 
-  /** `owner` is the topic or group, by which the pool shares its memory. */
-  constructor(windows: ResponseWindows, owner: string) {
+  /** `owner` is the topic or group. `close` must drop the chunk and call `release`. */
+  constructor(windows: ResponseWindows, owner: string, close: () => void) {
     this.#windows = windows
-    this.#memory = windows.pool.reserve(owner)
+    this.#owner = owner
+    this.close = close
   }
 
-  /** Reserves memory for the next chunk, and returns its size. Returns undefined if memory is short. */
+  /** Returns the size that the next chunk may have, or undefined if it must be small. */
   open(): number | undefined {
-    const windows = this.#windows
+    const lacksWindow = this.#chunk === null && this.#passedBytes >= limits.TRANSFER_ALLOWANCE_BYTES
+    if (lacksWindow) this.#windows.closeStalledClient()
     this.release()
-    if (!this.#wasChunkLarge && !windows.maySpeculate) return undefined
-    if (this.#wasChunkLarge && this.#memory.roomBytes < WINDOW_BYTES) windows.closeStalledClient()
-    // An empty pool grants any size, so that a record above its limit can pass.
-    if (WINDOW_BYTES > windows.pool.limitBytes / 2 || !this.#memory.tryGrow(WINDOW_BYTES)) return undefined
-    if (!this.#wasChunkLarge) windows.speculative.add(this)
-    return WINDOW_BYTES
+    return this.#windows.hasRoom(this.#owner, WINDOW_BYTES) ? WINDOW_BYTES : undefined
   }
 
-  /** Keeps only the memory of the chunk that has arrived. `close` must drop the chunk and call `release`. */
-  fill(bytes: number, close: () => void): void {
-    this.#windows.speculative.delete(this)
-    this.#wasChunkLarge = bytes >= limits.TRANSFER_ALLOWANCE_BYTES
-    this.#memory.shrink(bytes)
-    if (this.#memory.share === 'allowance') return
-    this.#reader = this.#memory.lend(close)
-    this.#windows.readers.add(this.#reader)
+  fill(bytes: number, returnCredit: () => void): void {
+    this.#chunk = this.#windows.add(this.#owner, bytes, returnCredit, this.close)
   }
 
   noteProgress(bytes: number): void {
-    this.#reader?.noteProgress(bytes)
+    this.#passedBytes += bytes
+    this.#chunk?.reader.noteProgress(bytes)
   }
 
   release(): void {
-    this.#windows.speculative.delete(this)
-    if (this.#reader !== null) this.#windows.readers.delete(this.#reader)
-    this.#reader?.end()
-    this.#reader = null
-    this.#memory.release()
+    if (this.#chunk !== null) this.#windows.delete(this.#chunk)
+    this.#chunk = null
   }
 }
