@@ -17,6 +17,9 @@ from ._runtime import Runtime, blocking_close, call, call_async, get_runtime, ru
 
 T = TypeVar("T")
 
+# The broker rejects a request for more.
+PAGE_BYTES_MAX = 8 * 2**20
+
 
 def _log_reset(reset: dict[str, Any]) -> None:
     warn(reset["reason"], f"The consumer's position was reset, so records were skipped or will repeat: {reset}")
@@ -37,6 +40,7 @@ class _Consumer:
         tags: Sequence[str] | None = None,
         follow: bool = True,
         prefetch_records: int = 1_000,
+        prefetch_bytes: int = 2**20,
         value_format: ValueFormat = "auto",
         session_ms: int = 45_000,
         poll_ms: int | None = None,
@@ -44,6 +48,8 @@ class _Consumer:
         on_reset: Callable[[dict[str, Any]], object] = _log_reset,
     ) -> None:
         check_integer("prefetch_records", prefetch_records)
+        check_integer("prefetch_bytes", prefetch_bytes)
+        page_size = {"limit": prefetch_records, "maxBytes": f"{min(prefetch_bytes, PAGE_BYTES_MAX)}B"}
         if inspect.iscoroutinefunction(on_reset):
             raise TypeError("on_reset must be a plain function")
         names, tags = to_list(topics), to_filter("tags", tags)
@@ -56,7 +62,7 @@ class _Consumer:
             query: dict[str, Any] = {
                 "key": to_filter("record_keys", record_keys),
                 "tag": tags,
-                "limit": prefetch_records,
+                **page_size,
             }
             if len(names) > 1:
                 path, query["topics"] = api_path("records"), ",".join(names)
@@ -67,7 +73,7 @@ class _Consumer:
             timeouts = {"sessionMs": session_ms, "pollMs": poll_ms, "rebalanceMs": rebalance_ms}
             start = {"startAt" if str(from_).startswith("@") else "from": from_}
             settings = without_none({"topics": names, **start, "tags": tags, **timeouts})
-            self._feed = GroupFeed(connection, group, settings, prefetch_records)
+            self._feed = GroupFeed(connection, group, settings, page_size)
         self._topic = names[0]
         self._follows = follow
         self._value_format = check_value_format(value_format)

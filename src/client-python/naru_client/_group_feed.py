@@ -1,7 +1,8 @@
 """Fetches pages of records as a member of a consumer group.
 
-A poll reads from the committed offsets and releases revoked partitions, so the member polls only between records, after
-it has committed. While the application works on a page, a background task commits its progress and sends heartbeats.
+A poll reads from the committed offsets and releases revoked partitions, so the member polls only between records. The
+poll after a finished page commits that page, and any other progress is committed first. While the application works on
+a page, a background task commits its progress and sends heartbeats.
 """
 
 import asyncio
@@ -17,18 +18,20 @@ from ._feed import Page, read_page
 from ._runtime import spawn
 
 HEARTBEAT_INTERVAL_S = 1
+# Only its response confirms the commit of a poll. Until then, a closing consumer needs a broker to repeat that commit.
+COMMITTING_POLL_MS_MAX = 1_000
 FINAL_COMMIT_TIMEOUT_S = 15
 LEAVE_TIMEOUT_S = 5
 TOPIC_CHECK_TIMEOUT_S = 15
 
 
 class GroupFeed:
-    def __init__(self, brokers: Brokers, group: str, settings: dict[str, Any], limit: int) -> None:
+    def __init__(self, brokers: Brokers, group: str, settings: dict[str, Any], page_size: dict[str, Any]) -> None:
         self._brokers = brokers
         self._path = api_path("groups", group)
         self._settings = settings
         self._session_s = settings["sessionMs"] / 1000
-        self._limit = limit
+        self._page_size = page_size
         # Each join has a new name, so the broker rejects the late requests of an earlier membership.
         self._member = ""
         self._joining: asyncio.Task[None] | None = None
@@ -37,6 +40,8 @@ class GroupFeed:
         self._committing = asyncio.Lock()
         # The number of leading records of `page` that are committed. It never exceeds `page.processed`.
         self._committed = 0
+        # Whether a poll that has not succeeded may have committed `page`.
+        self._is_commit_in_doubt = False
         self.page = Page()
 
     @property
@@ -48,13 +53,8 @@ class GroupFeed:
         try:
             self._joining = self._joining or spawn(self._join())
             await asyncio.shield(self._joining)
-            await self._finish_page()
-            # The cursor also commits offsets that have no record, such as those of aborted transactions.
-            cursor = self.page.cursor if self.page.is_finished else None
-            query = {"commit": cursor, "limit": self._limit, "wait": f"{wait_ms}ms"}
-            poll = Request("POST", f"{self._member_path}/poll", query=query, wait_ms=wait_ms, may_read_archive=True)
             sent_at = monotonic()
-            page = await read_page(await self._brokers.call(poll))
+            page = await read_page(await self._commit_and_poll(wait_ms))
             # The response may be as old as the request, for example if the process was suspended.
             page.owned_until = sent_at + self._session_s
             if page.records and monotonic() - sent_at > self._session_s / 2:
@@ -65,7 +65,27 @@ class GroupFeed:
                 raise
             warn(error.code, f"The consumer is joining its group again, and uncommitted records will repeat. {error}")
             page, self._joining = Page(), None
-        self.page, self._committed = page, 0
+        self.page, self._committed, self._is_commit_in_doubt = page, 0, False
+
+    async def _commit_and_poll(self, wait_ms: int) -> dict[str, Any]:
+        async with self._committing:
+            self._stop_heartbeats()
+        response: dict[str, Any] | None = None
+        if self.page.is_finished and self._committed < self.page.processed:
+            self._is_commit_in_doubt = True
+            # The commit must not wait for retries. A broker can refuse polls, for a quota, and still accept commits.
+            with contextlib.suppress(NaruError):
+                poll = self._poll_request(min(wait_ms, COMMITTING_POLL_MS_MAX))
+                response = (await self._brokers.send(poll, should_retry=lambda: False)).body
+                self._committed = self.page.processed
+        await self._finish_page()
+        return response or await self._brokers.call(self._poll_request(wait_ms))
+
+    def _poll_request(self, wait_ms: int) -> Request:
+        # The cursor also commits offsets that have no record, such as those of aborted transactions.
+        cursor = self.page.cursor if self.page.is_finished else None
+        query = {"commit": cursor, **self._page_size, "wait": f"{wait_ms}ms"}
+        return Request("POST", f"{self._member_path}/poll", query=query, wait_ms=wait_ms, may_read_archive=True)
 
     async def _join(self) -> None:
         self._member = secrets.token_hex(12)
@@ -86,10 +106,14 @@ class GroupFeed:
             {"topic": topic, "partition": partition, "nextOffset": offset + 1}
             for (topic, partition), offset in latest.items()
         ]
-        if offsets:
-            await self._brokers.call(
-                Request("PUT", f"{self._path}/offsets", {"member": self._member, "offsets": offsets})
-            )
+        try:
+            if offsets:
+                body = {"member": self._member, "offsets": offsets}
+                await self._brokers.call(Request("PUT", f"{self._path}/offsets", body))
+        except NaruError as error:
+            # Only that poll can have released a partition, so it has also committed the page.
+            if not (self._is_commit_in_doubt and error.code == "not-held"):
+                raise
         self._committed = processed
 
     async def _send_heartbeat(self, page: Page) -> None:

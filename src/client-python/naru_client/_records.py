@@ -162,15 +162,16 @@ def decode_record(wire: dict[str, Any], topic: str, value_format: ValueFormat) -
     if value_format == "bytes" and "value" in wire:
         text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, separators=(",", ":"))
         value = text.encode(errors="backslashreplace")
+    # Positional arguments are faster, and this runs for every record.
     return ConsumedRecord(
-        topic=wire.get("topic", topic),
-        partition=wire["partition"],
-        offset=wire["offset"],
-        timestamp=wire["timestamp"],
-        appended_at=wire["appendedAt"],
-        key=b64decode(wire["keyBase64"]) if "keyBase64" in wire else wire.get("key"),
-        value=value,
-        tombstone=wire.get("tombstone", False),
-        headers=wire.get("headers", {}),
-        tags=wire.get("tags", []),
+        wire.get("topic", topic),
+        wire["partition"],
+        wire["offset"],
+        wire["timestamp"],
+        wire["appendedAt"],
+        b64decode(wire["keyBase64"]) if "keyBase64" in wire else wire.get("key"),
+        value,
+        wire.get("tombstone", False),
+        wire.get("headers", {}),
+        wire.get("tags", []),
     )

@@ -8,7 +8,13 @@ import type { GroupMember, MemberChannel } from '../consumer/group-member.ts'
 import type { PendingCommit, GroupPartition, Membership } from '../consumer/membership.ts'
 import { NaruError } from '../naru-error.ts'
 import { StopController, type StopSignal } from '../stop.ts'
-import { bufferResponseRecords, type ConsumerTransportContext, bufferOffsetResets, groupStartField } from './feed.ts'
+import {
+  bufferResponseRecords,
+  type ConsumerTransportContext,
+  bufferOffsetResets,
+  groupStartField,
+  pageSize,
+} from './feed.ts'
 import { requestWithRetries } from '../request-retries.ts'
 
 const POLL_WAIT_S = 20
@@ -291,15 +297,14 @@ class HttpMemberSession implements MemberChannel {
    * before delivering them.
    */
   async #poll(): Promise<MemberStatus | null> {
-    const { inbox, isolation, requestTimeoutMs } = this.#context
-    const limit = Math.min(inbox.bounds.records, limits.FETCH_RECORDS_MAX)
+    const { isolation, requestTimeoutMs } = this.#context
     const send = (commit: string | null): Promise<string> =>
       this.#requestText({
         method: 'post',
         path: `${this.#path}/poll`,
         query: {
           wait: `${POLL_WAIT_S}s`,
-          limit,
+          ...pageSize(this.#context),
           generation: this.#generation,
           ...isolation,
           ...(commit && { commit }),

@@ -1,11 +1,16 @@
 // Receives records by long polling, which works on networks that block WebSockets and event streams.
 
 import type { Fetched } from '../../../openapi/client/index.ts'
-import { limits } from '../../core/foundation/base/index.ts'
 import { type BrokerResponse, isProblem } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { withRequestTimeout } from '../request-timeout.ts'
-import { bufferResponseRecords, type ConsumerTransportContext, resumePosition, bufferOffsetResets } from './feed.ts'
+import {
+  bufferResponseRecords,
+  type ConsumerTransportContext,
+  pageSize,
+  resumePosition,
+  bufferOffsetResets,
+} from './feed.ts'
 
 const POLL_WAIT_S = 20
 const REACHABILITY_TIMEOUT_MS = 10_000
@@ -52,7 +57,7 @@ async function fetchRecords(context: ConsumerTransportContext, signal: AbortSign
     ...(keys === null ? null : { key: keys }),
     ...isolation,
     clamp: true,
-    limit: Math.min(inbox.bounds.records, limits.FETCH_RECORDS_MAX),
+    ...pageSize(context),
     // The first request only resolves the start position, so it does not wait.
     ...(inbox.cursor === null ? null : { wait: `${POLL_WAIT_S}s` }),
   }

@@ -2,6 +2,7 @@
 // connection. It stores its cursor in the prefetch buffer, and the next feed resumes from that cursor.
 
 import type { Fetched, Record as WireRecord } from '../../../openapi/client/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import type { BrokerSelector } from '../brokers.ts'
 import type { PrefetchBuffer } from '../consumer/prefetch-buffer.ts'
 import type { GroupMember } from '../consumer/group-member.ts'
@@ -135,6 +136,13 @@ export function resumePosition({ inbox, from, followsState }: ConsumerTransportC
   from?: string
 } {
   return inbox.cursor === null ? { from } : { cursor: inbox.cursor, ...(followsState && { from }) }
+}
+
+/** Returns the parameters that size a fetch or poll. A small `prefetchBytes` does not shrink a page. */
+export function pageSize({ inbox: { bounds } }: ConsumerTransportContext): { limit: number; maxBytes?: string } {
+  const limit = Math.min(bounds.records, limits.FETCH_RECORDS_MAX)
+  const bytes = Math.min(bounds.bytes, limits.FETCH_BYTES_MAX)
+  return bytes > limits.FETCH_BYTES_DEFAULT ? { limit, maxBytes: `${bytes}B` } : { limit }
 }
 
 /** Returns the start position as the field of a group member's join. */
