@@ -80,6 +80,9 @@ export interface RequestOptions {
  */
 export type ApiKeySource = string | (() => string | Promise<string>)
 
+/** The addresses to which a client may follow a leader hint: those in `brokers`, any advertised one, or none. */
+export type FollowLeader = 'listed' | 'any' | 'none'
+
 /** The CLI's source of a key. It returns the same key until `renew` has found another. */
 type RenewableKey = (() => string) & { readonly renew: () => boolean }
 
@@ -102,6 +105,8 @@ export abstract class BrokerRouter<Target> {
   readonly #key: ApiKeySource | undefined
   readonly #warnings: ClientWarnings | null
   protected readonly tickets: TicketCache | null
+  /** The user's choice, if there is one. */
+  readonly followLeader: FollowLeader | undefined
 
   /** If `warnings` is given, it is told about requests that get no response. `tickets` replaces `key`. */
   constructor(
@@ -109,7 +114,9 @@ export abstract class BrokerRouter<Target> {
     key?: ApiKeySource,
     warnings: ClientWarnings | null = null,
     tickets: TicketCache | null = null,
+    followLeader?: FollowLeader,
   ) {
+    this.followLeader = followLeader
     this.#key = key
     this.#warnings = warnings
     this.tickets = tickets
@@ -124,6 +131,10 @@ export abstract class BrokerRouter<Target> {
   /** The URL for the next request: the hinted leader, or else the current entry of the configured list. */
   get url(): string {
     return this.#hintedUrl ?? this.#urls[this.#urlIndex]
+  }
+
+  isListed(url: string): boolean {
+    return this.#urls.includes(url)
   }
 
   /** Whether the current broker was selected by a leader hint instead of from the configured list. */
@@ -285,8 +296,9 @@ export abstract class BrokerRouter<Target> {
    */
   usableLeaderUrl(named: string | null | undefined): string | null {
     // Older brokers send no leader hint.
-    if (typeof named !== 'string') return null
-    if (!usesTls(named) && this.#urls.some(usesTls) && !this.#urls.includes(named)) return null
+    if (typeof named !== 'string' || this.followLeader === 'none') return null
+    const mustBeListed = this.followLeader === 'listed' || (!usesTls(named) && this.#urls.some(usesTls))
+    if (mustBeListed && !this.isListed(named)) return null
     const failedAtMs = this.#failedAtMs.get(named)
     return failedAtMs === undefined || Date.now() - failedAtMs > UNREACHABLE_COOLDOWN_MS ? named : null
   }
@@ -296,7 +308,7 @@ export abstract class BrokerRouter<Target> {
    * list.
    */
   markFailed(url: string): void {
-    if (!this.#urls.includes(url)) this.#failedAtMs.set(url, Date.now())
+    if (!this.isListed(url)) this.#failedAtMs.set(url, Date.now())
     if (url !== this.url) return
     if (this.#hintedUrl === null) this.#urlIndex = (this.#urlIndex + 1) % this.#urls.length
     this.#hintedUrl = null

@@ -146,7 +146,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
     this.#tickets = ticket === undefined ? null : new TicketCache(ticket)
     if (this.#tickets !== null) this.#tickets.onExpiring = () => this.#connection.abort()
     this.#context = {
-      brokers: new BrokerSelector(options.brokers, options.key, this.#warnings, this.#tickets),
+      brokers: new BrokerSelector(options.brokers, options.key, this.#warnings, this.#tickets, options.followLeader),
       inbox: this.#inbox,
       topics,
       partition,

@@ -19,6 +19,8 @@ export interface RetryPolicy extends Pick<
   readonly checksConnection?: boolean
   /** Called after each retryable failure. Returning true ends the retries. */
   readonly shouldGiveUp?: (error: NaruError, attempts: number) => boolean
+  /** Called with the usable leader hint of the successful response. */
+  readonly onLeaderHint?: (url: string | null) => void
   /** Names the caller in the error `closed`, which replaces the last error once `stopping` has aborted. */
   readonly owner?: string
 }
@@ -49,7 +51,10 @@ export async function requestWithRetries<Data, Target = Client>(
       detectsHang: !(isUpload && isUncertain),
     }
     const response = await brokers.request(options, send)
-    if (response.kind === 'done') return response.data
+    if (response.kind === 'done') {
+      policy.onLeaderHint?.(response.leaderUrl)
+      return response.data
+    }
     // A rejected retry does not prove that an earlier attempt was not applied.
     const { problem, outcome } = response.error
     error =

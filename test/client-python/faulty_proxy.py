@@ -18,6 +18,8 @@ class FaultyProxy(ThreadingHTTPServer):
         # Called with the path of each request. It may block, and returns "refuse", "lose", "html", None, or a function
         # that runs before the response is forwarded.
         self.fault = lambda path: None
+        # The address that responses name in `Naru-Leader`.
+        self.leader = None
         self.rewrite = lambda path: path
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
@@ -55,6 +57,8 @@ class _Handler(BaseHTTPRequestHandler):
                 return self.send_error(502)
             self.send_response(response.status)
             self.send_header("content-type", response.headers["content-type"])
+            if self.server.leader:
+                self.send_header("naru-leader", self.server.leader)
             self.end_headers()
             self.wfile.write(content)
 

@@ -20,6 +20,7 @@ from urllib.parse import unquote, urlencode, urlsplit
 import aiohttp
 
 from ._errors import NaruError, error_of, warn
+from ._leaders import FollowLeader, LeaderRoutes
 from ._records import decode_json, encode_json, without_none
 from ._runtime import get_runtime, spawn
 
@@ -80,12 +81,15 @@ def backoff_delays() -> Iterator[float]:
 
 
 class Brokers:
-    def __init__(self, urls: BrokerUrls, key: KeySource, ssl: SSLContext | None) -> None:
+    def __init__(
+        self, urls: BrokerUrls, key: KeySource, ssl: SSLContext | None, follow_leader: FollowLeader = "none"
+    ) -> None:
         if not (key is None or isinstance(key, str) or callable(key)) or inspect.iscoroutinefunction(key):
             raise TypeError("key must be a string, or a function that returns one and is not async")
         # Errors show the URLs, so their user names and passwords are kept apart.
         self._urls, self._basic_credentials = _parse_urls(urls)
         self._index = 0
+        self._leaders = LeaderRoutes(follow_leader, self._urls, self._probe)
         self._key: KeySource | Path = key
         if key is None and (key_file := os.environ.get("NARU_KEY_FILE")):
             self._key = Path(key_file).absolute()
@@ -106,19 +110,20 @@ class Brokers:
         delays = backoff_delays()
         is_uncertain = False
         may_renew_key = not isinstance(self._key, str | None)
-        untrusted: set[int] = set()
+        untrusted: set[str] = set()
         while True:
-            index = self._index
+            url = self._leaders.url_for(request.path) or self._urls[self._index]
             delay_s = next(delays)
             try:
                 # A large upload can delay the health check too, which must not abort every attempt.
-                detects_hang = len(self._urls) > 1 and not (is_uncertain and len(body or b"") > LARGE_BODY_BYTES)
-                response = await self._attempt(self._urls[index], request, body, deadline, detects_hang)
+                detects_hang = self._urls != [url] and not (is_uncertain and len(body or b"") > LARGE_BODY_BYTES)
+                response = await self._attempt(url, request, body, deadline, detects_hang)
                 is_expected = isinstance(response.body, dict) or not request.expects_object
                 if is_expected and (response.status < 300 or response.status == 304):
                     self._failing_since, self._is_outage_reported = None, False
+                    self._leaders.note_hint(request.path, response.headers.get("Naru-Leader"))
                     return response
-                error = _error_of_response(self._urls[index], response)
+                error = _error_of_response(url, response)
                 retry_after = response.headers.get("Retry-After", "")
                 # A resize usually ends much sooner than the shortest Retry-After.
                 if retry_after.isdecimal() and error.code != "topic-resizing":
@@ -132,13 +137,13 @@ class Brokers:
             if error.problem.get("status") == 401 and may_renew_key:
                 may_renew_key, delay_s = False, KEY_RENEWAL_WAIT_S
             elif error.retryable:
-                self._record_failure(index, error)
+                self._record_failure(url, error)
             else:
                 raise error
             if isinstance(error.__cause__, aiohttp.ClientConnectorCertificateError):
-                untrusted.add(index)
+                untrusted.add(url)
             # A caller that waits gets this configuration error at once. Consumers and workers keep trying.
-            if len(untrusted) == len(self._urls) and timeout_s < math.inf:
+            if untrusted.issuperset(self._urls) and timeout_s < math.inf:
                 error.retryable = False
                 raise error
             if (is_uncertain and not request.is_idempotent) or not should_retry():
@@ -147,9 +152,20 @@ class Brokers:
             if monotonic() >= deadline or not should_retry():
                 raise error
 
-    def _record_failure(self, index: int, error: NaruError) -> None:
-        if index == self._index:
-            self._index = (index + 1) % len(self._urls)
+    async def _probe(self, url: str) -> bool:
+        """Unlike a health check, this route also fails if the broker refuses the credential or the host name."""
+        try:
+            response = await self._attempt(
+                url, Request("GET", "/v1/whoami"), None, monotonic() + PROBE_TIMEOUT_S, False
+            )
+        except NaruError:
+            return False
+        return response.status == 200 and isinstance(response.body, dict)
+
+    def _record_failure(self, url: str, error: NaruError) -> None:
+        self._leaders.note_failure(url)
+        if url == self._urls[self._index]:
+            self._index = (self._index + 1) % len(self._urls)
         self._failing_since = self._failing_since or monotonic()
         if not self._is_outage_reported and monotonic() - self._failing_since >= OUTAGE_WARNING_S:
             self._is_outage_reported = True

@@ -12,6 +12,7 @@ from ._brokers import LONG_POLL_MS, Brokers, BrokerUrls, KeySource
 from ._errors import warn
 from ._feed import CursorFeed
 from ._group_feed import GroupFeed
+from ._leaders import FollowLeader
 from ._records import ConsumedRecord, ValueFormat, check_value_format, decode_record, without_none
 from ._runtime import Runtime, blocking_close, call, call_async, get_runtime, run_until, spawn, submit
 
@@ -33,6 +34,7 @@ class _Consumer:
         brokers: BrokerUrls = None,
         key: KeySource = None,
         ssl: SSLContext | None = None,
+        follow_leader: FollowLeader = "listed",
         group: str | None = None,
         from_: str = "earliest",
         cursor: str | None = None,
@@ -55,7 +57,7 @@ class _Consumer:
         names, tags = to_list(topics), to_filter("tags", tags)
         if not names:
             raise ValueError("topics must not be empty")
-        connection = Brokers(brokers, key, ssl)
+        connection = Brokers(brokers, key, ssl, follow_leader)
         self._feed: CursorFeed | GroupFeed
         if group is None:
             path = api_path("topics", names[0], "records")

@@ -10,6 +10,7 @@ from typing import Any, Literal
 from ._arguments import api_path, check_integer
 from ._brokers import LONG_POLL_MS, Brokers, BrokerUrls, KeySource, Request
 from ._errors import NaruError
+from ._leaders import FollowLeader
 from ._records import Sent
 from ._runtime import awaitable, blocking
 
@@ -42,10 +43,11 @@ class _KeyStore:
         brokers: BrokerUrls = None,
         key: KeySource = None,
         ssl: SSLContext | None = None,
+        follow_leader: FollowLeader = "listed",
         timeout_ms: int = 30_000,
     ) -> None:
         check_integer("timeout_ms", timeout_ms)
-        self._brokers = Brokers(brokers, key, ssl)
+        self._brokers = Brokers(brokers, key, ssl, follow_leader)
         self._topic = topic
         self._timeout_ms = timeout_ms
 

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from ._arguments import api_path, check_integer
 from ._brokers import Brokers, BrokerUrls, KeySource, Request
 from ._errors import NaruError
+from ._leaders import FollowLeader
 from ._records import Duration, Instant, ProducerRecord, Sent, encode_duration, encode_instant, encode_record
 from ._runtime import Operation, await_write, awaitable, blocking, blocking_close, call_async, spawn
 from ._send_ids import SendIds
@@ -53,11 +54,12 @@ class _Producer:
         brokers: BrokerUrls = None,
         key: KeySource = None,
         ssl: SSLContext | None = None,
+        follow_leader: FollowLeader = "listed",
         delivery_timeout_ms: int = 120_000,
         tracing: bool = True,
     ) -> None:
         check_integer("delivery_timeout_ms", delivery_timeout_ms)
-        self._brokers = Brokers(brokers, key, ssl)
+        self._brokers = Brokers(brokers, key, ssl, follow_leader)
         self._send_ids = SendIds(self._brokers)
         self._timeout_s = delivery_timeout_ms / 1000
         self._writes_by_process: dict[int, _Writes] = {}

@@ -18,6 +18,7 @@ from ._arguments import api_path, check_integer
 from ._brokers import Brokers, BrokerUrls, KeySource
 from ._errors import AbortReason, JobAbortedError, PostponeError, StopWorkerError, logger, warn
 from ._job import Job
+from ._leaders import FollowLeader
 from ._queue_session import Lease, QueueSession, unstorable_result_error
 from ._records import ValueFormat, check_value_format, decode_record, encode_json
 from ._runners import NO_SCOPE, Returned, TaskRunner, ThreadRunner
@@ -67,6 +68,7 @@ class _Worker:
         brokers: BrokerUrls = None,
         key: KeySource = None,
         ssl: SSLContext | None = None,
+        follow_leader: FollowLeader = "listed",
         concurrency: int = 1,
         lease_ms: int | None = None,
         extend_interval_ms: int | None = None,
@@ -82,7 +84,9 @@ class _Worker:
         check_integer("extend_interval_ms", extend_interval_ms, least=100)
         check_integer("timeout_ms", timeout_ms)
         path = api_path("topics", topic, "queues", queue)
-        self._session = QueueSession(Brokers(brokers, key, ssl), path, name, lease_ms, extend_interval_ms)
+        self._session = QueueSession(
+            Brokers(brokers, key, ssl, follow_leader), path, name, lease_ms, extend_interval_ms
+        )
         self._is_tracing = tracing
         self._topic = topic
         self._queue = queue

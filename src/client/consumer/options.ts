@@ -3,7 +3,7 @@
 import { NaruError } from '../naru-error.ts'
 import { limits } from '../../core/foundation/base/index.ts'
 import { checkOptions, CONNECTION_RULES, CREDENTIAL_RULE, type OptionRules, rule } from '../option-rules.ts'
-import type { ApiKeySource } from '../brokers.ts'
+import type { ApiKeySource, FollowLeader } from '../brokers.ts'
 import { SCHEMA_RULE, type StandardSchema } from '../schema.ts'
 import type { TicketSource } from '../ticket-cache.ts'
 import type { TracingOptions } from '../tracing.ts'
@@ -30,6 +30,11 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptio
    * it again before the ticket expires. Cannot be used with `group`.
    */
   ticket?: TicketSource | undefined
+  /**
+   * The addresses to which the consumer may move when a broker names a leader: those `listed` in `brokers`, `any`
+   * advertised one, or `none`. Default: `listed` after a group's successful polls, and otherwise `any`.
+   */
+  followLeader?: FollowLeader | undefined
   /** The topic or topics to read. */
   topics: string | readonly string[]
   /** Reads only this partition. Requires a single topic and cannot be used with `group`. Default: all partitions. */
@@ -100,6 +105,7 @@ const GROUP_RULES: OptionRules<GroupOptions> = {
 export const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = {
   ...CONNECTION_RULES,
   ...VALUE_RULES,
+  followLeader: rule.oneOf(['listed', 'any', 'none']),
   ticket: CREDENTIAL_RULE,
   topics: rule.required(rule.listOf(rule.name, { max: limits.FETCH_TOPICS_MAX, allowsOne: true })),
   partition: rule.integer(0),

@@ -6,6 +6,7 @@ import { limits } from '../../core/foundation/base/index.ts'
 import { sleep } from '../backoff.ts'
 import type { GroupMember, MemberChannel } from '../consumer/group-member.ts'
 import type { PendingCommit, GroupPartition, Membership } from '../consumer/membership.ts'
+import { CoordinatorFollower } from '../coordinator-follower.ts'
 import { NaruError } from '../naru-error.ts'
 import { StopController, type StopSignal } from '../stop.ts'
 import {
@@ -170,6 +171,8 @@ class HttpMemberSession implements MemberChannel {
   /** Aborts when no more records are needed. */
   readonly #stopPolling = new StopController()
   readonly #path: string
+  /** Null in a session that only prepares the member for a WebSocket. */
+  #follower: CoordinatorFollower | null = null
   #generation = 0
   #heartbeatMs = 0
   #owesRelease = false
@@ -182,6 +185,7 @@ class HttpMemberSession implements MemberChannel {
   }
 
   run(signal: AbortSignal): Promise<void> {
+    this.#follower = new CoordinatorFollower(this.#context.brokers)
     return this.#runUntil(signal, () => this.#participate())
   }
 
@@ -378,7 +382,8 @@ class HttpMemberSession implements MemberChannel {
   #requestText({ method, path, body, query, timeoutMs, signal = this.#ended }: Request): Promise<string> {
     const { brokers, requestTimeoutMs } = this.#context
     const shouldGiveUp = (_: NaruError, attempts: number): boolean => attempts === ATTEMPTS_MAX || this.#ended.aborted
-    const policy = { stopping: signal, timeoutMs: timeoutMs ?? requestTimeoutMs, shouldGiveUp }
+    const onLeaderHint = (url: string | null): void => this.#follower?.noteHint(url, this.#stopPolling)
+    const policy = { stopping: signal, timeoutMs: timeoutMs ?? requestTimeoutMs, shouldGiveUp, onLeaderHint }
     return requestWithRetries(brokers, policy, ({ client, signal: limited, fetch }) =>
       client[method]<{ 200: string }>({
         url: `/v1/groups/${encodeURIComponent(this.#membership.group)}${path}`,

@@ -1,0 +1,82 @@
+"""Following `Naru-Leader`. Two proxies in front of one broker stand for a balancer and a leader."""
+
+import asyncio
+
+import pytest
+from faulty_proxy import FaultyProxy
+from naru_client import Producer
+from naru_client._leaders import LeaderRoutes
+from naru_client._runtime import call
+from stage import in_thread, until
+
+
+@pytest.fixture
+def leader(proxy):
+    with FaultyProxy(f"http://{proxy.broker}") as server:
+        proxy.leader = server.url
+        yield server
+        server.shutdown()
+
+
+@pytest.mark.parametrize(
+    ("policy", "listed", "named", "is_followed"),
+    [
+        ("listed", ["http://a", "http://b"], "http://b", True),
+        ("listed", ["http://a"], "http://b", False),
+        ("none", ["http://a", "http://b"], "http://b", False),
+        ("any", ["http://a"], "http://b", True),
+        ("any", ["https://a"], "https://b", True),
+        ("any", ["https://a"], "http://b", False),
+        ("any", ["http://a"], "b:7070", False),
+    ],
+)
+def test_only_an_allowed_address_is_probed_and_followed(policy, listed, named, is_followed):
+    probed = []
+
+    async def probe(url):
+        probed.append(url)
+        return True
+
+    async def follow():
+        routes = LeaderRoutes(policy, listed, probe)
+        for _ in range(2):
+            routes.note_hint("/v1/topics/t/queues/q/receive", named)
+        assert routes.url_for("/v1/topics/t/queues/q/ack") is None
+        await asyncio.sleep(0)
+        assert routes.url_for("/v1/topics/t/queues/other/ack") is None
+        return routes.url_for("/v1/topics/t/queues/q/ack")
+
+    assert (call(follow()), probed) == ((named, [named]) if is_followed else (None, []))
+
+
+def test_an_unknown_policy_is_rejected():
+    with pytest.raises(ValueError, match="follow_leader must be"):
+        Producer(follow_leader=True)
+
+
+def test_producers_workers_and_members_move_to_a_listed_leader_and_return_if_it_fails(stage, proxy, leader):
+    stage.create_queue()
+    brokers = [proxy.url, leader.url]
+    producer, worker, member = (create(brokers=brokers) for create in (stage.producer, stage.work, stage.member))
+    consumed = []
+    in_thread(lambda: [consumed.append(record.value) for record in member])
+    until(lambda: producer.send(stage.topic, 0) and all(map(leader.count, ["/records", "/receive", "/poll"])))
+    leader.fault = lambda path: "refuse"
+    for value in (1, 2):
+        producer.send(stage.topic, value)
+        until(lambda value=value: value in consumed and value in worker.values)
+    worker.close()
+    member.close()
+
+
+@pytest.mark.parametrize("fault", ["hold", "refuse", "html"])
+def test_an_address_that_fails_its_probe_gets_no_request(stage, proxy, leader, fault):
+    stage.create_topic()
+    leader.fault = lambda path: fault
+    if fault == "hold":
+        stage.cleanup.callback(leader.hold("/")[1].set)
+    producer = stage.producer(brokers=proxy.url, follow_leader="any")
+    until(lambda: producer.send(stage.topic, 0) and leader.paths)
+    for value in range(5):
+        producer.send(stage.topic, value)
+    assert leader.paths == ["/v1/whoami"]
