@@ -154,6 +154,7 @@ interface Options {
   timeout: number
   resume?: true
   warmup: number
+  clusterWarmup: number
   cache: string
   data?: string
   json?: string
@@ -188,7 +189,7 @@ function parseExistingFile(path: string): string {
 const program = new Command('scripts/compare')
   .description(
     'Measure dist/naru (or NARU_BINARY) beside Kafka, NATS JetStream, Redis and BullMQ. Run it on an idle Linux ' +
-      'machine that has Go, Java 17, Maven, strace, micromamba and npm. Relative paths start at the repository root.',
+      'machine that has Go, Java 17, Maven, strace, HAProxy, micromamba and npm. Relative paths start at the repository root.',
   )
   .option(
     '--only <names>',
@@ -226,6 +227,12 @@ const program = new Command('scripts/compare')
   .option('--seconds <seconds>', 'duration of one measurement', parsePositive, 3)
   .option('--detail-seconds <seconds>', 'limit on that duration outside the summary and the targets', parsePositive, 1)
   .option('--warmup <seconds>', 'time limit of a warm-up in the summary; the others are proportional', parsePositive, 8)
+  .option(
+    '--cluster-warmup <seconds>',
+    'that limit while the servers of a cluster are still compiling',
+    parsePositive,
+    60,
+  )
   .option('--timeout <seconds>', 'time after which a scenario fails, and the next one starts', parsePositive, 1_200)
   .option('--cache <folder>', 'folder in which the other systems are installed', '.tools/compare')
   .option('--data <folder>', 'parent of the data folders, on the disk to measure (default: the cache folder)')

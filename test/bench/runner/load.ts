@@ -24,6 +24,7 @@ export type Workload =
   | 'trickle'
   | 'groups'
   | 'readers'
+  | 'committed-pages'
   | 'jobs'
   | 'latency'
   | 'first-write'

@@ -29,6 +29,8 @@ export interface RunOptions {
   readonly detailSeconds: number
   /** The time limit of the warm-up for a row with full rounds. */
   readonly warmupSeconds: number
+  /** The time limit of a row's warm-up while the servers of a cluster are still compiling. */
+  readonly clusterWarmup: number
 }
 
 /** One column of a measurement. */
@@ -127,9 +129,11 @@ export class ComparisonRun {
       if (!needsWarmUp) continue
       const subject = `${label}, ${name}, warm-up`
       const secondsMax = this.options.warmupSeconds * (hasFullRounds(label, contender) ? 1 : DETAIL_WARMUP_SHARE)
+      const compilingSecondsMax = (deployment?.nodes.length ?? 1) > 1 ? this.options.clusterWarmup : 0
       const step = async (seconds: number): Promise<number> => (await load(contender, { seconds, warmupSeconds: 0 }))[0]
       await this.#reportFailure(subject, async () => {
-        if (await warmUntilLevel(subject, deployment, secondsMax, step)) this.#stillWarming.delete(contender)
+        if (await warmUntilLevel(subject, deployment, secondsMax, step, compilingSecondsMax))
+          this.#stillWarming.delete(contender)
         else this.#stillWarming.add(contender)
       })
     }

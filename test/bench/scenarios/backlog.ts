@@ -2,10 +2,11 @@
 
 import { readFileSync } from 'node:fs'
 import { JSON_CONTENT_TYPE } from '../payloads.ts'
+import { startBalancer } from '../runner/balancer.ts'
 import type { Timing } from '../runner/load.ts'
 import { waitFor } from '../runner/processes.ts'
 import { median, rateAndCpuMetrics } from '../runner/results.ts'
-import type { ComparisonRun } from '../runner/run.ts'
+import type { ComparisonRun, Contender } from '../runner/run.ts'
 import { HOST, type System } from '../runner/systems.ts'
 import { measureLoad, repeatFor } from '../runner/timed-load.ts'
 import { BenchTopic, type TopicOptions } from '../runner/topic.ts'
@@ -16,6 +17,7 @@ const SECTION = 'Backlog on three brokers'
 const PARTITIONS = 16
 const BACKLOG = { records: 320_000, recordBytes: 200, batchBytes: 128 << 10, seconds: 60, warmupSeconds: 0 }
 const PAGE_RECORDS = 1_000
+const LARGE_PAGE_QUERY = 'limit=20000&maxBytes=8MiB'
 
 /** Requests the records after a cursor, which is empty at first. */
 type Reader = (cursor: string) => Promise<Response>
@@ -28,8 +30,12 @@ function openPages({ deployment, name }: BenchTopic): Reader {
   return (cursor) => fetch(cursor === '' ? url : `${url}&cursor=${cursor}`)
 }
 
-/** Joins a new group, and polls its coordinator. */
-async function openPolls({ deployment: { nodes }, name }: BenchTopic): Promise<Reader> {
+/** Joins a new group, and polls its coordinator, or else the balancer at `origin`. */
+async function openPolls(
+  { deployment: { nodes }, name }: BenchTopic,
+  query = `limit=${PAGE_RECORDS}`,
+  origin?: string,
+): Promise<Reader> {
   const path = `/v1/groups/backlog-${groupCount++}/members/m`
   const join = { method: 'PUT', headers: JSON_CONTENT_TYPE, body: JSON.stringify({ topics: [name] }) }
   const member = await waitFor('the coordinator of a group', async () => {
@@ -40,7 +46,8 @@ async function openPolls({ deployment: { nodes }, name }: BenchTopic): Promise<R
     }
     return null
   })
-  return (cursor) => fetch(`${member}/poll?limit=${PAGE_RECORDS}&wait=10s&commit=${cursor}`, { method: 'POST' })
+  const url = origin === undefined ? member : origin + path
+  return (cursor) => fetch(`${url}/poll?${query}&wait=10s&commit=${cursor}`, { method: 'POST' })
 }
 
 async function readPage(read: Reader, after: string): Promise<{ count: number; cursor: string; bytes: number }> {
@@ -122,22 +129,61 @@ export async function compareCaughtUpPolls(run: ComparisonRun): Promise<void> {
   })
 }
 
-/** Compares a group that uses a Kafka client, and one that polls over HTTP, with the same rounds on Kafka. */
+const KAFKA_CLIENT = 'Kafka client'
+const COMMITTING_CLIENT = 'Kafka client that commits each page'
+/** The rows of a group's backlog, and the client whose rounds each one shows for Kafka. */
+const GROUP_ROWS = {
+  [KAFKA_CLIENT]: KAFKA_CLIENT,
+  'HTTP polls': KAFKA_CLIENT,
+  [COMMITTING_CLIENT]: COMMITTING_CLIENT,
+  'HTTP polls through a balancer': COMMITTING_CLIENT,
+  'HTTP polls of 20,000 records': KAFKA_CLIENT,
+} as const
+
+interface GroupContender extends Contender {
+  readonly client: keyof typeof GROUP_ROWS
+  readonly system: System
+  readonly measure: (timing: Timing) => Promise<number[]>
+}
+
+/** Compares groups that use a Kafka client, and groups that poll over HTTP, with Kafka. */
 export async function compareGroupBacklog(run: ComparisonRun): Promise<void> {
-  const [naru, ...others] = run.select('kafka')
-  const listener = await createContender(run, (await deployListeners(run, [naru]))[0])
-  const polled = { ...(await createContender(run, naru)), name: 'Naru, HTTP' }
-  const kafka = await Array.fromAsync(others, (system) => createContender(run, system))
-  const contenders = [listener, polled, ...kafka]
-  for (const { topic } of contenders) await topic.run('batches', BACKLOG)
+  await using balancers = new AsyncDisposableStack()
+  const versions = run.select('beside')
+  const kafka = run.select('kafka').slice(1)
+  const contenders: GroupContender[] = []
+  for (const system of [...(await deployListeners(run, versions)), ...versions, ...kafka]) {
+    const { deployment, topic } = await createContender(run, system)
+    await topic.run('batches', BACKLOG)
+    const add = (client: GroupContender['client'], measure: GroupContender['measure']): number =>
+      contenders.push({ name: `${system.name}, ${client}`, client, system, deployment, measure })
+    if (system.protocol === 'kafka') {
+      // A new group waits for more members, which would take most of the time of a warm-up.
+      add(KAFKA_CLIENT, (timing) =>
+        topic.run(timing.warmupSeconds === 0 ? 'readers' : 'groups', { ...BACKLOG, ...timing }).then(rateAndCpu),
+      )
+      add(COMMITTING_CLIENT, (timing) => topic.run('committed-pages', { ...BACKLOG, ...timing }).then(rateAndCpu))
+      continue
+    }
+    const { nodes } = deployment
+    const { url } = balancers.use(
+      await startBalancer(
+        nodes[0].folder,
+        nodes.map(({ port }) => port),
+      ),
+    )
+    add('HTTP polls', (timing) => measureDrains(topic, openPolls, timing))
+    add('HTTP polls through a balancer', (timing) =>
+      measureDrains(topic, () => openPolls(topic, undefined, url), timing),
+    )
+    add('HTTP polls of 20,000 records', (timing) =>
+      measureDrains(topic, () => openPolls(topic, LARGE_PAGE_QUERY), timing),
+    )
+  }
   const labelOf = (client: string): string => `Three brokers, a group drains ${PARTITIONS} partitions, ${client}`
-  const samples = await run.sampleRates(labelOf('Kafka client'), contenders, async ({ topic }, timing) => {
-    if (topic === polled.topic) return measureDrains(topic, openPolls, timing)
-    // A new group waits for more members, which would take most of the time of a warm-up.
-    return rateAndCpu(await topic.run(timing.warmupSeconds === 0 ? 'readers' : 'groups', { ...BACKLOG, ...timing }))
-  })
-  for (const [client, own] of Object.entries({ 'Kafka client': listener, 'HTTP polls': polled })) {
-    const metrics = rateAndCpuMetrics(SECTION, labelOf(client), 'record')
-    run.addRows(metrics, samples, [own, ...kafka], ({ deployment }) => deployment.system.name)
+  const samples = await run.sampleRates(labelOf(KAFKA_CLIENT), contenders, ({ measure }, timing) => measure(timing))
+  for (const [own, ofKafka] of Object.entries(GROUP_ROWS)) {
+    const columns = contenders.filter(({ client, system }) => client === (kafka.includes(system) ? ofKafka : own))
+    run.addRows(rateAndCpuMetrics(SECTION, labelOf(own), 'record'), samples, columns, ({ system }) => system.name)
   }
 }

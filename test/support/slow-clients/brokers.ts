@@ -34,7 +34,7 @@ export async function startStage(options: StageOptions): Promise<{ stage: CrowdS
 }
 
 /** Writes a script that runs `binary` under its own process id, with control group files that state the limit. */
-function writeLauncher(folder: string, binary: string, memoryBytes: number): string {
+export function writeLauncher(folder: string, binary: string, memoryBytes: number): string {
   const mounts = `mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory`
   const limits = `echo ${memoryBytes} | tee memory.max >memory/memory.limit_in_bytes`
   const script = `${mounts} && ${limits} && cd / && exec "$0" "$@"`

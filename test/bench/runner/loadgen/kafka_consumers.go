@@ -45,12 +45,20 @@ func trickle(driver) loadResult {
 }
 
 // consumeInGroups lets several groups read the topic from its start at the same time, again and again. The workload
-// "readers" sends the same fetches without groups.
+// "readers" sends the same fetches without groups. "committed-pages" does the work of HTTP polls: it takes a page, and
+// waits for its commit before it takes the next. The client still fetches ahead.
 func consumeInGroups(driver) loadResult {
+	commitsPages, pageRecords := spec.Workload == "committed-pages", 0
+	if commitsPages {
+		pageRecords = 1000
+	}
 	clients := make([]*kgo.Client, spec.Concurrency)
 	for i := range clients {
 		options := []kgo.Opt{kgo.ConsumeTopics(spec.Topic), kgo.FetchMaxWait(50 * time.Millisecond)}
-		if spec.Workload == "groups" {
+		if commitsPages {
+			options = append(options, kgo.DisableAutoCommit())
+		}
+		if spec.Workload != "readers" {
 			options = append(options, kgo.ConsumerGroup(fmt.Sprint(time.Now().UnixNano(), "-", i)))
 		}
 		clients[i] = newKafkaClient(options...)
@@ -63,8 +71,11 @@ func consumeInGroups(driver) loadResult {
 			readers.Go(func() {
 				records := 0
 				for records < limit && time.Now().Before(deadline) {
-					fetches := client.PollFetches(context.Background())
+					fetches := client.PollRecords(context.Background(), pageRecords)
 					check(fetches.Err())
+					if commitsPages {
+						check(client.CommitUncommittedOffsets(context.Background()))
+					}
 					records += fetches.NumRecords()
 				}
 				total.Add(int64(records))

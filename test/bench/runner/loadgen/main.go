@@ -116,6 +116,8 @@ var workloads = map[string]func(driver) loadResult{
 	"latency":      measureLatency,
 	"first-write":  awaitFirstWrite,
 	"failover":     measureFailover,
+
+	"committed-pages": consumeInGroups,
 }
 
 func main() {
