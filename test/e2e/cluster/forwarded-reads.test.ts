@@ -41,25 +41,34 @@ testRequiring('C compiler')('forwarding adds one round trip to a read of up to 1
           await first.setUp('POST', `/v1/topics/t/queues/${name}/receive?limit=${limit}&lease=1h&wait=10s`)
         }
         text = ''
-        const startMs = performance.now()
         const url = `http://127.0.0.1:${cluster.broker(1 + (count % 2)).port}/v1/${pathOf(name)}limit=${limit}`
         const response = await fetch(url, { method, headers: { 'accept-encoding': 'identity' } })
-        const isPrompt = performance.now() - startMs < 250
         const body = await response.text()
         // WebSocket masks one direction, so either the requests or the responses are visible.
         const roundTrips = text.match(/"kind":"(ask|next|answer|piece)"/g)?.length ?? 0
-        if (roundTrips > 0) return { roundTrips, isPrompt, body, peerBytes: text.length }
+        if (roundTrips > 0) return { roundTrips, body, peerBytes: text.length }
       }
     }
 
     for (const [id, limit] of CASES) {
-      const { roundTrips, isPrompt, body, peerBytes } = await measure(id, limit)
+      const { roundTrips, body, peerBytes } = await measure(id, limit)
       expect(JSON.parse(body).records, `${id} ${limit}`).toHaveLength(limit)
-      // On a busy machine, the coordinator returns the first window before the response is ready.
-      expect(roundTrips, `${id} ${limit}`).toBeLessThanOrEqual(isPrompt ? 1 : 2)
+      expect(roundTrips, `${id} ${limit}`).toBe(1)
       // The coordinator may first have to fetch the records from their leader.
       if (limit === 1_000) expect(peerBytes / body.length).toBeLessThan(2.5)
     }
+
+    const member = '/v1/groups/waiting/members/m'
+    await first.setUp('PUT', member, { topics: ['t'], from: 'latest' })
+    text = ''
+    // One of the two brokers forwards the poll.
+    const polls = [1, 2].map((id) =>
+      fetch(`http://127.0.0.1:${cluster.broker(id).port}${member}/poll?wait=60s`, { method: 'POST' }),
+    )
+    await Bun.sleep(500)
+    await first.setUp('POST', '/v1/topics/t/records', { value: 'x'.repeat(900_000) })
+    for (const poll of polls) expect((await (await poll).json()).records).toHaveLength(1)
+    expect(text.match(/"kind":"(ask|next|answer|piece)"/g)).toHaveLength(1)
   } finally {
     await cluster.end()
   }

@@ -118,3 +118,13 @@ test('small frames, and requests before the upgrade, do not count as an unfinish
   broker.pass(6_000)
   expect(broker.frames.usedBytes / MIB).toBeCloseTo(1)
 })
+
+test('the loans of other budgets make sockets take turns, but close no active one', () => {
+  const broker = createBroker(1_000, 100)
+  const uploading = broker.connect(20).map((one) => one.send(2 * MIB, 500_000))
+  broker.pass(2_100)
+  expect(uploading.some(({ isPaused }) => isPaused)).toBe(false)
+  broker.host.borrowers.add(() => 700 * MIB)
+  broker.pass(200)
+  expect([uploading.some(({ isPaused }) => isPaused), closed(uploading)]).toEqual([true, 0])
+})

@@ -75,6 +75,7 @@ export function createBroker(memoryMib: number, otherMib: number) {
   const frames = new FrameMemory(BUDGET_BYTES, host, clock, events)
   const broker = {
     frames,
+    host,
     warnings,
     otherMib,
     peakMib: 0,
