@@ -92,7 +92,8 @@ export const QueuePushSchema = z
           .int()
           .optional()
           .describe(
-            'Total number of failed requests that have used up no attempt, as during an outage, if any. The `failed` total of the queue has the others.',
+            'Total number of failed requests that have used up no attempt, as during an outage, if any. ' +
+              'The `failed` total of the queue has the others.',
           ),
         downSince: timeOrNull('Time when the endpoint was marked as down'),
         nextProbeAt: timeOrNull('Earliest time at which the broker sends the next request'),
