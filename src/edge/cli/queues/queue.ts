@@ -8,9 +8,11 @@ import type { QueueView, TopicView } from '../../wire/index.ts'
 import {
   CommandError,
   formatAge,
+  isTerminal,
   print,
   printJson,
   printRecords,
+  printSummary,
   printTable,
   warn,
   formatRecordCount,
@@ -338,13 +340,16 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   if (view.isReordering === true) warn('delivery pauses until the queue has read the keys of its jobs')
   if (isFairnessLimited === true)
     warn('the queue lacks the memory to read further ahead, so unread records wait in offset order')
-  if ((fair || view.limitedBy === 'key-order') && busiestKeys.length > 0) await printKeys(busiestKeys)
-  await print(formatPace(view))
+  if ((fair || (isTerminal && view.limitedBy === 'key-order')) && busiestKeys.length > 0) await printKeys(busiestKeys)
+  // A script reads the last table up to the end of the output.
+  const pace = formatPace(view)
+  if (!isTerminal) for (const line of pace) printSummary(line)
+  else if (pace.length > 0) await print(`\n${pace.join('\n')}\n`)
 }
 
 /** Formats how long the jobs of a queue take, and what limits it. */
-function formatPace({ topic, queue, limitedBy, limitDetail, waitMs, runMs, oldestLeasedAt }: QueueView): string {
-  const lines = [
+function formatPace({ topic, queue, limitedBy, limitDetail, waitMs, runMs, oldestLeasedAt }: QueueView): string[] {
+  return [
     waitMs !== undefined && `mean wait: ${waitMs} ms`,
     runMs !== undefined && `mean run: ${runMs} ms`,
     oldestLeasedAt !== undefined &&
@@ -353,7 +358,6 @@ function formatPace({ topic, queue, limitedBy, limitDetail, waitMs, runMs, oldes
     (limitedBy === 'endpoint' || limitedBy === 'backoff' || limitedBy === 'key-order') &&
       `latest errors: naru queue attempts ${topic} ${queue} --details`,
   ].filter((line) => line !== false)
-  return lines.length === 0 ? '' : `\n${lines.join('\n')}\n`
 }
 
 async function printKeys(busiestKeys: NonNullable<QueueView['busiestKeys']>): Promise<void> {
