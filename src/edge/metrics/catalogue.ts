@@ -318,8 +318,12 @@ export const METRIC_CATALOGUE = {
   naru_attempt_history_bytes: gauge('Size of the attempt history that this broker coordinates and keeps in memory.'),
   naru_attempt_history_dropped_total: counter(
     'Entries that were left out of the attempt history because they arrived too fast or could not be stored, by ' +
-      'kind: attempts, successes (of push queues), rejections (of inbound webhooks), completions and recoveries (jobs ' +
-      'that completed in their first or a later attempt, which a busy queue samples), deletions or changes.',
+      'kind: attempts, successes (of push queues), rejections (of inbound webhooks), deletions or changes.',
+    'kind',
+  ),
+  naru_completions_unsampled_total: counter(
+    'Acknowledgements whose times and worker were not kept, which is normal in a busy queue, by kind: completions ' +
+      '(first attempts) or recoveries (later attempts).',
     'kind',
   ),
   naru_queue_push_down: gauge(

@@ -64,7 +64,10 @@ export class AttemptHistory implements CoordinatorServiceLifecycle {
     this.#coordinators = new CoordinatorRegistry(options, ATTEMPTS_TOPIC, (replica) =>
       this.#open(replica, batchEncoder),
     )
-    const counter = (kind: StreamKind): Counter => meter.counter('naru_attempt_history_dropped_total', { kind })
+    const counter = (kind: StreamKind): Counter =>
+      STREAM_KINDS[kind].pool === 'completions'
+        ? meter.counter('naru_completions_unsampled_total', { kind })
+        : meter.counter('naru_attempt_history_dropped_total', { kind })
     this.#buffer = new AttemptBuffer({
       timers,
       droppedCounters: {
