@@ -71,7 +71,7 @@ export function decideSettleReceipts(
 ): QueueDecision<'settle'> {
   const context = failureContext(queue, decisionContext)
   const { settings } = queue.record!
-  if (settlement.kind === 'ack' && areResultsStored !== true && settlement.isMoved !== true) {
+  if (settlement.kind === 'ack' && areResultsStored !== true) {
     if (settings.results !== null) return { records: [], reply: { kind: 'results-due', topic: settings.results } }
     if (settlement.values !== undefined) return rejectQueueCommand({ kind: 'results-off', queue: queue.name.queue })
   }

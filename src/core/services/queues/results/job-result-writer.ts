@@ -96,7 +96,8 @@ export class JobResultWriter {
         if (bytes > bytesMax && (values?.[index] ?? 'null') !== 'null')
           return { kind: 'result-too-large', index, bytes, bytesMax }
         const run = { partition: receipt.partition, offset: receipt.offset, attempts: state!.attempts }
-        results.push({ key: job.key, tags: job.tags, status: 'completed', value, run })
+        if (settlement.kind === 'ack' && settlement.isMoved) results.push(this.#failureOf(job, run, 'moved'))
+        else results.push({ key: job.key, tags: job.tags, status: 'completed', value, run })
       } else if (state !== undefined || !wasDelivered(queue, receipt)) lost.add(index)
       else if (job !== null) repeated.push(index)
       // `keep` and `deleteDone` delete a record after its acknowledgement, whose response may have been lost.
@@ -139,7 +140,7 @@ export class JobResultWriter {
     if (jobs === null) return { kind: 'results-unavailable', queue: queue.name.queue, why: 'the job cannot be read' }
     if (jobs[0] === null) return true
     const attempts = queue.partitions.get(partition)?.at(offset)?.attempts ?? 0
-    const result = this.#cancellationOf(jobs[0], { partition, offset, attempts })
+    const result = this.#failureOf(jobs[0], { partition, offset, attempts }, 'cancelled')
     return (await this.#store(queue, topic, [result])) ?? result.prevailing?.isFailure !== false
   }
 
@@ -151,14 +152,15 @@ export class JobResultWriter {
     tags: readonly string[],
   ): Promise<QueueRefusal | null> {
     return this.#store(queue, topic, [
-      this.#cancellationOf({ key: encoder.encode(key), tags }, { ...DELAYED_POSITION, attempts: 0 }),
+      this.#failureOf({ key: encoder.encode(key), tags }, { ...DELAYED_POSITION, attempts: 0 }, 'cancelled'),
     ])
   }
 
-  #cancellationOf(job: Job, run: JobRun): JobResult {
-    const value = encoder.encode(JSON.stringify({ status: 'failed', reason: 'cancelled', attempts: run.attempts }))
+  /** Builds the result of a job that leaves its queue without having run. */
+  #failureOf(job: Job, run: JobRun, reason: 'cancelled' | 'moved'): JobResult {
+    const value = encoder.encode(JSON.stringify({ status: 'failed', reason, attempts: run.attempts }))
     const failedAt = Math.floor(this.#context.fetchPath.nowMs())
-    return { ...job, status: 'failed', value, run: { ...run, failedAt, isCancelled: true } }
+    return { ...job, status: 'failed', value, run: { ...run, failedAt, isCancelled: reason === 'cancelled' } }
   }
 
   /** Stores the failures of jobs whose death is committed. Resolves to false if that must be retried. */

@@ -201,10 +201,13 @@ test('a job that expires in a read that the tags have thinned out has expired', 
   expect(answers(rig, 0, 1, 15, 16)).toEqual(['completed', 'filtered', 'expired', 'completed'])
 })
 
-test('a moved job gets no result, which would prove a completion', () => {
+test('a moved job gets a result that does not claim a completion', () => {
   const rig = start().create('out', 1, { keyIndex: 'on' }).put({ results: 'out' }).add(1)
   rig.settle(rig.receive(1, { waitMs: 1_000 }), { kind: 'ack', isMoved: true })
-  expect([answers(rig, 0), rig.values('out')]).toEqual([['moved'], []])
+  expect([answers(rig, 0), rig.values('out')]).toEqual([
+    ['moved'],
+    ['{"status":"failed","reason":"moved","attempts":1}'],
+  ])
 })
 
 test('narrower tags exclude an unread record, but not a job that the queue tracks', () => {
