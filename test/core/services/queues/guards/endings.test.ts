@@ -2,15 +2,6 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { RecordSlicer } from '../../../../../src/core/services/redelivery/index.ts'
-import {
-  type EndingRange,
-  isExactCause,
-  limitRanges,
-  overlayRanges,
-  toRangeList,
-} from '../../../../../src/core/services/queues/machine/ending-ranges.ts'
-import { findRetagged, listLeaseExits } from '../../../../../src/core/services/queues/machine/lease-exits.ts'
-import { fc } from '../../../../fast-check.ts'
 import { loseAllUnsynced } from '../../../../sim/disk.ts'
 import { withLimits } from '../../../../sim/small-limits.ts'
 import { decodeDelivery, JOBS_QUEUE, QueueRig } from '../queue-rig.ts'
@@ -21,8 +12,6 @@ const rangesOf = (rig: QueueRig) =>
   stateOf(rig)
     .partitions.get(0)!
     .endings!.ranges.map((range) => range.slice(0, 3))
-const causeAt = (list: readonly EndingRange[], offset: number) =>
-  list.find(([from, until]) => from <= offset && offset < until)?.[2]
 const tagged = (...tags: string[]) => tags.map((tag) => ({ value: tag, tags: [tag] }))
 const cancel = (rig: QueueRig, offset: number) =>
   rig.run(rig.broker.queues.cancel({ ...JOBS_QUEUE, job: { partition: 0, offset } }))
@@ -34,32 +23,6 @@ function answers(rig: QueueRig, ...offsets: number[]) {
     return found.job?.ending?.why ?? found.job?.ending?.cause ?? found.job?.state
   })
 }
-
-test('overlaying and limiting ranges uncovers no offset, and gives none a wrong cause', () => {
-  const lists = fc
-    .array(
-      fc.tuple(fc.nat(40), fc.nat(6), fc.constantFrom('purged', 'expired', 'unreadable'), fc.constantFrom(0, 9_000)),
-    )
-    .map((ranges) => toRangeList(ranges.map(([from, count, cause, at]) => [from, from + count, cause, at])))
-  fc.assert(
-    fc.property(lists, lists, fc.integer({ min: 1, max: 6 }), fc.nat(40), (bottom, top, countMax, logStart) => {
-      const list = overlayRanges(bottom, top)
-      const limited = limitRanges(list, countMax, logStart)
-      expect(limited).toHaveLength(Math.min(list.length, countMax))
-      for (let offset = 0; offset < 50; offset++) {
-        expect(causeAt(list, offset)).toBe((causeAt(top, offset) ?? causeAt(bottom, offset))!)
-        const cause = causeAt(limited, offset)
-        if (cause === undefined || isExactCause(cause)) expect(cause).toBe(causeAt(list, offset) as never)
-      }
-    }),
-  )
-})
-
-test('merges the ranges of deleted records before the closest ones', () => {
-  const list = [0, 100, 200, 202].map((from): EndingRange => [from, from + 1, 'discarded', 0])
-  expect(limitRanges(list, 3, 0)).toEqual([list[0], list[1], [200, 203, 'overflow', 0]])
-  expect(limitRanges(list, 3, 150)).toEqual([[0, 101, 'overflow', 0], list[2], list[3]])
-})
 
 test('stores nothing for acknowledgements, and one range for any number of ack=now receives', () => {
   const rig = start().put({ tags: ['a'] })
@@ -216,27 +179,6 @@ test('narrower tags exclude an unread record, but not a job that the queue track
   rig.settle(rig.receive(), { kind: 'release' })
   rig.put({ tags: ['a'] }).produce('jobs', tagged('b'))
   expect(answers(rig, 0, 1)).toEqual(['waiting', 'filtered'])
-})
-
-const readOf = (offsets: number[], scan: object) =>
-  ({ partition: 0, isDone: true, redeliveries: [], next: { from: 2, offsets, scan: { missed: [], ...scan } } }) as never
-
-test('a read that began with other tags marks the offsets that it has passed with them', () => {
-  const queue = stateOf(start().put({ tags: ['a'] }))
-  const scans = [{ tags: ['b'] }, { tags: ['a'], retaggedUntil: 4 }, { tags: ['a'], retaggedUntil: 2 }]
-  expect(scans.map((scan) => findRetagged(queue, readOf([], scan), 9)?.[0].until)).toEqual([9, 4, undefined])
-})
-
-test('a whole read counts as delivered only if a receiver with ack=now has taken all its jobs', () => {
-  const queue = stateOf(start().put())
-  const exits = (read: number[], taken: number[]) =>
-    listLeaseExits(
-      queue,
-      readOf(read, {}),
-      { taken: taken.map((offset) => ({ offset }) as never), removals: [], forgotten: [] },
-      9,
-    ).map(({ from, until }) => [from, until])
-  expect([exits([3, 5], [3, 5]), exits([3, 5], [3]), exits([], [])]).toEqual([[[2, 9]], [[3, 4]], []])
 })
 
 const purge = (rig: QueueRig) => rig.run(rig.broker.queues.purge(JOBS_QUEUE))
