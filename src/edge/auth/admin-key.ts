@@ -2,7 +2,7 @@
 // metadata. It is used to create the first API key and to recover access if all other keys are lost.
 
 import { deriveSigningHash, type ParsedApiKey, parseApiKey } from './key-text.ts'
-import { readSecretFile } from '../host/index.ts'
+import { formatStoreCommand, readSecretFile } from '../host/index.ts'
 
 export type AdminKeyReadResult =
   { readonly kind: 'key'; readonly key: ParsedApiKey } | { readonly kind: 'unusable'; readonly why: string }
@@ -12,6 +12,6 @@ export function readAdminKey(path: string): AdminKeyReadResult {
   if (read.kind === 'unusable') return read
   const key = parseApiKey(read.text)
   return key === null
-    ? { kind: 'unusable', why: `${path} does not contain an API key. Create one with: naru key new > ${path}` }
+    ? { kind: 'unusable', why: `${path} does not contain an API key. Create one with: ${formatStoreCommand('naru key new', path)}` }
     : { kind: 'key', key: { ...key, signingHash: deriveSigningHash(read.text) } }
 }

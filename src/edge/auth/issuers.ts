@@ -7,9 +7,10 @@
 // Like certificates and the admin key, this is operator trust configuration, so it is a file and not cluster metadata.
 // All brokers must have the same file.
 
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { z } from 'zod'
+import { isVariablePath, readVariable } from '../host/index.ts'
 import { parseJsonFile } from '../wire/index.ts'
 import type { Grant } from '../../core/foundation/access/index.ts'
 import { isValidGrantList } from './identity.ts'
@@ -88,7 +89,8 @@ export function readJwtTrustConfig(path: string): JwtTrustConfig {
 function resolveJwks(path: string, jwks: string, contents: unknown[]): JwtIssuer['jwks'] {
   if (KEYS_URL.test(jwks)) return new URL(jwks)
   if (jwks.includes('://')) throw new Error(`${path}: the key set URL ${jwks} must use https`)
-  const file = resolve(dirname(path), jwks)
+  const beside = resolve(dirname(path), jwks)
+  const file = isVariablePath(jwks) && !existsSync(beside) ? jwks : beside
   const json = readJsonFile(file)
   contents.push(json)
   try {
@@ -99,7 +101,10 @@ function resolveJwks(path: string, jwks: string, contents: unknown[]): JwtIssuer
 }
 
 function readJsonFile(path: string): unknown {
-  const content = readFileSync(path)
+  const variable = readVariable(path)
+  // The parser's error would quote a secret that was named by mistake.
+  if (variable?.trimStart().startsWith('{') === false) throw new Error(`${path} does not contain a JSON object`)
+  const content = variable === null ? readFileSync(path) : Buffer.from(variable)
   try {
     return parseJsonFile(content)
   } catch (error) {

@@ -10,7 +10,7 @@ import { dirname, join, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { isValidResourceName } from '../../core/foundation/base/index.ts'
 import { CommandError, EXIT_CODES, print, printTable } from './output.ts'
-import { readTextFile } from '../host/index.ts'
+import { isVariablePath, readTextFile } from '../host/index.ts'
 
 export interface ConnectionProfile {
   readonly server: string
@@ -49,8 +49,8 @@ export function addProfileCommand(program: Command): void {
       const { used, profiles } = readProfiles()
       const added = {
         server,
-        keyFile: keyFile === undefined ? null : resolve(keyFile),
-        ...(ca !== undefined && { ca: resolve(ca) }),
+        keyFile: keyFile === undefined ? null : resolveSource(keyFile),
+        ...(ca !== undefined && { ca: resolveSource(ca) }),
       }
       writeProfiles({ used, profiles: { ...profiles, [name]: added } })
       await print(`saved profile ${name}. To select it, run naru profile use ${name}\n`)
@@ -161,4 +161,8 @@ function parseProfiles(text: string): ProfilesFile | null {
   } catch {
     return null
   }
+}
+
+function resolveSource(path: string): string {
+  return isVariablePath(path) ? path : resolve(path)
 }

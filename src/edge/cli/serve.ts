@@ -1,9 +1,9 @@
 // `naru serve`: reads the broker settings from flags, the environment and a config file, and runs the broker.
 
 import type { Command } from 'commander'
-import { type Config, settingFlagName, resolveConfig, SETTINGS, settingEnvVarName } from '../config.ts'
+import { type Config, CREDENTIAL_SETTINGS, settingFlagName, resolveConfig, SETTINGS, settingEnvVarName } from '../config.ts'
 import { findClosestKnownName, parseJsonFile } from '../wire/index.ts'
-import { enlargeThreadPool } from '../host/index.ts'
+import { enlargeThreadPool, readVariable } from '../host/index.ts'
 import { withLazyLoadedBrokerModule } from './broker-code.ts'
 import { formatBytes, CommandError, EXIT_CODES } from './output.ts'
 
@@ -20,7 +20,8 @@ export function addServeCommand(program: Command): void {
       `
 You can also set each option with an environment variable (${settingEnvVarName('port')} for --port)
 or in the config file ("port": 7070). Flags override environment variables,
-which override the config file.
+which override the config file. In place of a file with a key, a secret, a
+certificate or JWT issuers, you can name a variable: env:NAME.
 
 Examples:
   naru serve --port 7071 --topic-defaults partitions=4,retentionMs=86400000
@@ -63,8 +64,21 @@ function formatDefaultAndRange(setting: (typeof SETTINGS)[keyof typeof SETTINGS]
 
 export async function loadBrokerConfig(flags: Record<string, unknown>): Promise<Config> {
   const resolved = resolveConfig(flags, process.env, await readConfigFile(flags['config']), findClosestKnownName)
-  if (resolved.kind === 'config') return resolved.config
-  throw new CommandError(`invalid settings:\n  ${resolved.problems.join('\n  ')}`, EXIT_CODES.settings)
+  const problems = resolved.kind === 'config' ? checkVariables(resolved.config) : resolved.problems
+  if (resolved.kind === 'config' && problems.length === 0) return resolved.config
+  throw new CommandError(`invalid settings:\n  ${problems.join('\n  ')}`, EXIT_CODES.settings)
+}
+
+/** Reads every `env:NAME` before the settings are logged or a child process starts, and returns the errors. */
+function checkVariables(config: Config): string[] {
+  return CREDENTIAL_SETTINGS.flatMap((name) => {
+    try {
+      readVariable(config[name])
+      return []
+    } catch (error) {
+      return [`${settingFlagName(name)}: ${(error as Error).message}`]
+    }
+  })
 }
 
 /**

@@ -6,9 +6,8 @@
 
 import { X509Certificate } from 'node:crypto'
 import { type Command, Option } from 'commander'
-import { readKeyPair } from '../host/index.ts'
+import { readFileOrVariable, readKeyPair } from '../host/index.ts'
 import { CommandError, UsageError } from './output.ts'
-import { readTextFile } from '../host/index.ts'
 
 export interface TlsFlags {
   readonly ca?: string
@@ -54,7 +53,7 @@ export function applyTlsFlags({ ca, clientCert = '', clientKey = '' }: TlsFlags)
 
 function readPemCertificates(path: string): string {
   try {
-    const text = readTextFile(path)
+    const text = readFileOrVariable(path)
     void new X509Certificate(text)
     return text
   } catch {

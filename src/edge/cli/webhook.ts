@@ -4,6 +4,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { Webhook, WebhookList, WebhookRejectionList } from '../../../openapi/client/types.gen.ts'
 import { WEBHOOK_SCHEMES } from '../../core/cluster/metadata/index.ts'
+import { readVariable } from '../host/index.ts'
 import { ApiClient } from './api-client.ts'
 import { parseDurationOption } from './duration.ts'
 import { parseNonNegativeIntegerOption } from './non-negative-integer.ts'
@@ -36,7 +37,7 @@ export function addWebhookCommand(program: Command): void {
     .addOption(
       new Option('--verify <scheme>', 'require a signature on every delivery').choices([...WEBHOOK_SCHEMES, 'none']),
     )
-    .option('--secret-file <path>', 'file that contains the signing secret, or - for standard input')
+    .option('--secret-file <path>', 'file that contains the signing secret, env:NAME, or - for standard input')
     .option('--key-pointer <pointer>', 'JSON Pointer that selects the record key, such as /repository/full_name')
     .option('--tag-pointer <pointer>', 'JSON Pointer that selects the record tag, such as /type')
     .option('--tag-header <name>', 'request header whose value becomes the record tag')
@@ -148,10 +149,11 @@ async function toSettings(options: PutOptions): Promise<object> {
 }
 
 async function readSecret(path: string): Promise<string> {
-  const text = await (path === '-' ? Bun.stdin : Bun.file(path)).text().catch((error: Error) => {
-    throw new CommandError(`cannot read --secret-file: ${error.message}`)
-  })
-  return text.trim()
+  try {
+    return (readVariable(path) ?? (await (path === '-' ? Bun.stdin : Bun.file(path)).text())).trim()
+  } catch (error) {
+    throw new CommandError(`cannot read --secret-file: ${(error as Error).message}`)
+  }
 }
 
 /** Prints the path of a new webhook URL. The user must prepend the address at which the sender can reach the broker. */

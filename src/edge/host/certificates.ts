@@ -4,7 +4,7 @@
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { getCACertificates } from 'node:tls'
-import { readTextFile } from './text-file.ts'
+import { readFileOrVariable } from './secret-variable.ts'
 
 export interface CertificateFiles {
   readonly certPath: string
@@ -102,8 +102,8 @@ export class TlsCertificateStore {
 
 /** Reads a certificate chain and its private key. Throws an error for the user if they are invalid or do not match. */
 export function readKeyPair(certPath: string, keyPath: string): { cert: string; key: string } {
-  const cert = readTextFile(certPath)
-  const key = readTextFile(keyPath)
+  const cert = readFileOrVariable(certPath)
+  const key = readFileOrVariable(keyPath)
   const [leaf] = parseCertificates(certPath, cert)
   if (!leaf.checkPrivateKey(parseOrThrow(keyPath, 'a valid private key', () => createPrivateKey(key)))) {
     throw new Error(`the private key in ${keyPath} does not match the certificate in ${certPath}`)
@@ -120,7 +120,7 @@ function load({ certPath, keyPath, caPath, clientCaPath }: CertificateFiles): Lo
 
 function readCaFile(path: string): string | null {
   if (path === '') return null
-  const text = readTextFile(path)
+  const text = readFileOrVariable(path)
   parseCertificates(path, text)
   return text
 }

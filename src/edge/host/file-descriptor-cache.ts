@@ -9,6 +9,7 @@
 // out, an idle file or a spare is closed, so clients cannot make opening a file fail.
 
 import * as fs from 'node:fs'
+import { childEnvironment } from './secret-variable.ts'
 import { limits } from '../../core/foundation/base/index.ts'
 
 export interface EvictableFile {
@@ -130,7 +131,7 @@ export function descriptorLimit(): number {
     // /proc is not available on this platform.
   }
   if (process.platform === 'win32') return Number.MAX_SAFE_INTEGER
-  const output = Bun.spawnSync(['sh', '-c', 'ulimit -n']).stdout.toString().trim()
+  const output = Bun.spawnSync(['sh', '-c', 'ulimit -n'], { env: childEnvironment() }).stdout.toString().trim()
   if (output === 'unlimited') return Number.MAX_SAFE_INTEGER
   return Number(output) > 0 ? Number(output) : FALLBACK_DESCRIPTOR_LIMIT
 }

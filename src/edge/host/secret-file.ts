@@ -1,6 +1,7 @@
-// Reads a secret from a file. Secrets are never passed as command-line arguments, which other users can see.
+// Reads a secret from a file or a variable. Secrets are never passed as command-line arguments, which other users can see.
 
 import { readFileSync, statSync } from 'node:fs'
+import { isVariablePath, readVariable } from './secret-variable.ts'
 import { readTextFile } from './text-file.ts'
 
 /**
@@ -14,6 +15,8 @@ export type SecretFileResult = { kind: 'secret'; text: string } | { kind: 'unusa
 /** Reads a secret file and trims surrounding whitespace. */
 export function readSecretFile(path: string, { allowsWorldAccess = false, allowsUtf16 = true } = {}): SecretFileResult {
   try {
+    const variable = readVariable(path)
+    if (variable !== null) return { kind: 'secret', text: variable.trim() }
     if (!allowsWorldAccess && isWorldAccessible(path)) {
       return { kind: 'unusable', why: `${path} is accessible to all users on this host. Run chmod o= ${path}` }
     }
@@ -24,5 +27,5 @@ export function readSecretFile(path: string, { allowsWorldAccess = false, allows
 }
 
 export function isWorldAccessible(path: string): boolean {
-  return process.platform !== 'win32' && (statSync(path).mode & WORLD_PERMISSION_BITS) !== 0
+  return process.platform !== 'win32' && !isVariablePath(path) && (statSync(path).mode & WORLD_PERMISSION_BITS) !== 0
 }

@@ -78,7 +78,7 @@ import {
   createJwtIssuerReloader,
 } from './credential-reload.ts'
 import { StartupError, wrapStartupErrors, NON_RETRYABLE_STARTUP_ERROR_OPTIONS } from './startup-error.ts'
-import { BUILD_INFO, formatChangedSettings, redactUrl } from './settings.ts'
+import { BUILD_INFO, formatChangedSettings, redactUrl, warnOfIgnoredSecrets } from './settings.ts'
 import { notifyServiceManager } from './service-manager.ts'
 import { StopSignals } from './stop-signals.ts'
 import { WebSocketRouter } from './websocket-router.ts'
@@ -138,6 +138,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   process.umask(0o077)
   // Handle SIGHUP before reading the files that it reloads, so that no change to them is missed.
   const reloads = new CredentialReloadScheduler()
+  warnOfIgnoredSecrets(config, events)
   const adminKey = loadAdminKey(config)
   const tokens = loadTokenVerifier(config, events)
   const audit = openAuditLog(config, systemClock, metrics)

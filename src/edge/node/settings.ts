@@ -1,7 +1,8 @@
-// Describes this broker's settings and build for the log and for `GET /v1/settings`. Secrets are stored in files, so
-// settings contain only their paths. The credentials and query of a URL are redacted.
+// Describes this broker's settings and build for the log and for `GET /v1/settings`. Secrets are in files or variables, so
+// settings contain only their names. The credentials and query of a URL are redacted.
 
 import type { CapacityName, FillingLimit } from '../../core/health/index.ts'
+import type { EventLogger } from '../../core/foundation/ports/index.ts'
 import { type Config, settingFlagName, type SettingName, SETTINGS, settingEnvVarName } from '../config.ts'
 import type { SettingsView } from '../wire/index.ts'
 import { version } from '../../../package.json'
@@ -30,6 +31,16 @@ export function describeSettings(config: Config): Omit<SettingsView, 'broker'> {
 export function formatChangedSettings(config: Config): string {
   const changed = describeSettings(config).settings.filter(({ value, defaultValue }) => value !== defaultValue)
   return changed.map(({ flag, value }) => `${flag} ${value}`).join(' ')
+}
+
+/** Warns of a secret in a variable such as `NARU_ADMIN_KEY`, which looks like a setting but is not one. */
+export function warnOfIgnoredSecrets(config: Config, events: EventLogger): void {
+  for (const name of ['adminKeyFile', 'clusterSecretFile', 'archiveKeyFile'] as const) {
+    const setting = settingEnvVarName(name)
+    const variable = setting.slice(0, -'_FILE'.length)
+    if (process.env[variable] && config[name] === '')
+      events.warn('variable-ignored', { variable, hint: `To use it, set ${setting}=env:${variable}.` })
+  }
 }
 
 function formatSettingValue(value: unknown): string {

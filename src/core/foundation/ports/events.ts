@@ -183,6 +183,7 @@ export const LOG_EVENT_CATALOGUE = {
       'authentication with PUT /v1/access.',
     'why',
   ),
+  'variable-ignored': warn('An environment variable seems to hold a secret, but no setting names it.', 'variable hint'),
   'tls-reloaded': info('The broker reloaded its TLS certificate.', 'notAfter'),
   'tls-not-reloaded': error(
     'The new TLS certificate could not be loaded. The broker continues to use the previous one.',

@@ -4,7 +4,7 @@ import { numberOfDFGCompiles } from 'bun:jsc'
 import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { availableMemoryBytes, descriptorLimit, checkFolderAccess, measureVolume } from '../../host/index.ts'
+import { availableMemoryBytes, childEnvironment, descriptorLimit, checkFolderAccess, measureVolume } from '../../host/index.ts'
 import { formatBytes } from '../output.ts'
 
 export interface DoctorCheck {
@@ -101,7 +101,7 @@ function swapChecks(): DoctorCheck[] {
  */
 function timeChecks(): DoctorCheck[] {
   if (Bun.which('timedatectl') === null) return []
-  const result = Bun.spawnSync(['timedatectl', 'show', '--property=NTPSynchronized', '--value'], { timeout: 5_000 })
+  const result = Bun.spawnSync(['timedatectl', 'show', '--property=NTPSynchronized', '--value'], { env: childEnvironment(), timeout: 5_000 })
   const found = result.stdout.toString().trim()
   if (found !== 'yes' && found !== 'no') return []
   const fix =

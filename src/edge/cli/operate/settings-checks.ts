@@ -4,7 +4,7 @@
 import { X509Certificate } from 'node:crypto'
 import { lookup } from 'node:dns/promises'
 import { type Config, settingFlagName } from '../../config.ts'
-import { TlsCertificateStore, readSecretFile } from '../../host/index.ts'
+import { isVariablePath, TlsCertificateStore, readSecretFile } from '../../host/index.ts'
 import { CommandError } from '../output.ts'
 import { bypassProxyForLoopback } from '../api-client.ts'
 import { loadBrokerConfig } from '../serve.ts'
@@ -44,6 +44,7 @@ export async function runSettingsChecks(file: string): Promise<{ checks: DoctorC
 function secretCheck(name: (typeof SECRET_FILES)[number], path: string): DoctorCheck {
   const read = readSecretFile(path)
   const about = { check: settingFlagName(name), want: 'not world-readable' }
+  if (isVariablePath(path)) return { state: 'ok', ...about, found: 'in a variable', fix: '' }
   if (read.kind === 'secret') return { state: 'ok', ...about, found: 'not world-readable', fix: '' }
   if (name === 'clusterSecretFile' && readSecretFile(path, { allowsWorldAccess: true }).kind === 'secret') {
     return { state: 'warn', ...about, found: 'world-readable', fix: read.why }
@@ -75,7 +76,7 @@ function certificateCheck({ tlsCert, tlsKey, tlsCa, tlsClientCa }: Config): Doct
     state: days < 0 ? 'fail' : days < DAYS_LEFT_MIN ? 'warn' : 'ok',
     ...about,
     found: days < 0 ? 'expired' : `${days} days left`,
-    fix: `renew ${tlsCert}; the broker reloads it within a minute`,
+    fix: `renew ${tlsCert}; ${isVariablePath(tlsCert) ? 'then restart the broker' : 'the broker reloads it within a minute'}`,
   }
 }
 

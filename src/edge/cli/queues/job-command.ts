@@ -9,6 +9,7 @@ import { type Job, NonRetryableError, PostponeError, RetryAfterError, StopWorker
 import { limits } from '../../../core/foundation/base/index.ts'
 import { inspectOutputPipe } from '../../host/index.ts'
 import { exitCodeForSignal } from '../output.ts'
+import { childEnvironment } from '../../host/index.ts'
 import { failureReasonOf } from './failure-reason.ts'
 import { JobOutput } from './job-output.ts'
 
@@ -119,7 +120,7 @@ function spawnJobProcess(argv: readonly string[], job: Job, cleanup: DisposableS
       // it can finish its job.
       detached: true,
       env: {
-        ...process.env,
+        ...childEnvironment(),
         NARU_TOPIC: topic,
         NARU_QUEUE: queue,
         NARU_PARTITION: String(partition),

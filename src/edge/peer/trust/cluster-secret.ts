@@ -2,7 +2,7 @@
 // secrets, one per line. A broker authenticates with the first and accepts both. To rotate, add the new secret as the
 // second line on every broker, then swap the lines, then remove the old secret.
 
-import { isWorldAccessible, readSecretFile } from '../../host/index.ts'
+import { formatStoreCommand, isWorldAccessible, readSecretFile } from '../../host/index.ts'
 
 const SECRET_CHARS_MIN = 16
 const LINES_MAX = 2
@@ -74,7 +74,7 @@ function readSecrets(path: string, isExposed: boolean): readonly string[] {
   if (isExposed && (usable.length === 0 || !usable.every(looksRandom))) {
     throw new Error(
       'the cluster secret is too short or too repetitive. Without --tls-cert, an attacker on the network could ' +
-        `guess it, so it must be random. Generate a new secret: openssl rand -hex 32 > ${path}`,
+        `guess it, so it must be random. Generate a new secret: ${formatStoreCommand('openssl rand -hex 32', path)}`,
     )
   }
   return usable

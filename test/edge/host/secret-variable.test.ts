@@ -1,0 +1,52 @@
+import { afterEach, expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
+import { readJwtTrustConfig } from '../../../src/edge/auth/issuers.ts'
+import { loadBrokerConfig } from '../../../src/edge/cli/serve.ts'
+import { SETTINGS, settingFlagName } from '../../../src/edge/config.ts'
+import { childEnvironment, formatStoreCommand, isWorldAccessible, readSecretFile } from '../../../src/edge/host/index.ts'
+import { createScratchFolder } from '../../support/broker-process.ts'
+
+afterEach(() => {
+  delete process.env.TEST_SECRET
+  delete process.env.TEST_KEYS
+})
+
+test('a secret is read from a variable, which child processes do not inherit', () => {
+  process.env.TEST_SECRET = ' value\n'
+  expect(readSecretFile('env:TEST_SECRET')).toEqual({ kind: 'secret', text: 'value' })
+  expect(isWorldAccessible('env:TEST_SECRET')).toBe(false)
+  expect(childEnvironment()).not.toHaveProperty('TEST_SECRET')
+  expect(childEnvironment().PATH).toBe(process.env.PATH)
+  expect(['env:A', 'a'].map((path) => formatStoreCommand('new', path))).toEqual(['export A=$(new)', 'new > a'])
+})
+
+test('an existing file takes precedence over the variable', () => {
+  using stack = new DisposableStack()
+  const { folder } = stack.adopt(createScratchFolder('secret-variable'), ({ remove }) => remove())
+  stack.adopt(process.cwd(), (before) => process.chdir(before))
+  process.chdir(folder)
+  process.env.TEST_SECRET = 'variable'
+  writeFileSync('env:TEST_SECRET', 'file', { mode: 0o600 })
+  expect(readSecretFile('env:TEST_SECRET')).toEqual({ kind: 'secret', text: 'file' })
+})
+
+test.each(['naru_abc_123', 'AB12CD34EF56AB78', 'a+b/c=', 'toString'])('the error for env:%s omits the name', (name) => {
+  expect(readSecretFile(`env:${name}`)).toEqual({ kind: 'unusable', why: expect.not.stringContaining(name) })
+})
+
+const READ_FILES = Object.keys(SETTINGS).filter((name) => SETTINGS[name].argument === 'file' && name !== 'auditFile')
+
+test.each(READ_FILES)('a blank variable for %s is an invalid setting', async (name) => {
+  process.env.TEST_SECRET = ' '
+  await expect(loadBrokerConfig({ tlsCert: 'c', tlsKey: 'k', [name]: 'env:TEST_SECRET' })).rejects.toThrow(
+    `${settingFlagName(name)}: the environment variable TEST_SECRET is not set`,
+  )
+})
+
+test('issuers and their keys are read from variables, and other content is not quoted', () => {
+  process.env.TEST_KEYS = '{"keys":[]}'
+  process.env.TEST_SECRET = ' {"issuers":{"corp":{"issuer":"i","audience":"a","jwks":"env:TEST_KEYS"}}}'
+  expect([...readJwtTrustConfig('env:TEST_SECRET').issuers.keys()]).toEqual(['corp'])
+  process.env.TEST_SECRET = 'hidden'
+  expect(() => readJwtTrustConfig('env:TEST_SECRET')).toThrow(/^env:TEST_SECRET does not contain a JSON object$/)
+})
