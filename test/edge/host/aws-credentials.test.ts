@@ -142,6 +142,10 @@ test.each([
     'ONE',
     null,
   ],
+  ['colons and comments', '[default] ; a [note]\naws_access_key_id: ONE # old\r\naws_secret_access_key : s\naws_session_token = t#;1 ; new', 'ONE', 't#;1'],
+  ['only a region in the default profile', `[default]\nregion = x\n${profile('prod', 'ONE')}`, 'ONE', null],
+  ['both spellings', 'AWS_ACCESS_KEY_ID=ONE\nAWS_SECRET_ACCESS_KEY=s\naws_access_key_id=TWO\naws_session_token=t', 'ONE', null],
+  ['mixed spellings', 'AWS_ACCESS_KEY_ID=ONE\naws_secret_access_key=s', 'ONE', null],
   ['upper-case names too', `AWS_ACCESS_KEY_ID=ONE\nAWS_SECRET_ACCESS_KEY=s\n${profile('default', 'TWO')}`, 'ONE', null],
 ])('a key file in the syntax of AWS with %s gives one set of credentials', async (_, content, id, token) => {
   const keyFile = join(folder, 'profiles')
@@ -153,4 +157,21 @@ test('a key file with several profiles and no default one is refused', async () 
   const keyFile = join(folder, 'profiles')
   writeFileSync(keyFile, profile('a', 'ONE') + profile('b', 'TWO'), { mode: 0o600 })
   await expect(open({}, keyFile)()).rejects.toThrow('one must be named default')
+})
+
+test('a key file gives the values of one profile or a refusal, in every order and spelling', async () => {
+  const keyFile = join(folder, 'profiles')
+  const spellings = (text: string) => [text, text.replace(/aws_\w+/g, (name) => name.toUpperCase())]
+  for (const [first, expected] of [
+    [profile('default', 'ONE'), /^ONE,us-east-1,$/],
+    [profile('test', 'ONE'), /one must be named default/],
+    ['[default]\nrole_arn = r\nsource_profile = prod\n', /default profile uses role_arn/],
+    ['[default]\naws_access_key_id = ONE\n', /must set AWS_ACCESS_KEY_ID and/],
+  ])
+    for (const a of spellings(first))
+      for (const b of spellings(profile('prod', 'TWO', 'aws_session_token = t\n')))
+        for (const content of [a + b, b + a]) {
+          writeFileSync(keyFile, content, { mode: 0o600 })
+          expect(await open({}, keyFile)().then(String, String)).toMatch(expected)
+        }
 })

@@ -79,14 +79,11 @@ export class AwsCredentialProvider {
 
   #readKeyFile(): AwsCredentials {
     const read = readSecretFile(this.#keyFile)
-    const variables = read.kind === 'secret' ? parseKeyFile(read.text) : {}
-    this.#fromFile = pickCredentials(variables, 'AWS') ?? this.#fromFile
+    const parsed = read.kind === 'secret' ? parseKeyFile(read.text) : read.why
+    if (typeof parsed !== 'string') this.#fromFile = pickCredentials(parsed, 'AWS') ?? this.#fromFile
     if (this.#fromFile !== null) return this.#fromFile
-    if (read.kind === 'unusable') throw new ArchiveError('refused', `--archive-key-file: ${read.why}`)
-    throw new ArchiveError(
-      'refused',
-      '--archive-key-file must set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If it has several profiles, one must be named default',
-    )
+    if (typeof parsed === 'string') throw new ArchiveError('refused', `--archive-key-file: ${parsed}`)
+    throw new ArchiveError('refused', '--archive-key-file must set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
   }
 
   async #sessionCredentials(tokenFile: string, role: string): Promise<AwsCredentials> {
