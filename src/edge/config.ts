@@ -405,6 +405,16 @@ export const SETTINGS = {
       'AWS_SECRET_ACCESS_KEY=…. Changes take effect with the next request. Without this setting, the broker uses ' +
       'the environment variables of the same names, or AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN.',
   },
+  archiveEncryption: {
+    schema: z.string().regex(/^(?:|AES256|aws:kms(?::dsse)?|arn:[\w-]+:kms:[\w:/-]+)$/, {
+      error: 'expected AES256, aws:kms, aws:kms:dsse or the ARN of a KMS key',
+    }),
+    argument: 'name',
+    default: '',
+    about:
+      'Server-side encryption to request for each upload to S3: AES256, aws:kms, aws:kms:dsse or the ARN of a KMS ' +
+      'key. Without this setting, the default encryption of the bucket applies.',
+  },
   archiveCacheBytes: {
     ...numericSetting('bytes', 16 * MIB, 1024 * 1024 * MIB),
     default: 64 * MIB,
@@ -709,6 +719,8 @@ export function resolveConfig(
   }
   if (values['tlsCert'] === '' && values['tlsCa'] !== '') problems.push('--tls-ca requires --tls-cert')
   if (values['tlsCert'] === '' && values['tlsClientCa'] !== '') problems.push('--tls-client-ca requires --tls-cert')
+  if (values['archiveEncryption'] && String(values['archive']).startsWith('file:'))
+    problems.push('--archive-encryption requires an archive in S3')
   if (Array.isArray(values['join']) && values['join'].length > 0 && values['clusterSecretFile'] === '') {
     problems.push('--join requires --cluster-secret-file')
   }

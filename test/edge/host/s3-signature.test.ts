@@ -5,8 +5,8 @@ import { S3Archive } from '../../../src/edge/host/archive/s3-archive.ts'
 import { signLikeAmazon } from '../../e2e/archive/amazon-rules.ts'
 
 const CREDENTIALS = { accessKeyId: 'AKID', secretAccessKey: 'se/cr+et', sessionToken: 'to/ken=' }
-/** Google's storage refuses a signed `Accept-Encoding`. `fetch` adds the others after the request is signed. */
-const UNSIGNABLE_HEADERS = new Set(['accept-encoding', 'accept', 'content-length'])
+/** Google's storage refuses a signed `Accept-Encoding`, and a cache removes `Range`. `fetch` adds the others later. */
+const UNSIGNABLE_HEADERS = new Set(['accept-encoding', 'range', 'accept', 'content-length'])
 
 let requests = []
 const server = Bun.serve({
@@ -22,6 +22,8 @@ const server = Bun.serve({
       const init = { status: 301, headers: { 'x-amz-bucket-region': 'ap-south-1' } }
       return new Response('<Error><Code>PermanentRedirect</Code></Error>', init)
     }
+    if (url.endsWith('/unauthorized')) return new Response('<Error><Code>Unauthorized</Code></Error>', { status: 401 })
+    if (url.endsWith('/denied')) return new Response('<Error><Code>AccessDenied</Code></Error>', { status: 403 })
     if (method !== 'GET') return new Response(null, { status: 204 })
     if (url.endsWith('/absent')) return new Response('<Error><Code>NoSuchKey</Code></Error>', { status: 404 })
     return new Response('ab', { status: 206, headers: { etag: '"1"' } })
@@ -69,4 +71,29 @@ test('the error for a redirect to another region names that region and the flag'
     code: 'refused',
     message: expect.stringMatching(/^PermanentRedirect: .*eu-west-1.* --archive-region ap-south-1/),
   })
+})
+
+test('status 401 is final, and its error names the credentials', async () => {
+  await expect(archive.remove('unauthorized')).rejects.toMatchObject({
+    code: 'refused',
+    message: expect.stringContaining('Check the S3 credentials'),
+  })
+})
+
+const KEY_ARN = 'arn:aws:kms:eu-west-1:111122223333:key/1'
+
+test.each([
+  ['', []],
+  ['AES256', ['AES256']],
+  ['aws:kms', ['aws:kms']],
+  [KEY_ARN, [KEY_ARN, 'aws:kms']],
+])('the encryption "%s" is requested by every upload and by nothing else', async (archiveEncryption, values) => {
+  const settings = { archive: 's3://records', archiveEndpoint: server.url.href, archiveRegion: '', archiveKeyFile: '' }
+  const encrypted = new S3Archive({ ...settings, archiveEncryption }, { AWS_ACCESS_KEY_ID: 'a', AWS_SECRET_ACCESS_KEY: 's' })
+  requests = []
+  await encrypted.putIf('present', BYTES, { headBytes: 2, accepts: () => true })
+  expect(await encrypted.put('denied', BYTES).catch(String)).toContain('--archive-encryption')
+  expect(await encrypted.remove('denied').catch(String)).not.toContain('--archive-encryption')
+  const sent = requests.map(({ headers }) => Object.keys(headers).filter((name) => name.includes('encryption')).map((name) => headers[name]).sort())
+  expect(sent).toEqual([[], values, values, []])
 })

@@ -6,6 +6,7 @@ import { pathToFileURL } from 'node:url'
 import { BACKUP_MANIFEST_FILE_NAME, type BackupFiles, FILE_HEAD_BYTES } from '../../../core/services/backup/index.ts'
 import { concatBytes, equalBytes } from '../../../core/foundation/base/index.ts'
 import { ArchiveError } from '../../../core/foundation/ports/index.ts'
+import { SETTINGS } from '../../config.ts'
 import { openArchive } from '../../host/index.ts'
 import { CommandError, EXIT_CODES, UsageError, warn } from '../output.ts'
 
@@ -14,6 +15,7 @@ export interface StorageOptions {
   readonly s3Region?: string
   readonly s3KeyFile?: string
   readonly s3VirtualHost?: boolean
+  readonly s3Encryption?: string
 }
 
 /** Transient S3 errors are retried with a delay that doubles each time: 15.5 s of waiting in total. */
@@ -64,7 +66,7 @@ export class BackupStorage implements BackupFiles {
   }
 
   private constructor(location: string, options: StorageOptions) {
-    const { s3Endpoint = '', s3Region = '', s3KeyFile = '', s3VirtualHost = false } = options
+    const { s3Endpoint = '', s3Region = '', s3KeyFile = '', s3VirtualHost = false, s3Encryption = '' } = options
     this.location = location
     this.#isS3 = /^s3:\/\/[^/]/.test(location) && URL.canParse(location)
     const isUrl = this.#isS3 || location.startsWith('file:///')
@@ -74,6 +76,9 @@ export class BackupStorage implements BackupFiles {
     if (s3Endpoint !== '' && !(/^https?:\/\//.test(s3Endpoint) && URL.canParse(s3Endpoint))) {
       throw new UsageError('--s3-endpoint must be an http:// or https:// URL')
     }
+    const invalid = SETTINGS.archiveEncryption.schema.safeParse(s3Encryption).error
+    if (invalid !== undefined) throw new UsageError(`--s3-encryption: ${invalid.issues[0].message}`)
+    if (s3Encryption !== '' && !this.#isS3) throw new UsageError('--s3-encryption requires a location in S3')
     const archive = isUrl ? location : pathToFileURL(resolve(location)).href
     this.#storage = openArchive(
       {
@@ -82,6 +87,7 @@ export class BackupStorage implements BackupFiles {
         archiveRegion: s3Region,
         archiveKeyFile: s3KeyFile,
         archiveVirtualHost: s3VirtualHost,
+        archiveEncryption: s3Encryption,
       },
       Infinity,
     )
