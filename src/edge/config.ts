@@ -403,7 +403,13 @@ export const SETTINGS = {
     about:
       'File with the S3 credentials for the archive, as the lines AWS_ACCESS_KEY_ID=… and ' +
       'AWS_SECRET_ACCESS_KEY=…. Changes take effect with the next request. Without this setting, the broker uses ' +
-      'the environment variables of the same names, or AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN.',
+      'the environment variables of the same names, or the IAM role of its ECS task or EKS pod.',
+  },
+  archiveInstanceRole: {
+    schema: flag,
+    argument: 'true|false',
+    default: false,
+    about: 'Use the IAM role of the EC2 instance for the archive, if no other S3 credentials are configured.',
   },
   archiveEncryption: {
     schema: z.string().regex(/^(?:|AES256|aws:kms(?::dsse)?|arn:[\w-]+:kms:[\w:/-]+)$/, {

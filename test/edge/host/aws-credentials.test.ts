@@ -1,6 +1,6 @@
 // Tests which credentials the S3 archive sends, against a server that stands in for S3 and STS.
 
-import { afterAll, beforeEach, expect, test } from 'bun:test'
+import { afterAll, beforeEach, expect, spyOn, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { signS3Request } from '../../../src/edge/host/archive/aws-signature.ts'
@@ -13,6 +13,7 @@ const ROLE = { AWS_WEB_IDENTITY_TOKEN_FILE: tokenFile, AWS_ROLE_ARN: 'arn:aws:ia
 let sessionMs = 0
 let stsStatus = 200
 let stsCalls = 0
+let expiredCount = 0
 /** The access key id, region and session token of the last S3 request. */
 let sent: (string | null)[] = []
 
@@ -23,6 +24,7 @@ const server = Bun.serve({
     if (request.method !== 'POST') {
       const [, id, region] = /Credential=(\w+)\/\d+\/([^/]+)/.exec(request.headers.get('authorization')!)!
       sent = [id, region, request.headers.get('x-amz-security-token')]
+      if (expiredCount-- > 0) return new Response('<Error><Code>ExpiredToken</Code></Error>', { status: 400 })
       return new Response(null, { status: 204 })
     }
     stsCalls++
@@ -59,7 +61,7 @@ test('an access key in the environment takes precedence over a web identity', as
 
 test('a change to the credentials file applies to the next request, and the previous credentials stay in use if the file is incomplete', async () => {
   const keyFile = join(folder, 'key')
-  const send = open({ AWS_SESSION_TOKEN: 'unrelated' }, keyFile)
+  const send = open({ ...ROLE, AWS_SESSION_TOKEN: 'unrelated' }, keyFile)
   for (const [content, id] of [
     ['AWS_ACCESS_KEY_ID=ONE\nAWS_SECRET_ACCESS_KEY=s', 'ONE'],
     ['', 'ONE'],
@@ -82,9 +84,23 @@ test('a web identity session is renewed with the current token shortly before it
   const send = open(ROLE)
   await send()
   writeFileSync(tokenFile, 'second')
+  using now = spyOn(performance, 'now').mockReturnValue(1e9)
   expect((await send())[2]).toBe('for-second')
   stsStatus = 503
-  expect((await send())[2]).toBe('for-second')
+  now.mockReturnValue(2e9)
+  expect([(await send())[2], stsCalls]).toEqual(['for-second', 3])
+})
+
+test('a request is repeated once with a new session if S3 reports an expired one, but not with a fixed key', async () => {
+  using _ = spyOn(Bun, 'sleep').mockResolvedValue()
+  sessionMs = 3_600_000
+  const send = open(ROLE)
+  expiredCount = 1
+  expect([await send(), stsCalls]).toEqual([['ASIA', 'us-east-1', 'for-first'], 2])
+  expiredCount = 3
+  await expect(send()).rejects.toMatchObject({ code: 'unavailable' })
+  const key = { AWS_ACCESS_KEY_ID: 'ENV', AWS_SECRET_ACCESS_KEY: 's' }
+  await expect(open({ ...ROLE, ...key })()).rejects.toMatchObject({ code: 'refused' })
 })
 
 test('reports missing credentials and a token that STS rejects', async () => {

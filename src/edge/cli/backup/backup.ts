@@ -28,6 +28,7 @@ Examples:
       .option('--s3-endpoint <url>', 'endpoint of S3-compatible storage other than AWS S3')
       .option('--s3-region <name>', 'region of the bucket (or set AWS_REGION)')
       .option('--s3-key-file <file>', 'file with the S3 credentials (default: the AWS environment variables)')
+      .option('--s3-instance-role', 'use the IAM role of the EC2 instance if there are no other credentials')
       .option('--s3-encryption <name>', 'server-side encryption of uploads: AES256, aws:kms or the ARN of a KMS key')
       .option('--s3-virtual-host', 'put the bucket name in the host name instead of in the path')
       .option('--json', 'print JSON')

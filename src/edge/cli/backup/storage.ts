@@ -15,6 +15,7 @@ export interface StorageOptions {
   readonly s3Region?: string
   readonly s3KeyFile?: string
   readonly s3VirtualHost?: boolean
+  readonly s3InstanceRole?: boolean
   readonly s3Encryption?: string
 }
 
@@ -87,6 +88,7 @@ export class BackupStorage implements BackupFiles {
         archiveRegion: s3Region,
         archiveKeyFile: s3KeyFile,
         archiveVirtualHost: s3VirtualHost,
+        archiveInstanceRole: options.s3InstanceRole === true,
         archiveEncryption: s3Encryption,
       },
       Infinity,

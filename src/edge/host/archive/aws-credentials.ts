@@ -1,6 +1,6 @@
-// Finds the credentials for S3. The sources are, in order: the key file, an access key in the environment, and a web
-// identity token. AWS STS exchanges that token for a temporary key. All parts of the credentials come from the first
-// source that is configured.
+// Finds the credentials for S3. The sources are, in order: the key file, an access key in the environment, a web
+// identity token, the container's role and the instance's role. All parts of the credentials come from the first source
+// that is configured, even if it fails.
 
 import { readFileSync } from 'node:fs'
 import { z } from 'zod'
@@ -8,22 +8,18 @@ import { ArchiveError } from '../../../core/foundation/ports/index.ts'
 import { readSecretFile } from '../secret-file.ts'
 import { type AwsEnvironment, awsDomainOf, parseXml, readAwsError } from './aws-http.ts'
 import { parseKeyFile } from './aws-key-file.ts'
+import { selectHostRole } from './aws-roles.ts'
+import { type AwsCredentials, type RoleSession, RoleSessionCache } from './aws-session.ts'
 
-export interface AwsCredentials {
-  readonly accessKeyId: string
-  readonly secretAccessKey: string
-  readonly sessionToken?: string
+export interface CredentialSettings {
+  /** The path of the credentials file. If empty, credentials come from the environment. */
+  readonly archiveKeyFile: string
+  /** Whether to ask the EC2 metadata service. It is never a default, because a pod could get the role of its node. */
+  readonly archiveInstanceRole?: boolean
 }
 
 type AwsFetch = (url: string, init: RequestInit) => Promise<Response>
 
-interface RoleSession {
-  readonly credentials: AwsCredentials
-  readonly expiresAtMs: number
-}
-
-/** Temporary credentials are renewed this long before they expire. */
-const RENEWAL_MARGIN_MS = 5 * 60_000
 const STS_TIMEOUT_MS = 10_000
 
 const AssumeRoleResponseSchema = z.object({
@@ -46,35 +42,45 @@ export class AwsCredentialProvider {
   readonly #fetch: AwsFetch
   /** The last valid content of the key file. It is used while the file is being rewritten. */
   #fromFile: AwsCredentials | null = null
-  #session: RoleSession | null = null
-  #pendingSession: Promise<RoleSession> | null = null
+  readonly #fromEnvironment: AwsCredentials | null
+  /** Null unless the credentials are those of a role. */
+  readonly #role: RoleSessionCache | null
 
-  constructor(keyFile: string, region: string, environment: AwsEnvironment, fetch: AwsFetch) {
+  constructor(settings: CredentialSettings, region: string, environment: AwsEnvironment, fetch: AwsFetch) {
     this.#fetch = fetch
-    this.#keyFile = keyFile
+    this.#keyFile = settings.archiveKeyFile
     this.#region = region
     this.#environment = environment
+    this.#fromEnvironment = pickCredentials(environment, 'S3') ?? pickCredentials(environment, 'AWS')
+    const { AWS_WEB_IDENTITY_TOKEN_FILE: tokenFile, AWS_ROLE_ARN: role } = environment
+    const fetchSession =
+      tokenFile && role
+        ? () => this.#assumeRole(tokenFile, role)
+        : selectHostRole(environment, settings.archiveInstanceRole === true)
+    const hasKey = this.#keyFile !== '' || this.#fromEnvironment !== null
+    this.#role = hasKey || fetchSession === null ? null : new RoleSessionCache(fetchSession)
+  }
+
+  get isRenewable(): boolean {
+    return this.#role !== null
   }
 
   /** Returns the current credentials. Throws `ArchiveError` if there are none. */
   async get(): Promise<AwsCredentials> {
+    if (this.#role !== null) return this.#role.get()
     if (this.#keyFile !== '') return this.#readKeyFile()
-    const environment = this.#environment
-    const credentials = pickCredentials(environment, 'S3') ?? pickCredentials(environment, 'AWS')
-    if (credentials !== null) return credentials
-    const { AWS_WEB_IDENTITY_TOKEN_FILE: tokenFile, AWS_ROLE_ARN: role } = environment
-    if (tokenFile && role) return this.#sessionCredentials(tokenFile, role)
+    if (this.#fromEnvironment !== null) return this.#fromEnvironment
     throw new ArchiveError(
       'refused',
       'no S3 credentials: set --archive-key-file, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or ' +
-        'AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN',
+        'AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN. To use the role of an EC2 instance, set --archive-instance-role',
     )
   }
 
   /** Discards the cached credentials after the storage has rejected them. */
-  invalidate(): void {
+  invalidate(rejected: AwsCredentials): void {
     this.#fromFile = null
-    this.#session = null
+    this.#role?.invalidate(rejected)
   }
 
   #readKeyFile(): AwsCredentials {
@@ -84,19 +90,6 @@ export class AwsCredentialProvider {
     if (this.#fromFile !== null) return this.#fromFile
     if (typeof parsed === 'string') throw new ArchiveError('refused', `--archive-key-file: ${parsed}`)
     throw new ArchiveError('refused', '--archive-key-file must set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY')
-  }
-
-  async #sessionCredentials(tokenFile: string, role: string): Promise<AwsCredentials> {
-    const previous = this.#session
-    if (previous !== null && Date.now() < previous.expiresAtMs - RENEWAL_MARGIN_MS) return previous.credentials
-    try {
-      this.#pendingSession ??= this.#assumeRole(tokenFile, role).finally(() => (this.#pendingSession = null))
-      this.#session = await this.#pendingSession
-      return this.#session.credentials
-    } catch (error) {
-      if (previous !== null && Date.now() < previous.expiresAtMs) return previous.credentials
-      throw error
-    }
   }
 
   /** Calls `AssumeRoleWithWebIdentity`. The token file is read each time, because Kubernetes replaces it regularly. */
