@@ -18,6 +18,8 @@ export interface AuditDetails {
 
 export interface AuditEntry extends AuditDetails {
   readonly principal: string
+  /** The name in the caller's token, if its issuer has a `nameClaim`. */
+  readonly principalName?: string | undefined
   /** The client's network address. */
   readonly address: string
   /** The operation, as named in the API document. */

@@ -18,7 +18,7 @@ import {
 } from '../../core/cluster/metadata/index.ts'
 import type { Clock } from '../../core/foundation/ports/index.ts'
 import { Problem, refusalToProblem } from '../wire/index.ts'
-import { AuthenticatedCaller, type CallerPermissions, credentialProblem } from './caller.ts'
+import { AuthenticatedCaller, type AuthenticatedIdentity, type CallerPermissions, credentialProblem } from './caller.ts'
 import type { ForwardingSigner, SignedRequestTarget } from './forwarding-signer.ts'
 import { isSameHash, type ParsedApiKey, parseApiKey } from './key-text.ts'
 import { serializeTokenIdentity, type TokenIdentity, parseTokenIdentity } from './identity.ts'
@@ -171,7 +171,7 @@ export class RequestAuthenticator {
       identity.isStillTrusted()
         ? this.#jwtPermissions(access, identity, nowMs)
         : invalidPermissions('token-invalid', 'The issuer, audience or signing key of the token is no longer trusted')
-    this.#remember(authorization, this.#caller(identity.principal, evaluate, serializeTokenIdentity(identity)))
+    this.#remember(authorization, this.#caller(identity.principal, evaluate, serializeTokenIdentity(identity), { name: identity.name }))
     return null
   }
 
@@ -220,7 +220,7 @@ export class RequestAuthenticator {
       principal,
       (access, nowMs) => this.#ticketPermissions(access, ticket, text, nowMs),
       text,
-      ticket.scope,
+      { ticketScope: ticket.scope },
     )
   }
 
@@ -452,7 +452,7 @@ export class RequestAuthenticator {
     principal: string,
     evaluate: (access: AccessImage, nowMs: number) => CallerPermissions,
     identity: string = principal,
-    ticketScope: TicketScope | null = null,
+    { ticketScope = null, name }: Pick<AuthenticatedIdentity, 'ticketScope' | 'name'> = {},
   ): AuthenticatedCaller {
     const source = this.#source
     let trustEpoch = this.#trustEpoch
@@ -480,7 +480,7 @@ export class RequestAuthenticator {
       const isDistinguished = principal !== ANONYMOUS_PRINCIPAL && hasFeature(featureLevel, 'principalBinding')
       return isDistinguished ? this.#proofSecretsOf(access, principal, identity) : []
     }
-    return new AuthenticatedCaller({ principal, identity, secrets, ticketScope }, currentPermissions)
+    return new AuthenticatedCaller({ principal, identity, secrets, ticketScope, name }, currentPermissions)
   }
 }
 

@@ -54,6 +54,8 @@ export interface CallerPermissions {
 export interface AuthenticatedIdentity {
   /** `key:<id>`, `jwt:<issuer>/<subject>`, or `anonymous` without a credential. */
   readonly principal: string
+  /** A label for people, from the token's `nameClaim`. It grants and owns nothing, and is not sent to other brokers. */
+  readonly name?: string | undefined
   /** The serialized identity that is sent to other brokers. See identity.ts. */
   readonly identity: string
   /**
@@ -151,6 +153,10 @@ export class AuthenticatedCaller implements ResourceOwner {
 
   get principal(): string {
     return this.#authenticated.principal
+  }
+
+  get name(): string | undefined {
+    return this.#authenticated.name
   }
 
   get identity(): string {

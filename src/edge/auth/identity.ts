@@ -16,7 +16,7 @@ export interface TokenIdentity {
   readonly grants: readonly Grant[]
 }
 
-const ROLES_MAX = 256
+export const ROLES_MAX = 256
 
 export function serializeTokenIdentity({ principal, expiresAt, roles, grants }: TokenIdentity): string {
   return JSON.stringify([principal, expiresAt, roles, grants])

@@ -27,6 +27,8 @@ export interface JwtIssuer {
   readonly jwks: URL | JwtPublicKeySet
   /** The paths of the claims that contain roles, such as `realm_access.roles`, `scope` or `sub`. */
   readonly roles: readonly string[]
+  /** The claim that names the caller for people, such as `email`. */
+  readonly nameClaim?: string | undefined
 }
 
 export interface JwtTrustConfig {
@@ -54,6 +56,7 @@ const IssuerFileSchema = z.strictObject({
       issuer: z.string().min(1),
       audience: NamesSchema,
       audienceClaim: NameSchema.default('aud'),
+      nameClaim: NameSchema.optional(),
       jwks: z.string().min(1),
       roles: NamesSchema.default(['roles']),
     }),

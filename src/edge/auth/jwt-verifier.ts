@@ -7,13 +7,14 @@ import { isPrincipal, TOKEN_PRINCIPAL_PREFIX } from '../../core/cluster/metadata
 import type { EventLogger } from '../../core/foundation/ports/index.ts'
 import { Problem } from '../wire/index.ts'
 import { credentialProblem } from './caller.ts'
-import { isRoleList, isValidGrantList, type TokenIdentity } from './identity.ts'
+import { isRoleList, isValidGrantList, ROLES_MAX, type TokenIdentity } from './identity.ts'
 import { type JwtIssuer, readJwtTrustConfig, type JwtTrustConfig } from './issuers.ts'
 import { fingerprintOf, JwtPublicKeySet, RemoteJwtPublicKeySet } from './key-set.ts'
 
 const ALGORITHMS = ['EdDSA', 'Ed25519', 'ES256', 'ES384', 'ES512', 'RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512']
 const SKEW_S = 30
 const DAY_MS = 24 * 60 * 60_000
+const NAME_CHARS_MAX = 128
 const GRANTS_CLAIM = 'naru'
 /** The claims whose string value is a space-separated list (RFC 8693, section 4.2). */
 const SCOPE_CLAIMS = new Set(['scope', 'scp'])
@@ -24,6 +25,8 @@ interface LoadedIssuer extends JwtIssuer {
 }
 
 export interface VerifiedToken extends TokenIdentity {
+  /** See `AuthenticatedIdentity.name`. */
+  readonly name: string | undefined
   /** Returns false once the token's issuer, audience or signing key is no longer trusted. */
   readonly isStillTrusted: () => boolean
 }
@@ -80,7 +83,7 @@ export class JwtVerifier {
     if (candidates.length === 0)
       return credentialProblem('token-invalid', 'The token was not issued by a trusted issuer')
     const issuer = candidates.find((candidate) => acceptsClaims(candidate, claims))
-    if (issuer === undefined) return rejectedClaimProblem(candidates[0].audienceClaim)
+    if (issuer === undefined) return audienceProblem(candidates[0], claims)
     const fingerprint = await verifyWithIssuer(token, issuer, nowMs)
     if (fingerprint instanceof Problem) return fingerprint
     const identity = identityFromClaims(issuer, claims, nowMs)
@@ -91,7 +94,7 @@ export class JwtVerifier {
       const keys = current.keys instanceof JwtPublicKeySet ? current.keys : current.keys.cached
       return keys?.fingerprints.has(fingerprint) === true
     }
-    return { ...identity, isStillTrusted }
+    return { ...identity, name: readName(issuer, claims), isStillTrusted }
   }
 
   /** Builds the issuers of the current configuration. An issuer whose URL is unchanged keeps its cached keys. */
@@ -185,6 +188,12 @@ function identityFromClaims(
   }
   const roles = paths.flatMap((path) => readRoles(claims, path))
   const grants = claims[GRANTS_CLAIM] ?? []
+  if (roles.length > ROLES_MAX)
+    return credentialProblem(
+      'token-invalid',
+      `The token has ${roles.length} roles in its ${paths.join(' and ')} claim, but the limit is ${ROLES_MAX}. ` +
+        'Let the issuer include only the roles or groups of this application.',
+    )
   if (!isRoleList(roles))
     return credentialProblem(
       'token-invalid',
@@ -209,6 +218,14 @@ function readRoles(claims: Record<string, unknown>, path: string): unknown[] {
   return typeof value === 'string' && SCOPE_CLAIMS.has(path) ? (value.match(/[^ ]+/g) ?? []) : [value].flat()
 }
 
+/** Replaces the characters that could forge a log line or reorder the text around the name. */
+function readName({ nameClaim }: JwtIssuer, claims: JWTPayload): string | undefined {
+  const name = nameClaim && claimAt(claims, nameClaim)
+  if (typeof name !== 'string') return undefined
+  const printable = name.slice(0, NAME_CHARS_MAX).replaceAll(/[\p{Cc}\p{Cs}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu, ' ')
+  return printable.trim() || undefined
+}
+
 function claimAt(claims: Record<string, unknown>, path: string): unknown {
   if (Object.hasOwn(claims, path)) return claims[path]
   let value: unknown = claims
@@ -223,6 +240,15 @@ function verificationProblem(error: unknown): Problem {
   if (error instanceof errors.JWTExpired) return credentialProblem('token-expired', 'The token has expired')
   if (error instanceof errors.JWTClaimValidationFailed) return rejectedClaimProblem(error.claim)
   return credentialProblem('token-invalid', 'The signature of the token does not match any key of its issuer')
+}
+
+function audienceProblem({ audienceClaim }: JwtIssuer, claims: JWTPayload): Problem {
+  const other = ['azp', 'client_id'].find((claim) => claim in claims)
+  if (other === undefined || claimAt(claims, audienceClaim) !== undefined) return rejectedClaimProblem(audienceClaim)
+  return credentialProblem(
+    'token-invalid',
+    `The ${audienceClaim} claim of the token is missing. To check its ${other} claim instead, set audienceClaim in --jwt-file.`,
+  )
 }
 
 function rejectedClaimProblem(claim: string): Problem {

@@ -233,3 +233,33 @@ test.each(['ES256', 'EdDSA', 'RS256'])(
     expect([verified.isStillTrusted(), tokens.renew(), verified.isStillTrusted()]).toEqual([true, true, false])
   },
 )
+
+function verifyWith(issuer: object, claims: object) {
+  const file = join(folder, 'other-issuers.json')
+  writeFileSync(file, buildIssuersFile({ jwks: 'other-keys.json', ...issuer }))
+  return Promise.all([exportJWK(trustedKeys.publicKey), signToken({ ...VALID_CLAIMS, ...claims })]).then(([key, token]) => {
+    writeFileSync(join(folder, 'other-keys.json'), JSON.stringify({ keys: [{ ...key, kid: 'one' }] }))
+    return new JwtVerifier(file, events).verify(token, NOW_MS)
+  })
+}
+
+test.each([
+  ['email', 'é@example.org', 'é@example.org'],
+  ['email', ' a\n\u202eb', 'a  b'],
+  ['email', `${'x'.repeat(127)}😀`, 'x'.repeat(127)],
+  ['email', ' ', undefined],
+  ['email', 7, undefined],
+  [undefined, 'a@example.org', undefined],
+])('the name claim gives a printable label and leaves the principal alone (%#)', async (nameClaim, email, name) => {
+  expect(await verifyWith({ nameClaim }, { email })).toMatchObject({ principal: 'jwt:corp/ann', name })
+})
+
+test.each([
+  [{ roles: Array(256).fill('r') }, /^accepted/],
+  [{ roles: Array(300).fill('r') }, /300 roles in its roles claim, but the limit is 256/],
+  [{ aud: undefined, azp: 'naru' }, /its azp claim instead, set audienceClaim/],
+  [{ aud: 'other', azp: 'naru' }, /aud claim .* does not accept/],
+  [{ aud: undefined }, /aud claim .* does not accept/],
+])('the error for a token names the limit or the claim (%#)', async (claims, detail) => {
+  expect((await verifyWith({}, claims)).detail ?? 'accepted').toMatch(detail)
+})

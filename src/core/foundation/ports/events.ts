@@ -139,11 +139,11 @@ export const LOG_EVENT_CATALOGUE = {
   ),
   'resource-changed': info(
     'A client has deleted, purged, trimmed, reset or reconfigured something. `naru cluster changes` lists these events of all brokers.',
-    'principal keyName address transport action resource summary',
+    'principal keyName address transport action resource summary principalName',
   ),
   'access-changed': info(
     'A client has changed an API key or the access mode. The API returns this event only with the `access` permission.',
-    'principal keyName address transport action resource summary',
+    'principal keyName address transport action resource summary principalName',
   ),
   'write-refused': info(
     'The broker has refused a write. This event is logged once a minute for each transport and error code.',

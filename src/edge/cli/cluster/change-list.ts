@@ -44,9 +44,9 @@ async function listChanges({ topic, queue, group, search, limit, ...options }: C
   if (options.json === true) return printJson(changes)
   return printTable(
     ['TIME', 'WHO', 'FROM', 'RESOURCE', 'CHANGE'],
-    changes.map(({ time, keyName, principal, address, transport, resource, summary }) => [
+    changes.map(({ time, keyName, principalName, principal, address, transport, resource, summary }) => [
       `${time.slice(0, 19)}Z`,
-      keyName ?? principal,
+      keyName ?? principalName ?? principal,
       `${address} (${transport})`,
       Object.entries(resource)
         .map((field) => field.join(' '))

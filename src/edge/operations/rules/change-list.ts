@@ -55,13 +55,13 @@ export class ChangeLister {
     if (lists === undefined || (action === 'putGroupOffsets' && this.#isConsuming(entry))) return
     const described = describeChange(action, entry)
     if (described === null) return
-    const { principal, address } = entry
+    const { principal, principalName, address } = entry
     const { resource } = described
     const name = this.#nameOfKey(`key:${resource['key']}`, entry)
     if (name !== undefined) resource['name'] = name
     const at = Math.floor(this.#broker.nowMs())
     const actor = { principal, keyName: this.#nameOfKey(principal, entry), address, transport: this.#transport, action }
-    const change: StoredChange = { time: new Date(at).toISOString(), ...actor, ...described }
+    const change: StoredChange = { time: new Date(at).toISOString(), ...actor, principalName, ...described }
     const isAccess = typeof needs !== 'string' && needs.some(([needed]) => needed === 'access')
     this.#events.info(isAccess ? 'access-changed' : 'resource-changed', {
       ...actor,
@@ -70,6 +70,7 @@ export class ChangeLister {
         .map((field) => field.join(' '))
         .join(', '),
       summary: summarizeChange(change),
+      principalName: principalName ?? null,
     })
     const subject = isAccess ? ACCESS_SUBJECT : resource['topic']?.toString()
     this.#broker.attempts.record(lists[0] === 'deletion' ? 'deletions' : 'changes', CLUSTER_OWNER, () => ({

@@ -87,12 +87,13 @@ export class OperationRecorder {
 
   /** Audits a topic that the operation `action` has created as a side effect. */
   auditCreation(
-    { principal, address, action }: Pick<AuditEntry, 'principal' | 'address' | 'action'>,
+    { principal, principalName, address, action }: Pick<AuditEntry, 'principal' | 'principalName' | 'address' | 'action'>,
     topic: string,
   ): void {
     const details = describeCreation(this.#deps.broker, topic)
     this.audit({
       principal,
+      principalName,
       address,
       action: 'autoCreateTopic',
       resource: { topic, via: action },

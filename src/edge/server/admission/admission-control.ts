@@ -146,10 +146,10 @@ export class AdmissionController {
     const mayCreate =
       route.audit !== undefined || (route.quota !== undefined && this.#broker.image.topicNamed(topic) === null)
     if (!mayCreate || route.needs === 'open') return
-    const { principal } = call.caller
+    const { principal, name: principalName } = call.caller
     const action = route.operation?.id ?? route.path
     call.caller = call.caller.withCreationListener((created) =>
-      this.#http.auditCreation({ principal, address: this.#clientAddressOf(call), action }, created),
+      this.#http.auditCreation({ principal, principalName, address: this.#clientAddressOf(call), action }, created),
     )
   }
 
@@ -194,6 +194,7 @@ export class AdmissionController {
       isUnauthenticated && (extractCredential(headers) ?? extractTicketParam(request.url.split('?')[1] ?? ''))
     return {
       principal: caller.principal,
+      principalName: caller.name,
       address: this.#clientAddressOf({ request, connection }),
       action: found?.route.operation?.id ?? found?.route.path ?? 'unknown',
       resource: { ...resourceOf(found), ...settings, ...(location !== null && { made: location }) },

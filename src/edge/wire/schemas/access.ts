@@ -220,6 +220,7 @@ export const WhoAmISchema = z
     grants: z.array(GrantSchema).describe('The effective permissions of the caller.'),
     expiresAt: ExpiresAt,
     quota: QuotaSchema.optional().describe('Quota of the API key that made this request, if a quota is set.'),
+    principalName: z.string().optional().describe("Name in the caller's JWT, if its issuer has a `nameClaim`."),
   })
   .openapi('WhoAmI')
 

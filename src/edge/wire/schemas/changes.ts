@@ -7,6 +7,7 @@ const ChangeSchema = z
     time: z.iso.datetime().describe('Time when the request ended.'),
     principal: z.string().describe('Identity of the caller, such as `key:<id>`.'),
     keyName: z.string().optional().describe("Name of the caller's API key at that time."),
+    principalName: z.string().optional().describe("Name in the caller's JWT, if its issuer has a `nameClaim`."),
     address: z.string().describe('Network address of the caller.'),
     transport: z.enum(['http', 'websocket', 'sqs', 'kafka']).describe('Protocol of the request.'),
     action: z.string().describe('Id of the operation in this API, such as `deleteTopic`, whatever the transport.'),

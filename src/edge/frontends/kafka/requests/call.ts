@@ -239,9 +239,9 @@ export class Call {
     return new Failure(name, detail)
   }
 
-  get #auditFields(): { principal: string; address: string; action: string } {
+  get #auditFields(): { principal: string; principalName: string | undefined; address: string; action: string } {
     const { caller, remoteAddress } = this.session
-    return { principal: caller.principal, address: remoteAddress, action: `kafka:${this.header.api}` }
+    return { principal: caller.principal, principalName: caller.name, address: remoteAddress, action: `kafka:${this.header.api}` }
   }
 }
 

@@ -63,8 +63,8 @@ export class SocketAuthContext {
     return caller.withCreationListener((topic) => recorder.auditCreation(this.#auditFields('produce'), topic))
   }
 
-  #auditFields(op: string): { principal: string; address: string; action: string } {
-    return { principal: this.#current.principal, address: this.#address, action: `socket ${op}` }
+  #auditFields(op: string): { principal: string; principalName: string | undefined; address: string; action: string } {
+    return { principal: this.#current.principal, principalName: this.#current.name, address: this.#address, action: `socket ${op}` }
   }
 
   /** Builds a join command for a member that this caller will own. */
