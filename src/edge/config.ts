@@ -213,6 +213,16 @@ export const SETTINGS = {
       '/docs/manual/security). Use the same file on every broker. The broker reloads a changed file within a ' +
       'minute, or immediately on SIGHUP.',
   },
+  jwtHeader: {
+    schema: z.string().regex(/^$|^(?!(?:authorization|cookie|host|origin)$|content-|naru-|sec-)[\w-]+$/i, {
+      error: 'expected the name of a header that only the proxy sets. A JWT in Authorization needs no setting',
+    }),
+    argument: 'name',
+    default: '',
+    about:
+      'Header in which a login proxy sends a signed JWT, such as Cf-Access-Jwt-Assertion. Requires --jwt-file. The ' +
+      'header is ignored if the request has another credential, or comes from a page of another origin.',
+  },
   allowOrigins: {
     schema: list.transform((origins) => origins.map(normalizeOrigin)),
     argument: 'origins',
@@ -725,6 +735,7 @@ export function resolveConfig(
   }
   if (values['tlsCert'] === '' && values['tlsCa'] !== '') problems.push('--tls-ca requires --tls-cert')
   if (values['tlsCert'] === '' && values['tlsClientCa'] !== '') problems.push('--tls-client-ca requires --tls-cert')
+  if (values['jwtHeader'] && values['jwtFile'] === '') problems.push('--jwt-header requires --jwt-file')
   if (values['archiveEncryption'] && String(values['archive']).startsWith('file:'))
     problems.push('--archive-encryption requires an archive in S3')
   if (Array.isArray(values['join']) && values['join'].length > 0 && values['clusterSecretFile'] === '') {

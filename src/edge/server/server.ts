@@ -25,6 +25,7 @@ import { type HttpApplication, type HttpAppOptions, createHttpApp, type RequestM
 import type { AdmissionDeps } from './admission/admission-control.ts'
 import { addCorsHeaders, corsPreflightResponse, isCorsPreflight } from './admission/cors.ts'
 import { keepEventSourceOpen } from './admission/event-source.ts'
+import { LoginHeader } from './admission/login-header.ts'
 import { HostOriginGuard } from './admission/host-origin-guard.ts'
 import { HostAllowlist } from './admission/hosts.ts'
 import { RequestLog } from './request-log.ts'
@@ -78,6 +79,7 @@ function buildApp(broker: Broker, config: Config, guard: HostOriginGuard, deps: 
     nodeId: broker.identity.nodeId,
     version,
     hostOriginGuard: guard,
+    loginHeader: config.jwtHeader === '' ? null : new LoginHeader(config),
     gate: deps.gate,
     quotas: deps.quotas ?? null,
     strangers: deps.strangers ?? null,
