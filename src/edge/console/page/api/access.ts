@@ -4,7 +4,7 @@
 import { signal } from '@preact/signals'
 import type { Grant, WhoAmI } from '../../../../../openapi/client/types.gen.ts'
 import { fetchJson } from './request.ts'
-import { signInPrompt } from './key.ts'
+import { hasApiKey, hasProxyLogin, signInPrompt } from './key.ts'
 
 type Action = Grant['actions'][number]
 
@@ -17,6 +17,7 @@ const RETRY_INTERVAL_MS = 2_000
 export async function loadCurrentUser(): Promise<void> {
   try {
     currentUser.value = await fetchJson<WhoAmI>('v1/whoami')
+    hasProxyLogin.value = !hasApiKey() && currentUser.value.principal.startsWith('jwt:')
   } catch {
     currentUser.value = null
     if (signInPrompt.value === null) setTimeout(() => void loadCurrentUser(), RETRY_INTERVAL_MS)

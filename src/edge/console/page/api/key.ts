@@ -9,8 +9,18 @@ const STORAGE_NAME = `naru.key ${toAbsoluteUrl('.')}`
 
 let key = sessionStorage.getItem(STORAGE_NAME)
 
-/** Set while the user must sign in. `rejection` is the broker's message if it rejected the previous key. */
-export const signInPrompt = signal<{ readonly rejection: string | null } | null>(null)
+export interface SignInPrompt {
+  /** The broker's message, if it has rejected a credential. */
+  readonly rejection: string | null
+  /** Whether that credential came from a proxy instead of this page. */
+  readonly isOfProxy: boolean
+}
+
+/** Set while the user must sign in. */
+export const signInPrompt = signal<SignInPrompt | null>(null)
+
+/** Whether a login proxy adds the user's credential to the requests of this page. */
+export const hasProxyLogin = signal(false)
 
 /** Incremented whenever the user enters a key, so that rejected requests are retried. */
 export const apiKeyVersion = signal(0)
@@ -22,9 +32,9 @@ export function setApiKey(text: string): void {
   apiKeyVersion.value++
 }
 
-/** Discards the current key, if any, and shows the sign-in form. `reason` is the message of the 401 response. */
-export function requireSignIn(reason: string | null): void {
-  signInPrompt.value ??= { rejection: key === null ? null : reason }
+/** Discards the current key, if any, and shows the sign-in form. `rejection` says why the broker has refused a credential. */
+export function requireSignIn(rejection: string | null): void {
+  signInPrompt.value ??= { rejection, isOfProxy: key === null && rejection !== null }
   key = null
   sessionStorage.removeItem(STORAGE_NAME)
 }

@@ -7,8 +7,8 @@
 
 import { toAbsoluteUrl, recordsPath, withQueryParams } from './urls.ts'
 import { loadCurrentUser } from './access.ts'
-import { type ProblemDocument, sendJson, ApiError } from './request.ts'
-import { hasApiKey, webSocketSubprotocols } from './key.ts'
+import { type ProblemDocument, fetchJson, sendJson, ApiError } from './request.ts'
+import { hasApiKey, hasProxyLogin, webSocketSubprotocols } from './key.ts'
 import { parseRecordsResponse, type ConsoleRecord } from './record.ts'
 
 /** A jump in the read position, caused by retention or by the recreation of the topic. */
@@ -140,6 +140,7 @@ export class LiveSubscription {
     socket.onclose = ({ code, reason }) => {
       if (socket !== this.#connection) return
       if (code < REJECTION_CLOSE_CODE_MIN) return this.#scheduleReconnect(null)
+      if (code === CREDENTIAL_EXPIRED_CLOSE_CODE && hasProxyLogin.peek()) return this.#renewLogin()
       // The key is no longer valid. Reload the user, so that the page immediately prompts for a new key.
       if (code === CREDENTIAL_EXPIRED_CLOSE_CODE) void loadCurrentUser()
       this.#end({ kind: 'ended', problem: { title: reason, code: String(code) } })
@@ -184,6 +185,7 @@ export class LiveSubscription {
         this.#listener.onReset(message as PositionReset)
         break
       case 'error':
+        if (message.problem!.code.startsWith('token-') && hasProxyLogin.peek()) return this.#renewLogin()
         if (message.problem!.code === 'record-too-large')
           return void this.#passLargeRecord(message.problem as LargeRecordProblem)
         return message.problem!.retryable === true
@@ -212,6 +214,12 @@ export class LiveSubscription {
     this.#cursor = nextCursor
     this.#disconnect()
     this.#connect()
+  }
+
+  /** A login proxy gives the next connection a new token. If it cannot, the request for the user makes the page say why. */
+  #renewLogin(): void {
+    fetchJson('v1/whoami').catch(() => {})
+    this.#scheduleReconnect(null)
   }
 
   /** Schedules a reconnect with exponential backoff. Jitter keeps many pages from reconnecting at the same time. */

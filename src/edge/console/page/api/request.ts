@@ -3,7 +3,7 @@
 
 import { signal } from '@preact/signals'
 import { stringifyRequest } from '../../../../core/foundation/base/index.ts'
-import { authorizationHeaders, apiKeyVersion, requireSignIn } from './key.ts'
+import { authorizationHeaders, apiKeyVersion, hasApiKey, hasProxyLogin, requireSignIn } from './key.ts'
 
 /** The fields of a problem document (RFC 9457) that the console uses. */
 export interface ProblemDocument {
@@ -37,6 +37,9 @@ export class ApiError extends Error {
 
 /** The time since which the broker has been unreachable, or null while it responds. */
 export const brokerUnreachableSince = signal<number | null>(null)
+
+/** Whether a login proxy refuses this page's requests. Only a reload can take the user through its login. */
+export const hasLoginEnded = signal(false)
 
 /** Sends a request and returns the parsed JSON response. */
 export async function fetchJson<Result>(to: string, sent: ApiRequestOptions = {}): Promise<Result> {
@@ -114,25 +117,35 @@ async function fetchResponse(to: string, options: FetchOptions): Promise<Respons
     ...(accept !== undefined && { accept }),
   }
   const keyVersion = apiKeyVersion.peek()
-  try {
-    const response = await fetch(to, {
-      method,
-      headers,
-      ...(body !== undefined && { body }),
-      ...(aborted !== undefined && { signal: aborted }),
-    })
-    brokerUnreachableSince.value = null
-    // A 401 response means that the current key is invalid only if the request was sent with that key.
-    const usedCurrentKey = keyVersion === apiKeyVersion.peek() && options.headers?.['authorization'] === undefined
-    if (response.status === 401 && usedCurrentKey) {
-      requireSignIn(toApiError(response, await response.clone().text()).message)
-    }
-    return response
-  } catch (error) {
+  const response = await fetch(to, {
+    method,
+    headers,
+    // Following a redirect to a login page would fail like a lost connection.
+    redirect: hasApiKey() ? 'follow' : 'manual',
+    ...(body !== undefined && { body }),
+    ...(aborted !== undefined && { signal: aborted }),
+  }).catch((error: unknown) => {
     if (aborted?.aborted === true) throw error
     brokerUnreachableSince.value ??= Date.now()
     throw new Error('Cannot connect to the broker')
+  })
+  brokerUnreachableSince.value = null
+  hasLoginEnded.value = isLoginRequest(response)
+  if (hasLoginEnded.value) throw new Error('Your session has ended')
+  // A 401 response means that the current key is invalid only if the request was sent with that key.
+  const usedCurrentKey = keyVersion === apiKeyVersion.peek() && options.headers?.['authorization'] === undefined
+  if (response.status === 401 && usedCurrentKey) {
+    const { problem, message } = toApiError(response, await response.clone().text())
+    requireSignIn(hasApiKey() || problem.code !== 'token-missing' ? message : null)
   }
+  return response
+}
+
+/** The API never redirects, and all of its errors are problem documents. */
+function isLoginRequest({ type, status, headers }: Response): boolean {
+  if (type === 'opaqueredirect') return true
+  const isOfBroker = headers.get('content-type')?.includes('problem+json') === true
+  return hasProxyLogin.peek() && (status === 401 || status === 403) && !isOfBroker
 }
 
 function toApiError(response: Response, text: string): ApiError {

@@ -3,7 +3,7 @@
 import { useEffect, useState } from 'preact/hooks'
 import { currentUser } from '../api/access.ts'
 import { staleSince } from '../api/polling.ts'
-import { brokerUnreachableSince } from '../api/request.ts'
+import { brokerUnreachableSince, hasLoginEnded } from '../api/request.ts'
 import { signInPrompt } from '../api/key.ts'
 import { formatTimeOfDay } from '../parts/format.ts'
 import { buildRouteLink, currentRoute } from '../router.ts'
@@ -15,7 +15,7 @@ import { SignInScreen } from './sign-in.tsx'
 
 export function ConsoleApp() {
   const prompt = signInPrompt.value
-  return prompt === null ? <ConsoleLayout /> : <SignInScreen rejection={prompt.rejection} />
+  return prompt === null ? <ConsoleLayout /> : <SignInScreen {...prompt} />
 }
 
 function ConsoleLayout() {
@@ -40,7 +40,7 @@ function ConsoleLayout() {
       </a>
       <NavigationSidebar current={section} onSearch={() => setOpened('search')} />
       <main id="main" tabIndex={-1}>
-        <UnreachableBanner />
+        {hasLoginEnded.value ? <LoginEndedBanner /> : <UnreachableBanner />}
         <OpenAccessWarning />
         {view}
       </main>
@@ -64,6 +64,17 @@ function OpenAccessWarning() {
         Authentication is off: anyone who can connect to this broker has full access.{' '}
         <a href={buildRouteLink(['access'])}>Enable authentication</a>
       </span>
+    </p>
+  )
+}
+
+function LoginEndedBanner() {
+  return (
+    <p class="notice warn" role="alert">
+      <span>Your session has ended. The data on this page may be out of date.</span>
+      <button type="button" onClick={() => location.reload()}>
+        Reload to sign in
+      </button>
     </p>
   )
 }

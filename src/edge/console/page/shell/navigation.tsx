@@ -3,7 +3,7 @@
 import { useEffect } from 'preact/hooks'
 import type { HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnCluster, isAuthenticationRequired, currentUser } from '../api/access.ts'
-import { hasApiKey, requireSignIn, signOut } from '../api/key.ts'
+import { hasApiKey, hasProxyLogin, requireSignIn, signOut } from '../api/key.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { rootCausesOf } from '../cluster/findings.tsx'
 import { Icon } from '../parts/icon.tsx'
@@ -72,12 +72,14 @@ export function Logo() {
 /** Shows the current user and a button to sign in or out, if the cluster requires authentication. */
 function Account() {
   if (!isAuthenticationRequired()) return null
+  const { principal, principalName = principal } = currentUser.value!
   return (
     <p class="account">
-      <span title="The identity you are signed in as">{currentUser.value?.principal}</span>
+      <span title={`You are signed in as ${principal}`}>{principalName}</span>
+      {!hasProxyLogin.value && (
       <button type="button" class="link" onClick={hasApiKey() ? signOut : () => requireSignIn(null)}>
         {hasApiKey() ? 'Sign out' : 'Sign in'}
-      </button>
+      </button>)}
     </p>
   )
 }

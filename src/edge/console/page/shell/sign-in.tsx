@@ -3,14 +3,14 @@
 
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { currentUser } from '../api/access.ts'
-import { setApiKey, signInPrompt } from '../api/key.ts'
+import { setApiKey, type SignInPrompt, signInPrompt } from '../api/key.ts'
 import { verifyApiKey } from '../api/request.ts'
 import { useAsyncAction } from '../parts/action.ts'
 import { DialogForm } from '../parts/form-dialog.tsx'
 import { ErrorNotice } from '../parts/notice.tsx'
 import { Logo } from './navigation.tsx'
 
-export function SignInScreen({ rejection }: { rejection: string | null }) {
+export function SignInScreen({ rejection, isOfProxy }: SignInPrompt) {
   const [text, setText] = useState('')
   const input = useRef<HTMLInputElement>(null)
   useEffect(() => input.current!.focus(), [])
@@ -25,7 +25,7 @@ export function SignInScreen({ rejection }: { rejection: string | null }) {
         <h1>
           <Logo /> Sign in to Naru
         </h1>
-        {rejection !== null && error === null && <p class="notice warn">You were signed out. {rejection}</p>}
+        {rejection !== null && error === null && <p class="notice warn">{isOfProxy ? 'The broker has refused the credential from your login proxy.' : 'You were signed out.'} {rejection}</p>}
         <label>
           API key or JWT
           <input
