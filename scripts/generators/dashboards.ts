@@ -200,6 +200,8 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Event loop lag (p99)', 'naru_loop_lag_seconds', 'instance'),
       panel('Event loop task duration (p99)', 'naru_loop_step_seconds', 'kind'),
       panel('Event loop stalls over 50 ms', 'naru_loop_stalls_total', 'instance'),
+      panel('Memory limit', 'naru_memory_limit_bytes', 'instance'),
+      panel('Estimated memory by use', 'naru_memory_use_bytes', 'instance', 'use'),
       usagePanel('Memory pool usage', 'naru_budget_used_bytes', 'naru_budget_limit_bytes', 'instance', 'pool'),
       usagePanel('Limit usage', 'naru_limit_used', 'naru_limit_max', 'instance', 'limit'),
       usagePanel('Indexed keys', 'naru_indexed_keys', 'naru_indexed_keys_limit', 'instance'),

@@ -13,6 +13,7 @@ import {
   CERTIFICATE_WARNING_MS,
   CONNECTIONS_SHARE_MAX,
   DESCRIPTORS_SHARE_MAX,
+  MEMORY_NOTICE_SHARE,
   GROUP_STUCK_MS,
   STALLED_MS,
   SYNC_MS_MAX,
@@ -103,6 +104,13 @@ export const ALERT_RULES: Readonly<Record<HealthFindingCode | MetricAlertCode, A
     expr:
       `(process_open_fds{job="naru"} / process_max_fds{job="naru"} > ${DESCRIPTORS_SHARE_MAX}) or ` +
       `(naru_http_connections / naru_http_connections_limit > ${CONNECTIONS_SHARE_MAX})`,
+  },
+  'memory-low': {
+    for: '1m',
+    // The average keeps the alert from restarting whenever two uses change places.
+    expr:
+      'topk by (instance) (1, avg_over_time(naru_memory_use_bytes[5m])) and on (instance) ' +
+      `(process_resident_memory_bytes / naru_memory_limit_bytes >= ${MEMORY_NOTICE_SHARE})`,
   },
   'budget-full': {
     for: '5m',

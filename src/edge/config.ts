@@ -12,6 +12,7 @@ const SECOND_MS = 1_000
 const HOUR_MS = 3_600 * SECOND_MS
 const KIB = 1024
 const MIB = 1024 * KIB
+const MEMORY_BYTES_MIN = 256 * MIB
 
 /**
  * Schema for an integer within bounds. Strings must contain only digits, because `Number` would parse an empty string
@@ -446,6 +447,16 @@ export const SETTINGS = {
     about:
       'Maximum size of a request body that is buffered in memory. Streamed uploads (NDJSON or split=lines) ' +
       'have no size limit.',
+  },
+  memoryBytes: {
+    ...numericSetting('bytes', 0, 1024 * 1024 * MIB),
+    schema: boundedInteger(0, 1024 * 1024 * MIB).refine((bytes) => bytes === 0 || bytes >= MEMORY_BYTES_MIN, {
+      error: `must be 0 or at least ${MEMORY_BYTES_MIN} (${MEMORY_BYTES_MIN / MIB} MiB)`,
+    }),
+    default: 0,
+    about:
+      'Memory limit by which the broker sizes its budgets and warns, if it is lower than the detected limit. Set it ' +
+      'if the host hides its limit, or several brokers share one. 0 uses the detected limit.',
   },
   queueStateBytesMax: {
     ...numericSetting('bytes', 0, 64 * 1024 * MIB),

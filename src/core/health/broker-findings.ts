@@ -14,6 +14,7 @@ export interface HostMeasurements {
   readonly startedAt: number
   /** The resident memory of the process. */
   readonly residentBytes: number
+  readonly memory?: { readonly limitBytes: number; findLargestUse(): { use: MemoryUse; bytes: number } }
   readonly isJitOn: boolean
   /** The p99 fsync latency over the last few minutes, or NaN if there are too few samples. */
   readonly syncMs: number
@@ -33,6 +34,17 @@ export interface HostMeasurements {
   readonly certificateEndsAt: number | null
 }
 
+const MEMORY_REMEDIES = {
+  'key-indexes': 'delete keys or lower the `retentionMs` of indexed topics',
+  'idempotency-keys': 'lower the `idempotencyMs` of the busiest topics',
+  'delayed-records': 'keep fewer delayed records pending',
+  'queue-state': 'retry, redrive or discard failed jobs',
+  partitions: 'delete unused topics',
+  buffers: 'spread the clients over more brokers',
+}
+export type MemoryUse = keyof typeof MEMORY_REMEDIES
+
+export const MEMORY_NOTICE_SHARE = 0.8
 export const DESCRIPTORS_SHARE_MAX = 0.8
 export const CONNECTIONS_SHARE_MAX = 0.9
 export const BUDGET_SHARE_MAX = 0.9
@@ -60,6 +72,7 @@ export async function collectBrokerFindings(broker: Broker, host: HostMeasuremen
     ...recoveryFindings(broker),
     ...(await archiveFindings(broker)),
     ...hostFindings(nodeId, host, broker.nowMs()),
+    ...memoryFindings(nodeId, host),
     ...peerFindings(broker, host),
     ...clockFindings(broker),
   ]
@@ -211,6 +224,17 @@ async function archiveFindings(broker: Broker): Promise<HealthFinding[]> {
   if (pending.oldestMs < ARCHIVE_BACKLOG_AGE_MS) return []
   const what = `Broker ${subject.broker} has ${formatMib(pending.bytes)} waiting to be uploaded to the archive ${address}`
   return [{ code, subject, what, sinceMs: broker.nowMs() - pending.oldestMs }]
+}
+
+function memoryFindings(nodeId: number, { residentBytes, memory }: HostMeasurements): HealthFinding[] {
+  const isLow = memory !== undefined && residentBytes >= memory.limitBytes * MEMORY_NOTICE_SHARE
+  if (!isLow) return []
+  const { use, bytes } = memory.findLargestUse()
+  const what =
+    `Broker ${nodeId} is using ${formatMib(residentBytes)} of its ${formatMib(memory.limitBytes)} of memory. ` +
+    `The largest known use is ${use.replace('-', ' ')}, with about ${formatMib(bytes)}`
+  const doNext = `Give the broker more memory, or ${MEMORY_REMEDIES[use]}.`
+  return [{ code: 'memory-low', subject: { broker: nodeId }, what, doNext }]
 }
 
 function hostFindings(nodeId: number, host: HostMeasurements, nowMs: number): HealthFinding[] {

@@ -327,6 +327,14 @@ export const HEALTH_FINDING_CATALOGUE = {
     doNext: 'Run `naru cluster health`, which names the limit, what happens when it is reached, and the remedy.',
     prevent: 'Compare the metrics `naru_limit_used` and `naru_limit_max` as the load grows.',
   },
+  'memory-low': {
+    severity: 'notice',
+    means: 'A broker is using at least 80% of its memory limit. At the limit, the operating system may kill it.',
+    doNext:
+      'Give the broker more memory, or reduce its largest use. `naru cluster health` names that use and its remedy, ' +
+      'and the alert has it in the label `use`.',
+    prevent: 'Compare `naru_memory_use_bytes` with `naru_memory_limit_bytes` as the load grows.',
+  },
   'budget-full': {
     severity: 'warning',
     means:

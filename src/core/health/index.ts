@@ -5,6 +5,8 @@ export {
   CERTIFICATE_WARNING_MS,
   CONNECTIONS_SHARE_MAX,
   DESCRIPTORS_SHARE_MAX,
+  MEMORY_NOTICE_SHARE,
+  type MemoryUse,
   SYNC_MS_MAX,
   clockFinding,
   type HostMeasurements,

@@ -4,9 +4,19 @@ import { readFileSync } from 'node:fs'
 import { totalmem } from 'node:os'
 import { posix } from 'node:path'
 
-/** Returns the host's memory in bytes, or the cgroup limit if that is lower. */
-export function availableMemoryBytes(): number {
-  return Math.min(totalmem(), cgroupMemoryLimit(readTextOrEmpty))
+export interface MemoryLimit {
+  readonly bytes: number
+  readonly source: 'host' | 'cgroup' | '--memory-bytes'
+}
+
+/** Returns the lowest of the host's memory, the cgroup limit and `statedBytes`, which is 0 if no limit is stated. */
+export function findMemoryLimit(statedBytes: number, read = readTextOrEmpty): MemoryLimit {
+  const limits: MemoryLimit[] = [
+    { bytes: statedBytes || Infinity, source: '--memory-bytes' },
+    { bytes: totalmem(), source: 'host' },
+    { bytes: cgroupMemoryLimit(read), source: 'cgroup' },
+  ]
+  return limits.reduce((lowest, limit) => (limit.bytes < lowest.bytes ? limit : lowest))
 }
 
 /** Returns the resident memory of this process, or null if no descriptor is free to read it. */
@@ -33,6 +43,9 @@ export function cgroupMemoryLimit(read: (path: string) => string): number {
     // A container may have its own group mounted as the root, in which case only the last iteration finds a file.
     for (let path = posix.normalize(group); ; path = posix.dirname(path)) {
       for (const file of files) lowest = Math.min(lowest, Number(read(posix.join(mount, path, file))) || lowest)
+      // Under v1, this includes the ancestors that a container cannot see, such as the group of an ECS task.
+      const inherited = /^hierarchical_memory_limit (\d+)$/m.exec(isV2 ? '' : read(posix.join(mount, path, 'memory.stat')))
+      lowest = Math.min(lowest, Number(inherited?.[1]) || lowest)
       if (path === '/') break
     }
   }

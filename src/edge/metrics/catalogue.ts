@@ -137,6 +137,8 @@ export const METRIC_CATALOGUE = {
   naru_kafka_shared_ids: gauge('1 if this broker reports the notice `kafka-id-shared`, and otherwise 0.'),
   naru_kafka_requests_total: counter('Kafka requests, by name.', 'api'),
   naru_kafka_disconnects_total: counter('Kafka connections that the broker refused, or closed because of an error.'),
+  naru_memory_limit_bytes: gauge('Memory limit of the broker, from the host, its cgroup or `--memory-bytes`.'),
+  naru_memory_use_bytes: gauge('Estimated memory of each kind of state, without the runtime and garbage.', 'use'),
   naru_budget_used_bytes: gauge(
     'Bytes in use in each memory pool. If a pool is full, requests that need its memory wait or are rejected, ' +
       'and a pool counts as full while readers give up or wait for longer than `--slow-ms`. The cache of recent ' +

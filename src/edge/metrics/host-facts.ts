@@ -2,6 +2,7 @@
 // health findings and alerts agree.
 
 import type { HostMeasurements } from '../../core/health/index.ts'
+import { findLargestMemoryUse } from './memory-metrics.ts'
 import type { MetricsRegistry } from './registry.ts'
 import type { StatsHistory } from './stats/stats.ts'
 
@@ -20,6 +21,7 @@ export function collectHostMeasurements(registry: MetricsRegistry, stats: StatsH
   return {
     startedAt: performance.timeOrigin,
     residentBytes: one('process_resident_memory_bytes'),
+    memory: { limitBytes: one('naru_memory_limit_bytes'), findLargestUse: () => findLargestMemoryUse(registry) },
     isJitOn: one('naru_jit_enabled') !== 0,
     syncMs: recentMedian(stats, 'syncP99Ms'),
     loopLagMs: recentMedian(stats, 'loopLagP99Ms'),

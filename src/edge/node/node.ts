@@ -18,7 +18,8 @@ import { JOURNAL_PATH, JournaledDisk } from '../../core/storage/volume/index.ts'
 import type { Config } from '../config.ts'
 import {
   type TlsCertificateStore,
-  availableMemoryBytes,
+  findMemoryLimit,
+  residentBytes,
   descriptorLimit,
   maxOpenFilesForDescriptorLimit,
   checkFolderAccess,
@@ -46,6 +47,8 @@ import {
   EventLoopMonitor,
   MetricsRegistry,
   registerBrokerMetrics,
+  registerMemoryMetrics,
+  createMemoryWarning,
   registerProcessMetrics,
 } from '../metrics/index.ts'
 import { ADDRESS_BOOK_FILES, PEER_PATH } from '../peer/index.ts'
@@ -175,7 +178,8 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     lock.release()
     process.exit(0)
   })
-  events.info('starting', { version: BUILD_INFO.version, settings: formatChangedSettings(config) })
+  const memory = findMemoryLimit(config.memoryBytes)
+  events.info('starting', { version: BUILD_INFO.version, settings: formatChangedSettings(config), memoryBytes: memory.bytes, memorySource: memory.source })
   const restrictPartitionFiles = restrictFolderPermissions(config.data, ({ tightened, refused }) => {
     if (tightened > 0) events.info('data-folder-tightened', { tightened })
     if (refused > 0) events.warn('data-folder-open', { refused, why: 'owned by another user' })
@@ -225,7 +229,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     disk,
     loop,
     config,
-    maxPartitionsForOpenFiles(filesMax),
+    { partitionsMax: maxPartitionsForOpenFiles(filesMax), memoryBytes: memory.bytes },
     link,
     pushSender,
     events,
@@ -239,7 +243,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   const coordinators = createCoordinatorClients(broker, link?.transport ?? NO_PEER_NETWORK, clock, (error) =>
     reportSubscriptionFailure(events, error),
   )
-  const host = watchMemory(availableMemoryBytes())
+  const host = watchMemory(memory.bytes)
   const subscriptions = startSubscriptions(
     {
       broker,
@@ -265,6 +269,7 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   metrics.gauge('naru_log_open_files', () => files.openFiles.count)
   metrics.gauge('naru_log_open_files_limit', () => filesMax)
   metrics.gauge('naru_partitions_limit', () => maxPartitionsForOpenFiles(filesMax))
+  registerMemoryMetrics(metrics, broker, memory.bytes)
   const searches = new WeightedSemaphore('searches', limits.SEARCHES_MAX)
   const monitor = startMonitoring(broker, metrics, log, config, () => ({
     requests: link?.requests.servedCount ?? 0,
@@ -306,7 +311,11 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     () => audit?.reopen(),
   )
   if (certificates !== null) metrics.gauge('naru_tls_not_after_seconds', () => certificates.notAfterMs / 1_000)
-  const unwatch = loop.start(host.check)
+  const warnOfMemory = createMemoryWarning(metrics, events, memory.bytes, residentBytes)
+  const unwatch = loop.start((nowMs) => {
+ host.check(nowMs)
+ warnOfMemory(nowMs)
+ })
   const signal = signals.next()
   warnIfProtectionIsUnavailable(config, broker.image.featureLevel, events)
   const failure =
@@ -474,7 +483,7 @@ async function startBroker(
   disk: Disk,
   loop: EventLoopMonitor,
   config: Config,
-  partitionsMax: number,
+  { partitionsMax, memoryBytes }: { partitionsMax: number; memoryBytes: number },
   link: ClusterConnection | null,
   pushSender: PushSender,
   events: EventLogger,
@@ -498,7 +507,7 @@ async function startBroker(
         foreignFiles: FOREIGN_FILES,
         raisePolicy: config.featureLevel,
         partitionsMax,
-        memoryBytes: availableMemoryBytes(),
+        memoryBytes,
         requestBytesMax: config.requestBytesMax,
         budgets: config.queueStateBytesMax === 0 ? {} : { queueStateBytesMax: config.queueStateBytesMax },
         trackedGroupsMax: config.metricsTop,

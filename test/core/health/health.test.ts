@@ -452,3 +452,11 @@ test('peer-down is not reported for a link that broke a moment ago, whatever hap
   }
   expect([await codesAfter(200), await codesAfter(10_000)]).toEqual([[], ['peer-down']])
 })
+
+test.each([
+  [399, []],
+  [400, [expect.stringMatching(/^memory-low: .*400 MiB of its 500 MiB.* key indexes, with about 200 MiB/)]],
+])('the health check names the largest use from four fifths of the memory limit (%d MiB)', (mib, expected) => {
+  const memory = { limitBytes: 500 << 20, findLargestUse: () => ({ use: 'key-indexes', bytes: 200 << 20 }) }
+  expect(rigWithHealth(() => ({ ...HEALTHY_HOST, residentBytes: mib << 20, memory })).found()).toEqual(expected)
+})

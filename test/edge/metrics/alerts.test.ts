@@ -100,6 +100,15 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
     },
     at: '15m',
   },
+  'memory-low': {
+    series: {
+      'process_resident_memory_bytes{instance="a"}': '900x60',
+      'naru_memory_limit_bytes{instance="a"}': '1000x60',
+      'naru_memory_use_bytes{instance="a", use="key-indexes"}': '500x60',
+      'naru_memory_use_bytes{instance="a", use="buffers"}': '50x60',
+    },
+    at: '15m',
+  },
   'budget-full': {
     series: {
       'naru_budget_used_bytes{instance="a", pool="bodies"}': '95x60',

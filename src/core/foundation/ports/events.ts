@@ -44,8 +44,13 @@ export const TIMELINE_EVENTS = {
 export const LOG_EVENT_CATALOGUE = {
   // --- Startup and shutdown ---
   starting: info(
-    'The broker locked its data directory and is starting. `settings` lists the non-default settings.',
-    'version settings',
+    'The broker locked its data directory and is starting. `settings` lists the non-default settings. ' +
+      '`memoryBytes` is its memory limit, which comes from the host, the cgroup or --memory-bytes.',
+    'version settings memoryBytes memorySource',
+  ),
+  'memory-low': warn(
+    'The broker is close to its memory limit. Give it more memory, or reduce `largestUse`.',
+    'residentBytes limitBytes largestUse largestUseBytes',
   ),
   'broker-ready': info(
     'The broker loaded the cluster metadata and opened `partitions` partition logs. A standalone broker with many ' +

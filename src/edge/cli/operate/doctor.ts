@@ -3,6 +3,7 @@
 // directory and then delete it.
 
 import type { Command } from 'commander'
+import { SETTINGS, settingEnvVarName } from '../../config.ts'
 import type { HealthReportView } from '../../wire/index.ts'
 import { CommandError, EXIT_CODES, print, printJson, formatTable, tableWidthMax } from '../output.ts'
 import { ApiClient, type ApiClientOptions, LOCAL_BROKER_URL } from '../api-client.ts'
@@ -36,8 +37,8 @@ export function addDoctorCommand(program: Command): void {
 async function doctor(options: DoctorOptions): Promise<void> {
   const { config, json } = options
   const settings = config === undefined ? null : await runSettingsChecks(config)
-  const data = options.data ?? settings?.data ?? null
-  const examined = await runDiagnostics(options)
+  const data = options.data ?? settings?.config?.data ?? null
+  const examined = await runDiagnostics(options, settings?.config?.memoryBytes)
   const checks = [
     ...(settings?.checks ?? []),
     ...(data === null ? [] : runDataDirectoryChecks(data)),
@@ -60,9 +61,9 @@ interface Diagnostics {
 }
 
 /** Runs the host checks and the broker checks, and fetches the cluster's health report. */
-export async function runDiagnostics(options: ApiClientOptions): Promise<Diagnostics> {
+export async function runDiagnostics(options: ApiClientOptions, memoryBytes = SETTINGS.memoryBytes.schema.safeParse(process.env[settingEnvVarName('memoryBytes')]).data ?? 0): Promise<Diagnostics> {
   const remote = new ApiClient(options)
-  const checks = runHostChecks()
+  const checks = runHostChecks(memoryBytes)
   try {
     const health = await remote.call<HealthReportView>('GET', '/v1/health')
     return {

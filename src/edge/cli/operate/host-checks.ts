@@ -4,7 +4,7 @@ import { numberOfDFGCompiles } from 'bun:jsc'
 import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { availableMemoryBytes, childEnvironment, descriptorLimit, checkFolderAccess, measureVolume } from '../../host/index.ts'
+import { findMemoryLimit, childEnvironment, descriptorLimit, checkFolderAccess, measureVolume } from '../../host/index.ts'
 import { formatBytes } from '../output.ts'
 
 export interface DoctorCheck {
@@ -42,10 +42,10 @@ const MACOS_SYNC_CHECK: DoctorCheck = {
   fix: "on macOS, a sync does not flush the drive's cache, so a power loss can lose acknowledged records. Use Linux in production.",
 }
 
-export function runHostChecks(): DoctorCheck[] {
+export function runHostChecks(statedMemoryBytes: number): DoctorCheck[] {
   const descriptors = descriptorLimit()
   const isCompiled = numberOfDFGCompiles(runHostChecks) !== NO_JIT
-  const memory = availableMemoryBytes()
+  const { bytes: memory, source } = findMemoryLimit(statedMemoryBytes)
   return [
     {
       state: descriptors < 4_096 ? 'fail' : descriptors < 65_536 ? 'warn' : 'ok',
@@ -68,7 +68,7 @@ export function runHostChecks(): DoctorCheck[] {
       check: 'memory',
       found: formatBytes(memory),
       want: '512 MiB or more',
-      fix: 'give the host or container at least 512 MiB of memory',
+      fix: source === '--memory-bytes' ? 'raise --memory-bytes to at least 512 MiB' : 'give the host or container at least 512 MiB of memory',
     },
     ...swapChecks(),
     ...timeChecks(),

@@ -16,16 +16,16 @@ const DAYS_LEFT_MIN = 14
 const PROBE_TIMEOUT_MS = 5_000
 
 /**
- * Checks the settings. Also returns the configured data directory as `data`, which is null if the settings are invalid.
+ * Checks the settings. `config` is null if they are invalid.
  */
-export async function runSettingsChecks(file: string): Promise<{ checks: DoctorCheck[]; data: string | null }> {
+export async function runSettingsChecks(file: string): Promise<{ checks: DoctorCheck[]; config: Config | null }> {
   const settings = { check: 'settings', want: 'valid' }
   let config: Config
   try {
     config = await loadBrokerConfig({ config: file })
   } catch (error) {
     if (!(error instanceof CommandError)) throw error
-    return { checks: [{ state: 'fail', ...settings, found: 'invalid', fix: error.message }], data: null }
+    return { checks: [{ state: 'fail', ...settings, found: 'invalid', fix: error.message }], config: null }
   }
   const checks: DoctorCheck[] = [
     { state: 'ok', ...settings, found: 'valid', fix: '' },
@@ -34,7 +34,7 @@ export async function runSettingsChecks(file: string): Promise<{ checks: DoctorC
     await portCheck(config),
     ...(await Promise.all(hostNamesToResolve(config).map(dnsCheck))),
   ]
-  return { checks, data: config.data }
+  return { checks, config }
 }
 
 /**
