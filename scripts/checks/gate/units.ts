@@ -141,6 +141,8 @@ export const OMITTED_SUITES: Readonly<Record<string, readonly string[]>> = {
     'sqs',
     'console',
     'shop',
+    'roles',
+    'single_sign_on',
   ],
   'It builds for every platform, or installs a deployment platform': [
     'release',

@@ -5,6 +5,8 @@ import { SignatureV4 } from '@smithy/signature-v4'
 import { createHash, createHmac } from 'node:crypto'
 import { readDocExample } from '../../support/doc-examples.ts'
 
+export const ENCRYPTION_HEADER = 'x-amz-server-side-encryption'
+export const KMS_KEY_HEADER = `${ENCRYPTION_HEADER}-aws-kms-key-id`
 const CLOCK_SKEW_MS_MAX = 15 * 60_000
 const KEY_BYTES_MAX = 1_024
 const AUTHORIZATION = /^AWS4-HMAC-SHA256 Credential=([^/]+)\/\d{8}\/([^/]+)\/s3\/aws4_request, ?SignedHeaders=([^,]+),/
@@ -53,6 +55,11 @@ export async function findRefusal(request: S3Request, rules: BucketRules): Promi
   }
   if (method === 'PUT' && headers['content-length'] === undefined) return errorResponse(411, 'MissingContentLength')
   if (Buffer.byteLength(key) > KEY_BYTES_MAX) return errorResponse(400, 'KeyTooLongError')
+  const { [ENCRYPTION_HEADER]: algorithm, [KMS_KEY_HEADER]: kmsKey } = headers
+  if ((algorithm && method !== 'PUT') || (kmsKey && !algorithm?.startsWith('aws:kms')))
+    return errorResponse(400, 'InvalidArgument')
+  if (kmsKey && !STATEMENTS.some(({ Action, Resource }) => Resource === kmsKey && Action.includes('kms:GenerateDataKey')))
+    return errorResponse(403, 'AccessDenied', 'No policy allows kms:GenerateDataKey')
   const action = key === '' ? method === 'GET' && 's3:ListBucket' : OBJECT_ACTIONS[method]
   return isAllowed(action, key, rules) ? null : errorResponse(403, 'AccessDenied', `No policy allows ${action}`)
 }

@@ -85,3 +85,13 @@ test('the endpoint variables take precedence in the documented order', async () 
     expect([chosen.hosts.size, other.hosts.size]).toEqual([1, 0])
   }
 })
+
+test('a bucket that requires encryption accepts a backup only with --s3-encryption', async () => {
+  using s3 = new StrictS3()
+  s3.requiredEncryption = 'AES256'
+  const stderr = expect.stringContaining('--s3-encryption')
+  expect(await run(s3, 'create', 'naru')).toMatchObject({ code: 1, stderr })
+  expect(await run(s3, 'create', 'naru', ['--s3-encryption', 'aes'])).toMatchObject({ code: 2, stderr })
+  expect(await run(s3, 'create', 'naru', ['--s3-encryption', 'AES256'])).toMatchObject({ code: 0 })
+  expect(await run(s3, 'verify', 'naru')).toMatchObject({ code: 0 })
+})

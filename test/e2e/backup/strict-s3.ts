@@ -2,7 +2,7 @@
 // default retention period, so an upload needs a valid digest. It stores each key exactly as the request encodes it.
 
 import { createHash } from 'node:crypto'
-import { type BucketRules, errorResponse, findRefusal, missingObjectResponse } from '../archive/amazon-rules.ts'
+import { type BucketRules, ENCRYPTION_HEADER, KMS_KEY_HEADER, errorResponse, findRefusal, missingObjectResponse } from '../archive/amazon-rules.ts'
 
 export const STRICT_BUCKET = 'locked'
 const PAGE_KEYS = 1_000
@@ -23,6 +23,11 @@ export class StrictS3 {
   listings = 0
   /** The responses to the requests that have broken one of Amazon's rules. */
   readonly refusals: string[] = []
+  /** If set, the bucket policy denies an upload that does not request this algorithm or KMS key. */
+  requiredEncryption: string | null = null
+  /** If set, every other session token has expired. */
+  sessionToken: string | null = null
+  beforeRequest: (() => Promise<void>) | null = null
   readonly #rules: BucketRules
   readonly #server = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: (request) => this.#handle(request) })
 
@@ -54,6 +59,12 @@ export class StrictS3 {
       this.refusals.push(await refusal.clone().text())
       return refusal
     }
+    await this.beforeRequest?.()
+    if (this.sessionToken !== null && headers['x-amz-security-token'] !== this.sessionToken)
+      return errorResponse(400, 'ExpiredToken', 'The provided token has expired.')
+    const encryption = headers[KMS_KEY_HEADER] ?? headers[ENCRYPTION_HEADER]
+    if (request.method === 'PUT' && encryption !== (this.requiredEncryption ?? encryption))
+      return errorResponse(403, 'AccessDenied', 'Access Denied')
     if (key === '') return this.#list(searchParams.get('prefix') ?? '', searchParams.get('start-after') ?? '')
     if (this.deniedPrefix !== null && key.startsWith(this.deniedPrefix)) return errorResponse(403, 'AccessDenied')
     if (request.method === 'PUT') return this.#put(key, bytes, request.headers)
