@@ -8,6 +8,14 @@ image:
 
 replicas: 3
 port: 7070
+# Use '::' in a cluster with IPv6 pod addresses.
+listenAddress: 0.0.0.0
+
+# The Service for clients.
+service:
+  # Defaults to ClusterIP.
+  type: ''
+  annotations: {}
 
 # An existing Secret with the keys `cluster-secret` and `admin-key`. All its keys are mounted in /etc/naru/secrets.
 secretName: naru
@@ -41,6 +49,7 @@ antiAffinity: required
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
+podLabels: {}
 
 # How long a stopping broker keeps serving, so that the Service and load balancers can stop routing to it.
 stopNoticeMs: 5000
@@ -59,6 +68,9 @@ hosts: []
 # More flags and environment variables for `naru serve`.
 extraArgs: []
 extraEnv: []
+# More volumes of the pod, and their mounts in the broker's container.
+extraVolumes: []
+extraVolumeMounts: []
 
 serviceAccountName: ''
 

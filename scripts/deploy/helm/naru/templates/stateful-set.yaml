@@ -23,7 +23,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "naru.labels" . | nindent 8 }}
+        {{- merge (include "naru.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
@@ -94,7 +94,7 @@ spec:
             - serve
             # The broker creates this subdirectory itself, because root owns the top of the volume.
             - --data=/var/lib/naru/data
-            - --host=0.0.0.0
+            - {{ printf "--host=%s" (.Values.listenAddress | default "0.0.0.0") | quote }}
             - --port={{ .Values.port }}
             - --node-id=hostname
             - --advertise={{ $url }}
@@ -185,6 +185,9 @@ spec:
             {{- if .Values.tls.secretName }}
             - { name: tls, mountPath: /etc/naru/tls, readOnly: true }
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: tmp
           emptyDir: {}
@@ -198,6 +201,9 @@ spec:
           secret:
             secretName: {{ .Values.tls.secretName | quote }}
             defaultMode: 288
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
