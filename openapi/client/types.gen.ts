@@ -4119,7 +4119,7 @@ export type HealthNotice = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'key-expires' | 'writes-refused' | 'harmful-change' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
+    code: 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'memory-low' | 'key-expires' | 'writes-refused' | 'harmful-change' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
     /**
      * Always `notice`.
      */
@@ -4342,6 +4342,10 @@ export type Change = {
      * Name of the caller's API key at that time.
      */
     keyName?: string;
+    /**
+     * Name in the caller's JWT, if its issuer has a `nameClaim`.
+     */
+    principalName?: string;
     /**
      * Network address of the caller.
      */
@@ -5307,6 +5311,10 @@ export type WhoAmI = {
      */
     expiresAt: number | null;
     quota?: Quota;
+    /**
+     * Name in the caller's JWT, if its issuer has a `nameClaim`.
+     */
+    principalName?: string;
 };
 
 /**

@@ -521,7 +521,14 @@ const LAYERS: readonly Layer[] = [
     'edge/host': {
       summary: 'The ports implemented on Bun, and the data folder lock',
       imports: ['core/foundation/base', 'core/foundation/ports'],
-      packages: ['@aws-sdk/credential-provider-http', '@smithy/credential-provider-imds', 'bun', 'croner', 'node', 'zod'],
+      packages: [
+        '@aws-sdk/credential-provider-http',
+        '@smithy/credential-provider-imds',
+        'bun',
+        'croner',
+        'node',
+        'zod',
+      ],
     },
     'edge/wire': {
       summary: 'Formats shared by all transports: record bodies, JSON, problems and cursors',

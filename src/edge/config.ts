@@ -667,7 +667,16 @@ export const SETTINGS = {
 export type SettingName = keyof typeof SETTINGS
 
 /** The settings that name a file of credentials, or a variable as `env:NAME`. */
-export const CREDENTIAL_SETTINGS = ['adminKeyFile', 'clusterSecretFile', 'archiveKeyFile', 'jwtFile', 'tlsCert', 'tlsKey', 'tlsCa', 'tlsClientCa'] as const satisfies SettingName[]
+export const CREDENTIAL_SETTINGS = [
+  'adminKeyFile',
+  'clusterSecretFile',
+  'archiveKeyFile',
+  'jwtFile',
+  'tlsCert',
+  'tlsKey',
+  'tlsCa',
+  'tlsClientCa',
+] as const satisfies SettingName[]
 
 /** The sources of a setting's value, in order of precedence. */
 const SOURCES = ['flag', 'variable', 'file', 'default'] as const

@@ -629,12 +629,16 @@ test(
   TEST_TIMEOUT_MS,
 )
 
-test('the memory-low alert fires as indexed keys fill a stated limit', async () => {
-  await replaceCluster(['--memory-bytes', `${256 << 20}`])
-  await call('PUT', '/v1/topics/keys', { partitions: 3, config: { keyIndex: 'on' } })
-  const createRecords = () => Array.from({ length: 20_000 }, () => ({ key: crypto.randomUUID(), value: 1 }))
-  await expectAlertsTriggered(['memory-low'], () => call('POST', '/v1/topics/keys/records', createRecords()))
-}, TEST_TIMEOUT_MS)
+test(
+  'the memory-low alert fires as indexed keys fill a stated limit',
+  async () => {
+    await replaceCluster(['--memory-bytes', `${256 << 20}`])
+    await call('PUT', '/v1/topics/keys', { partitions: 3, config: { keyIndex: 'on' } })
+    const createRecords = () => Array.from({ length: 20_000 }, () => ({ key: crypto.randomUUID(), value: 1 }))
+    await expectAlertsTriggered(['memory-low'], () => call('POST', '/v1/topics/keys/records', createRecords()))
+  },
+  TEST_TIMEOUT_MS,
+)
 
 test('every alert rule fired at least once during the tests in this file', () => {
   expect(ALERTS.filter((alert) => !seen.has(alert))).toEqual([])

@@ -12,6 +12,9 @@ export function readAdminKey(path: string): AdminKeyReadResult {
   if (read.kind === 'unusable') return read
   const key = parseApiKey(read.text)
   return key === null
-    ? { kind: 'unusable', why: `${path} does not contain an API key. Create one with: ${formatStoreCommand('naru key new', path)}` }
+    ? {
+        kind: 'unusable',
+        why: `${path} does not contain an API key. Create one with: ${formatStoreCommand('naru key new', path)}`,
+      }
     : { kind: 'key', key: { ...key, signingHash: deriveSigningHash(read.text) } }
 }

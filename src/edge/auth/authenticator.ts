@@ -171,7 +171,10 @@ export class RequestAuthenticator {
       identity.isStillTrusted()
         ? this.#jwtPermissions(access, identity, nowMs)
         : invalidPermissions('token-invalid', 'The issuer, audience or signing key of the token is no longer trusted')
-    this.#remember(authorization, this.#caller(identity.principal, evaluate, serializeTokenIdentity(identity), { name: identity.name }))
+    this.#remember(
+      authorization,
+      this.#caller(identity.principal, evaluate, serializeTokenIdentity(identity), { name: identity.name }),
+    )
     return null
   }
 
@@ -216,12 +219,9 @@ export class RequestAuthenticator {
    */
   #ticketCaller(ticket: Ticket, text: string): AuthenticatedCaller {
     const principal = parseTokenIdentity(ticket.identity)?.principal ?? ticket.identity
-    return this.#caller(
-      principal,
-      (access, nowMs) => this.#ticketPermissions(access, ticket, text, nowMs),
-      text,
-      { ticketScope: ticket.scope },
-    )
+    return this.#caller(principal, (access, nowMs) => this.#ticketPermissions(access, ticket, text, nowMs), text, {
+      ticketScope: ticket.scope,
+    })
   }
 
   /** Issues a ticket for topics that the caller may access. It ends with the secret that the caller has presented. */

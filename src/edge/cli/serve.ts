@@ -1,7 +1,14 @@
 // `naru serve`: reads the broker settings from flags, the environment and a config file, and runs the broker.
 
 import type { Command } from 'commander'
-import { type Config, CREDENTIAL_SETTINGS, settingFlagName, resolveConfig, SETTINGS, settingEnvVarName } from '../config.ts'
+import {
+  type Config,
+  CREDENTIAL_SETTINGS,
+  settingFlagName,
+  resolveConfig,
+  SETTINGS,
+  settingEnvVarName,
+} from '../config.ts'
 import { findClosestKnownName, parseJsonFile } from '../wire/index.ts'
 import { enlargeThreadPool, readVariable } from '../host/index.ts'
 import { withLazyLoadedBrokerModule } from './broker-code.ts'

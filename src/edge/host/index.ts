@@ -34,4 +34,10 @@ export { measureVolume } from './volume.ts'
 export { readTextFile } from './text-file.ts'
 export { isSignalIgnored } from './ignored-signals.ts'
 export { enlargeThreadPool } from './thread-pool.ts'
-export { childEnvironment, formatStoreCommand, isVariablePath, readFileOrVariable, readVariable } from './secret-variable.ts'
+export {
+  childEnvironment,
+  formatStoreCommand,
+  isVariablePath,
+  readFileOrVariable,
+  readVariable,
+} from './secret-variable.ts'

@@ -44,7 +44,9 @@ export function cgroupMemoryLimit(read: (path: string) => string): number {
     for (let path = posix.normalize(group); ; path = posix.dirname(path)) {
       for (const file of files) lowest = Math.min(lowest, Number(read(posix.join(mount, path, file))) || lowest)
       // Under v1, this includes the ancestors that a container cannot see, such as the group of an ECS task.
-      const inherited = /^hierarchical_memory_limit (\d+)$/m.exec(isV2 ? '' : read(posix.join(mount, path, 'memory.stat')))
+      const inherited = /^hierarchical_memory_limit (\d+)$/m.exec(
+        isV2 ? '' : read(posix.join(mount, path, 'memory.stat')),
+      )
       lowest = Math.min(lowest, Number(inherited?.[1]) || lowest)
       if (path === '/') break
     }

@@ -179,7 +179,12 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
     process.exit(0)
   })
   const memory = findMemoryLimit(config.memoryBytes)
-  events.info('starting', { version: BUILD_INFO.version, settings: formatChangedSettings(config), memoryBytes: memory.bytes, memorySource: memory.source })
+  events.info('starting', {
+    version: BUILD_INFO.version,
+    settings: formatChangedSettings(config),
+    memoryBytes: memory.bytes,
+    memorySource: memory.source,
+  })
   const restrictPartitionFiles = restrictFolderPermissions(config.data, ({ tightened, refused }) => {
     if (tightened > 0) events.info('data-folder-tightened', { tightened })
     if (refused > 0) events.warn('data-folder-open', { refused, why: 'owned by another user' })
@@ -313,9 +318,9 @@ export async function serve(config: Config, startupTask: StartupTask | null = nu
   if (certificates !== null) metrics.gauge('naru_tls_not_after_seconds', () => certificates.notAfterMs / 1_000)
   const warnOfMemory = createMemoryWarning(metrics, events, memory.bytes, residentBytes)
   const unwatch = loop.start((nowMs) => {
- host.check(nowMs)
- warnOfMemory(nowMs)
- })
+    host.check(nowMs)
+    warnOfMemory(nowMs)
+  })
   const signal = signals.next()
   warnIfProtectionIsUnavailable(config, broker.image.featureLevel, events)
   const failure =

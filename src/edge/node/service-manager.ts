@@ -8,5 +8,6 @@ import { childEnvironment } from '../host/index.ts'
  */
 export function notifyServiceManager(): void {
   const tool = process.env['NOTIFY_SOCKET'] === undefined ? null : Bun.which('systemd-notify')
-  if (tool !== null) Bun.spawn([tool, '--ready'], { env: childEnvironment(), stdio: ['ignore', 'ignore', 'inherit'] }).unref()
+  if (tool !== null)
+    Bun.spawn([tool, '--ready'], { env: childEnvironment(), stdio: ['ignore', 'ignore', 'inherit'] }).unref()
 }

@@ -58,7 +58,10 @@ export async function findRefusal(request: S3Request, rules: BucketRules): Promi
   const { [ENCRYPTION_HEADER]: algorithm, [KMS_KEY_HEADER]: kmsKey } = headers
   if ((algorithm && method !== 'PUT') || (kmsKey && !algorithm?.startsWith('aws:kms')))
     return errorResponse(400, 'InvalidArgument')
-  if (kmsKey && !STATEMENTS.some(({ Action, Resource }) => Resource === kmsKey && Action.includes('kms:GenerateDataKey')))
+  if (
+    kmsKey &&
+    !STATEMENTS.some(({ Action, Resource }) => Resource === kmsKey && Action.includes('kms:GenerateDataKey'))
+  )
     return errorResponse(403, 'AccessDenied', 'No policy allows kms:GenerateDataKey')
   const action = key === '' ? method === 'GET' && 's3:ListBucket' : OBJECT_ACTIONS[method]
   return isAllowed(action, key, rules) ? null : errorResponse(403, 'AccessDenied', `No policy allows ${action}`)

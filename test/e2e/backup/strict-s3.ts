@@ -2,7 +2,14 @@
 // default retention period, so an upload needs a valid digest. It stores each key exactly as the request encodes it.
 
 import { createHash } from 'node:crypto'
-import { type BucketRules, ENCRYPTION_HEADER, KMS_KEY_HEADER, errorResponse, findRefusal, missingObjectResponse } from '../archive/amazon-rules.ts'
+import {
+  type BucketRules,
+  ENCRYPTION_HEADER,
+  KMS_KEY_HEADER,
+  errorResponse,
+  findRefusal,
+  missingObjectResponse,
+} from '../archive/amazon-rules.ts'
 
 export const STRICT_BUCKET = 'locked'
 const PAGE_KEYS = 1_000

@@ -25,10 +25,21 @@ testRequiring('helm')('the chart passes the stop notice to the broker, and allow
 })
 
 testRequiring('helm')('the chart takes an address, a Service type, annotations, labels and volumes', async () => {
-  const values = ['listenAddress=::', 'service.type=LoadBalancer', 'service.annotations.a=b', 'podLabels.team=shop', 'podLabels.app\\.kubernetes\\.io/name=other', 'extraVolumes[0].name=more', 'extraVolumeMounts[0].name=more']
+  const values = [
+    'listenAddress=::',
+    'service.type=LoadBalancer',
+    'service.annotations.a=b',
+    'podLabels.team=shop',
+    'podLabels.app\\.kubernetes\\.io/name=other',
+    'extraVolumes[0].name=more',
+    'extraVolumeMounts[0].name=more',
+  ]
   const manifests = YAML.parse(await renderChart(...values))
   const services = manifests.filter(({ kind }) => kind === 'Service')
-  expect(services.map(({ metadata, spec }) => [metadata.annotations, spec.type])).toEqual([[{ a: 'b' }, 'LoadBalancer'], [undefined, undefined]])
+  expect(services.map(({ metadata, spec }) => [metadata.annotations, spec.type])).toEqual([
+    [{ a: 'b' }, 'LoadBalancer'],
+    [undefined, undefined],
+  ])
   const { selector, template } = manifests.find(({ kind }) => kind === 'StatefulSet').spec
   expect(template.metadata.labels).toMatchObject({ ...selector.matchLabels, team: 'shop' })
   const [{ args, volumeMounts }] = template.spec.containers
@@ -36,10 +47,14 @@ testRequiring('helm')('the chart takes an address, a Service type, annotations, 
   expect([volumeMounts.at(-1), template.spec.volumes.at(-1)]).toEqual([{ name: 'more' }, { name: 'more' }])
 })
 
-test.each(['', '.dockerignore'])('Dockerfile.hosted%s differs from the main file only by the volume', async (suffix) => {
-  const read = async (name: string) => (await Bun.file(join(CHART, '../../docker', name + suffix)).text()).replaceAll(/^#.*\n/gm, '')
-  expect(await read('Dockerfile.hosted')).toBe((await read('Dockerfile')).replace(/^VOLUME .*\n/m, ''))
-})
+test.each(['', '.dockerignore'])(
+  'Dockerfile.hosted%s differs from the main file only by the volume',
+  async (suffix) => {
+    const read = async (name: string) =>
+      (await Bun.file(join(CHART, '../../docker', name + suffix)).text()).replaceAll(/^#.*\n/gm, '')
+    expect(await read('Dockerfile.hosted')).toBe((await read('Dockerfile')).replace(/^VOLUME .*\n/m, ''))
+  },
+)
 
 testRequiring(
   'helm',

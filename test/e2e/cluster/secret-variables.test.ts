@@ -26,7 +26,8 @@ test('three brokers require keys from variables alone, and no output or child pr
   for (const { url } of brokers) expect((await fetch(`${url}/v1/topics`)).status).toBe(401)
 
   const headers = { authorization: `Bearer ${SECRETS.ADMIN}` }
-  const call = (method: string, path: string, body?: string) => fetch(`${brokers[2].url}/v1/${path}`, { method, headers, body })
+  const call = (method: string, path: string, body?: string) =>
+    fetch(`${brokers[2].url}/v1/${path}`, { method, headers, body })
   expect((await (await call('GET', 'cluster')).json()).brokers).toHaveLength(3)
   await waitUntil(async () => (await call('POST', 'topics/t/records', 'job')).ok)
   await waitUntil(async () => (await call('PUT', 'topics/t/queues/q')).ok)
@@ -39,11 +40,19 @@ test('three brokers require keys from variables alone, and no output or child pr
   await waitUntil(() => Bun.file(seen).exists())
 
   await Bun.write(join(folder, 'config.json'), '{"port":0}')
-  const doctor = await runCli(['doctor', '--config', join(folder, 'config.json'), '--data', folder, ...connection], { environment })
+  const doctor = await runCli(['doctor', '--config', join(folder, 'config.json'), '--data', folder, ...connection], {
+    environment,
+  })
   expect(doctor.out).toContain('in a variable')
   const settings = await (await call('GET', 'settings')).text()
   expect(settings).toContain('env:CLUSTER')
-  const outputs = [await Bun.file(seen).text(), doctor.out, doctor.err, settings, ...brokers.map(({ output }) => output)]
+  const outputs = [
+    await Bun.file(seen).text(),
+    doctor.out,
+    doctor.err,
+    settings,
+    ...brokers.map(({ output }) => output),
+  ]
   for (const secret of Object.values(SECRETS)) expect(outputs.filter((text) => text.includes(secret))).toEqual([])
 })
 

@@ -18,7 +18,14 @@ function credentialOf(given: object, { ticket = null, isOpenRoute = false, ...se
 test('the token counts only if neither Origin nor Sec-Fetch-Site shows another origin', () => {
   const ownOrigins = [undefined, `https://${HOST}`, `http://${HOST}`]
   const ownSites = [undefined, 'none', 'same-origin']
-  for (const origin of [...ownOrigins, 'https://app.example.org', `https://${HOST}:8443`, `https://${HOST}.test`, 'null', ''])
+  for (const origin of [
+    ...ownOrigins,
+    'https://app.example.org',
+    `https://${HOST}:8443`,
+    `https://${HOST}.test`,
+    'null',
+    '',
+  ])
     for (const site of [...ownSites, 'same-site', 'cross-site']) {
       const expected = ownOrigins.includes(origin) && ownSites.includes(site) ? TOKEN : undefined
       expect([origin, site, credentialOf({ origin, 'sec-fetch-site': site })]).toEqual([origin, site, expected])

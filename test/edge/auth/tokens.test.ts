@@ -237,10 +237,12 @@ test.each(['ES256', 'EdDSA', 'RS256'])(
 function verifyWith(issuer: object, claims: object) {
   const file = join(folder, 'other-issuers.json')
   writeFileSync(file, buildIssuersFile({ jwks: 'other-keys.json', ...issuer }))
-  return Promise.all([exportJWK(trustedKeys.publicKey), signToken({ ...VALID_CLAIMS, ...claims })]).then(([key, token]) => {
-    writeFileSync(join(folder, 'other-keys.json'), JSON.stringify({ keys: [{ ...key, kid: 'one' }] }))
-    return new JwtVerifier(file, events).verify(token, NOW_MS)
-  })
+  return Promise.all([exportJWK(trustedKeys.publicKey), signToken({ ...VALID_CLAIMS, ...claims })]).then(
+    ([key, token]) => {
+      writeFileSync(join(folder, 'other-keys.json'), JSON.stringify({ keys: [{ ...key, kid: 'one' }] }))
+      return new JwtVerifier(file, events).verify(token, NOW_MS)
+    },
+  )
 }
 
 test.each([

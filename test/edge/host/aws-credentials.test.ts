@@ -158,9 +158,19 @@ test.each([
     'ONE',
     null,
   ],
-  ['colons and comments', '[default] ; a [note]\naws_access_key_id: ONE # old\r\naws_secret_access_key : s\naws_session_token = t#;1 ; new', 'ONE', 't#;1'],
+  [
+    'colons and comments',
+    '[default] ; a [note]\naws_access_key_id: ONE # old\r\naws_secret_access_key : s\naws_session_token = t#;1 ; new',
+    'ONE',
+    't#;1',
+  ],
   ['only a region in the default profile', `[default]\nregion = x\n${profile('prod', 'ONE')}`, 'ONE', null],
-  ['both spellings', 'AWS_ACCESS_KEY_ID=ONE\nAWS_SECRET_ACCESS_KEY=s\naws_access_key_id=TWO\naws_session_token=t', 'ONE', null],
+  [
+    'both spellings',
+    'AWS_ACCESS_KEY_ID=ONE\nAWS_SECRET_ACCESS_KEY=s\naws_access_key_id=TWO\naws_session_token=t',
+    'ONE',
+    null,
+  ],
   ['mixed spellings', 'AWS_ACCESS_KEY_ID=ONE\naws_secret_access_key=s', 'ONE', null],
   ['upper-case names too', `AWS_ACCESS_KEY_ID=ONE\nAWS_SECRET_ACCESS_KEY=s\n${profile('default', 'TWO')}`, 'ONE', null],
 ])('a key file in the syntax of AWS with %s gives one set of credentials', async (_, content, id, token) => {

@@ -14,7 +14,9 @@ function replaceProviders(provide = async () => ({ ...KEY, expiration: new Date(
 test('the instance role needs its option, uses only version 2, and obeys AWS_EC2_METADATA_DISABLED', async () => {
   const providers = replaceProviders()
   expect(selectHostRole({}, false, providers)).toBeNull()
-  await expect(selectHostRole({ AWS_EC2_METADATA_DISABLED: 'True' }, true, providers)()).rejects.toMatchObject({ code: 'refused' })
+  await expect(selectHostRole({ AWS_EC2_METADATA_DISABLED: 'True' }, true, providers)()).rejects.toMatchObject({
+    code: 'refused',
+  })
   expect(providers.instance).not.toHaveBeenCalled()
   for (const environment of [{}, { AWS_EC2_METADATA_DISABLED: 'false' }])
     expect(await selectHostRole(environment, true, providers)()).toEqual({ credentials: KEY, expiresAtMs: 5 })
@@ -24,7 +26,10 @@ test('the instance role needs its option, uses only version 2, and obeys AWS_EC2
 test.each([
   [FULL, ['', 'http://127.0.0.1/role', '', 'token']],
   [{ AWS_CONTAINER_CREDENTIALS_RELATIVE_URI: '/v2' }, ['/v2', '', '', '']],
-  [{ ...FULL, AWS_CONTAINER_CREDENTIALS_RELATIVE_URI: '/v2', AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: 'f' }, ['/v2', '', 'f', '']],
+  [
+    { ...FULL, AWS_CONTAINER_CREDENTIALS_RELATIVE_URI: '/v2', AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: 'f' },
+    ['/v2', '', 'f', ''],
+  ],
 ])('the container provider gets one address and one token from %j', async (environment, expected) => {
   const providers = replaceProviders()
   await selectHostRole(environment, false, providers)()
@@ -38,7 +43,10 @@ test.each([
   [{}, { statusCode: 404 }, /has no IAM role/],
 ])('a failing source is named, and no other is tried (%#)', async (environment, error, message) => {
   const providers = replaceProviders(() => Promise.reject(error))
-  await expect(selectHostRole(environment, true, providers)()).rejects.toMatchObject({ code: 'unavailable', message: expect.stringMatching(message) })
+  await expect(selectHostRole(environment, true, providers)()).rejects.toMatchObject({
+    code: 'unavailable',
+    message: expect.stringMatching(message),
+  })
   expect(providers.container.mock.calls.length + providers.instance.mock.calls.length).toBe(1)
 })
 

@@ -89,11 +89,19 @@ test.each([
   [KEY_ARN, [KEY_ARN, 'aws:kms']],
 ])('the encryption "%s" is requested by every upload and by nothing else', async (archiveEncryption, values) => {
   const settings = { archive: 's3://records', archiveEndpoint: server.url.href, archiveRegion: '', archiveKeyFile: '' }
-  const encrypted = new S3Archive({ ...settings, archiveEncryption }, { AWS_ACCESS_KEY_ID: 'a', AWS_SECRET_ACCESS_KEY: 's' })
+  const encrypted = new S3Archive(
+    { ...settings, archiveEncryption },
+    { AWS_ACCESS_KEY_ID: 'a', AWS_SECRET_ACCESS_KEY: 's' },
+  )
   requests = []
   await encrypted.putIf('present', BYTES, { headBytes: 2, accepts: () => true })
   expect(await encrypted.put('denied', BYTES).catch(String)).toContain('--archive-encryption')
   expect(await encrypted.remove('denied').catch(String)).not.toContain('--archive-encryption')
-  const sent = requests.map(({ headers }) => Object.keys(headers).filter((name) => name.includes('encryption')).map((name) => headers[name]).sort())
+  const sent = requests.map(({ headers }) =>
+    Object.keys(headers)
+      .filter((name) => name.includes('encryption'))
+      .map((name) => headers[name])
+      .sort(),
+  )
   expect(sent).toEqual([[], values, values, []])
 })

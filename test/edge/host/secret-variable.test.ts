@@ -3,7 +3,12 @@ import { writeFileSync } from 'node:fs'
 import { readJwtTrustConfig } from '../../../src/edge/auth/issuers.ts'
 import { loadBrokerConfig } from '../../../src/edge/cli/serve.ts'
 import { SETTINGS, settingFlagName } from '../../../src/edge/config.ts'
-import { childEnvironment, formatStoreCommand, isWorldAccessible, readSecretFile } from '../../../src/edge/host/index.ts'
+import {
+  childEnvironment,
+  formatStoreCommand,
+  isWorldAccessible,
+  readSecretFile,
+} from '../../../src/edge/host/index.ts'
 import { createScratchFolder } from '../../support/broker-process.ts'
 
 afterEach(() => {

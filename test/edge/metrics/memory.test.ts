@@ -27,7 +27,11 @@ function createRegistry(): MetricsRegistry {
   registry.gauge('naru_skip_index_bytes', () => 1)
   for (const pool of ['a', 'b']) registry.gauge('naru_budget_used_bytes', () => 2, { pool })
   const schedules = { count: 1_000, machines: [{ topics: [{ ids: { size: 10 } }] }] }
-  registerMemoryMetrics(registry, { idempotencyRanges: 2, schedules, queues: { stateBytes: 3 }, localPartitions: () => [{}] }, 100)
+  registerMemoryMetrics(
+    registry,
+    { idempotencyRanges: 2, schedules, queues: { stateBytes: 3 }, localPartitions: () => [{}] },
+    100,
+  )
   return registry
 }
 
@@ -39,10 +43,25 @@ test('each kind of state has an estimate', () => {
 test('the warning names the largest use, and is repeated only after growth or an hour', () => {
   const warnings = []
   let resident = 0
-  const check = createMemoryWarning(createRegistry(), { warn: (_, fields) => warnings.push(fields) }, 100, () => resident)
-  for (const [atMs, bytes] of [[0, 79], [999, 99], [1_000, 80], [2_000, 84], [3_000, 85], [3_602_000, 82], [3_603_000, 81]]) {
+  const check = createMemoryWarning(
+    createRegistry(),
+    { warn: (_, fields) => warnings.push(fields) },
+    100,
+    () => resident,
+  )
+  for (const [atMs, bytes] of [
+    [0, 79],
+    [999, 99],
+    [1_000, 80],
+    [2_000, 84],
+    [3_000, 85],
+    [3_602_000, 82],
+    [3_603_000, 81],
+  ]) {
     resident = bytes
     check(atMs)
   }
-  expect(warnings).toMatchObject([80, 85, 81].map((residentBytes) => ({ residentBytes, largestUse: 'delayed-records' })))
+  expect(warnings).toMatchObject(
+    [80, 85, 81].map((residentBytes) => ({ residentBytes, largestUse: 'delayed-records' })),
+  )
 })

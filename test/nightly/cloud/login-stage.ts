@@ -21,7 +21,14 @@ async function startProvider(stack: AsyncDisposableStack, origin: string): Promi
   const port = findFreePort()
   const { privateKey } = await generateKeyPair('RS256', { extractable: true })
   const provider = new Provider(`http://127.0.0.1:${port}`, {
-    clients: [{ client_id: 'naru', client_secret: CLIENT_SECRET, grant_types: ['authorization_code', 'refresh_token'], redirect_uris: [`${origin}/oauth2/callback`] }],
+    clients: [
+      {
+        client_id: 'naru',
+        client_secret: CLIENT_SECRET,
+        grant_types: ['authorization_code', 'refresh_token'],
+        redirect_uris: [`${origin}/oauth2/callback`],
+      },
+    ],
     jwks: { keys: [await exportJWK(privateKey)] },
     cookies: { keys: [CLIENT_SECRET] },
     features: { devInteractions: { enabled: false } },
@@ -29,7 +36,10 @@ async function startProvider(stack: AsyncDisposableStack, origin: string): Promi
     conformIdTokenClaims: false,
     issueRefreshToken: () => true,
     ttl: { IdToken: TOKEN_LIFETIME_S },
-    findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, email: `${sub}@example.org`, email_verified: true, roles: [sub] }) }),
+    findAccount: (_, sub) => ({
+      accountId: sub,
+      claims: () => ({ sub, email: `${sub}@example.org`, email_verified: true, roles: [sub] }),
+    }),
   })
   const handle = provider.callback()
   const server = createServer(async (request, response) => {
@@ -37,7 +47,10 @@ async function startProvider(stack: AsyncDisposableStack, origin: string): Promi
     const [, accountId] = /\brole=(\w+)/.exec(request.headers.cookie)
     const grant = new provider.Grant({ accountId, clientId: 'naru' })
     grant.addOIDCScope('openid email offline_access')
-    await provider.interactionFinished(request, response, { login: { accountId }, consent: { grantId: await grant.save() } })
+    await provider.interactionFinished(request, response, {
+      login: { accountId },
+      consent: { grantId: await grant.save() },
+    })
   })
   await new Promise((resolve) => server.listen(port, '127.0.0.1', resolve))
   stack.defer(() => server.close().closeAllConnections())
@@ -45,7 +58,11 @@ async function startProvider(stack: AsyncDisposableStack, origin: string): Promi
 }
 
 /** `adapt` changes the text of the recipe. */
-export async function startLoginStage(stack: AsyncDisposableStack, adapt = (text: string) => text, brokerFlags: string[] = []) {
+export async function startLoginStage(
+  stack: AsyncDisposableStack,
+  adapt = (text: string) => text,
+  brokerFlags: string[] = [],
+) {
   const { folder } = stack.adopt(createScratchFolder('login'), ({ remove }) => remove())
   const [port, proxyPort, brokerPort, innerPort] = Array.from({ length: 4 }, findFreePort)
   const origin = `https://localhost:${port}`
@@ -54,7 +71,14 @@ export async function startLoginStage(stack: AsyncDisposableStack, adapt = (text
   const files = await authority.sign('site', 'localhost')
   const [cert, key] = [files.cert, files.key].map((file) => readFileSync(file, 'utf8'))
   writeFileSync(join(folder, 'proxy.pem'), cert + key)
-  const otherPage = stack.use(Bun.serve({ hostname: '127.0.0.1', port: 0, tls: { cert, key }, fetch: () => new Response('<p>Other', { headers: { 'content-type': 'text/html' } }) }))
+  const otherPage = stack.use(
+    Bun.serve({
+      hostname: '127.0.0.1',
+      port: 0,
+      tls: { cert, key },
+      fetch: () => new Response('<p>Other', { headers: { 'content-type': 'text/html' } }),
+    }),
+  )
   const otherOrigin = `https://localhost:${otherPage.port}`
   const ports = { 4180: proxyPort, 7070: brokerPort, 7071: innerPort }
   const recipe = (name: string): string =>
@@ -67,20 +91,45 @@ export async function startLoginStage(stack: AsyncDisposableStack, adapt = (text
       .replace('--cookie-refresh 1m', '--cookie-refresh 4s')
 
   const environment = { ADMIN: generateApiKey(randomFillSync), ISSUERS: recipe('login-issuers') }
-  const flags = ['--port', `${brokerPort}`, '--admin-key-file', 'env:ADMIN', '--jwt-file', 'env:ISSUERS', '--allow-origins', `${origin},${otherOrigin}`, ...brokerFlags]
-  const broker = stack.adopt(await BrokerProcess.start({ data: join(folder, 'data'), flags, environment }), (one) => one.kill())
-  const env = { PATH: process.env.PATH, OAUTH2_PROXY_CLIENT_SECRET: CLIENT_SECRET, OAUTH2_PROXY_COOKIE_SECRET: randomBytes(16).toString('hex') }
+  const flags = [
+    '--port',
+    `${brokerPort}`,
+    '--admin-key-file',
+    'env:ADMIN',
+    '--jwt-file',
+    'env:ISSUERS',
+    '--allow-origins',
+    `${origin},${otherOrigin}`,
+    ...brokerFlags,
+  ]
+  const broker = stack.adopt(await BrokerProcess.start({ data: join(folder, 'data'), flags, environment }), (one) =>
+    one.kill(),
+  )
+  const env = {
+    PATH: process.env.PATH,
+    OAUTH2_PROXY_CLIENT_SECRET: CLIENT_SECRET,
+    OAUTH2_PROXY_COOKIE_SECRET: randomBytes(16).toString('hex'),
+  }
   stack.use(Bun.spawn(['sh', '-c', `exec ${recipe('login-proxy')}`], { env, stdout: 'ignore' }))
-  const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${folder}/${name};`)
+  const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
+    (name) => `${name}_temp_path ${folder}/${name};`,
+  )
   const config = join(folder, 'nginx.conf')
-  writeFileSync(config, `daemon off; master_process off; pid ${folder}/pid; error_log stderr crit; events {}
-    http { access_log off; ${paths.join(' ')} ${recipe('login-nginx')} }`)
+  writeFileSync(
+    config,
+    `daemon off; master_process off; pid ${folder}/pid; error_log stderr crit; events {}
+    http { access_log off; ${paths.join(' ')} ${recipe('login-nginx')} }`,
+  )
   stack.use(Bun.spawn([findProgram('nginx'), '-e', 'stderr', '-p', folder, '-c', config]))
   await waitUntil(async () => (await fetch(`${origin}/ping`, { tls: { ca: Bun.file(authority.path) } })).ok)
 
   /** Calls the broker directly, with the admin key. */
   const call = async (method: string, path: string, body?: string) => {
-    const response = await fetch(`${broker.url}/v1/${path}`, { method, body, headers: { authorization: `Bearer ${environment.ADMIN}` } })
+    const response = await fetch(`${broker.url}/v1/${path}`, {
+      method,
+      body,
+      headers: { authorization: `Bearer ${environment.ADMIN}` },
+    })
     if (!response.ok) throw new Error(await response.text())
     return response.json()
   }

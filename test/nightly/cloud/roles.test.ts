@@ -40,7 +40,8 @@ const SOURCES = {
       // Kubernetes replaces the token regularly.
       const token = crypto.randomUUID()
       writeFileSync(join(folder, 'token'), token)
-      const GET = ({ headers }: Request) => headers.get('authorization') === token ? Response.json(session) : new Response(null, { status: 401 })
+      const GET = ({ headers }: Request) =>
+        headers.get('authorization') === token ? Response.json(session) : new Response(null, { status: 401 })
       const server = Bun.serve({ hostname: '127.0.0.1', port, routes: { '/v1/credentials': { GET } } })
       return () => server.stop(true)
     },
@@ -64,7 +65,11 @@ async function setUp(stack: AsyncDisposableStack, name: string) {
   const rotate = async () => {
     await fail()
     const Expiration = new Date(Date.now() + 3_600_000).toISOString()
-    stop = await serve(port, { Code: 'Success', AccessKeyId: 'ASIA', SecretAccessKey: 'secret', Token: s3.sessionToken, Expiration }, folder)
+    stop = await serve(
+      port,
+      { Code: 'Success', AccessKeyId: 'ASIA', SecretAccessKey: 'secret', Token: s3.sessionToken, Expiration },
+      folder,
+    )
   }
   stack.defer(fail)
   await rotate()
@@ -72,8 +77,12 @@ async function setUp(stack: AsyncDisposableStack, name: string) {
     encryption,
     fail,
     rotate,
-    start: async (data: string, flags = []) => stack.adopt(await BrokerProcess.start({ data: join(folder, data), flags, environment }), (one) => one.kill()),
-    backup: (action: string, { url }: BrokerProcess) => runCli(['backup', action, LOCATION, '--server', url, '--s3-encryption', encryption, ...backupFlags], { environment }),
+    start: async (data: string, flags = []) =>
+      stack.adopt(await BrokerProcess.start({ data: join(folder, data), flags, environment }), (one) => one.kill()),
+    backup: (action: string, { url }: BrokerProcess) =>
+      runCli(['backup', action, LOCATION, '--server', url, '--s3-encryption', encryption, ...backupFlags], {
+        environment,
+      }),
     /** Calls `act` during `work`, once that has transferred an object. */
     async midway<Result>(act: () => Promise<void>, work: () => Promise<Result>): Promise<Result> {
       const { objectBytes } = s3
@@ -93,8 +102,15 @@ for (const name of Object.keys(SOURCES)) {
     await using stack = new AsyncDisposableStack()
     const { start, backup, midway, fail, rotate } = await setUp(stack, name)
     const [source, target] = [await start('source'), await start('target')]
-    await source.produce('t', range(100).map((value) => ({ value })), { partition: 0 })
-    expect(await midway(fail, () => backup('create', source))).toMatchObject({ code: 5, err: expect.stringContaining(name) })
+    await source.produce(
+      't',
+      range(100).map((value) => ({ value })),
+      { partition: 0 },
+    )
+    expect(await midway(fail, () => backup('create', source))).toMatchObject({
+      code: 5,
+      err: expect.stringContaining(name),
+    })
     await rotate()
     expect(await midway(rotate, () => backup('create', source))).toMatchObject({ code: 0 })
     expect(await midway(rotate, () => backup('restore', target))).toMatchObject({ code: 0 })

@@ -34,10 +34,17 @@ const MODES = { Authorization: [], '--jwt-header': [useOwnHeader, ['--jwt-header
 async function listSuccesses(page: Page, origin: string): Promise<string[]> {
   const successes = []
   const records = `${origin}/v1/topics/orders/records`
-  const succeeds = ([url, init]) => fetch(url, { credentials: 'include', ...init }).then(({ ok }) => ok, () => false)
+  const succeeds = ([url, init]) =>
+    fetch(url, { credentials: 'include', ...init }).then(
+      ({ ok }) => ok,
+      () => false,
+    )
   if (await page.evaluate(succeeds, [records, {}])) successes.push('read')
   if (await page.evaluate(succeeds, [records, { method: 'POST', body: 'x' }])) successes.push('write')
-  const opens = (url: string) => new Promise((resolve) => Object.assign(new WebSocket(url), { onmessage: () => resolve(true), onclose: () => resolve(false) }))
+  const opens = (url: string) =>
+    new Promise((resolve) =>
+      Object.assign(new WebSocket(url), { onmessage: () => resolve(true), onclose: () => resolve(false) }),
+    )
   if (await page.evaluate(opens, `${origin}/v1/ws`)) successes.push('socket')
   return successes
 }
@@ -52,8 +59,18 @@ for (const [mode, settings] of Object.entries(MODES))
     await viewer.getByText('attemptsMax').first().waitFor()
     expect(await viewer.getByRole('button', { name: /Purge|Delete|Pause|Edit|Sign/ }).count()).toBe(0)
     expect(await listSuccesses(viewer, origin)).toEqual(['read', 'socket'])
-    for (const request of ['POST topics/orders/queues/ship/purge', 'DELETE topics/orders', 'PUT topics/new', 'POST keys'])
-      expect(await viewer.evaluate(async ([method, path]) => (await fetch(`v1/${path}`, { method })).status, request.split(' '))).toBe(403)
+    for (const request of [
+      'POST topics/orders/queues/ship/purge',
+      'DELETE topics/orders',
+      'PUT topics/new',
+      'POST keys',
+    ])
+      expect(
+        await viewer.evaluate(
+          async ([method, path]) => (await fetch(`v1/${path}`, { method })).status,
+          request.split(' '),
+        ),
+      ).toBe(403)
 
     const page = await signIn(stack, stage, 'operator')
     expect(await listSuccesses(page, origin)).toEqual(['read', 'write', 'socket'])
@@ -87,7 +104,11 @@ test.concurrent('a live view shows every record once across three expired tokens
 
 test.concurrent('the console shows the reason if the proxy sends an expired token', async () => {
   await using stack = new AsyncDisposableStack()
-  const page = await signIn(stack, await startLoginStage(stack, (text) => text.replace('--cookie-refresh 1m', '')), 'viewer')
+  const page = await signIn(
+    stack,
+    await startLoginStage(stack, (text) => text.replace('--cookie-refresh 1m', '')),
+    'viewer',
+  )
   await page.getByText('login proxy. The token has expired').waitFor()
   await page.reload()
   expect(await page.locator('.sign-in .notice').innerText()).toContain('The token has expired')
@@ -101,7 +122,12 @@ test.each([
   const page = await signIn(stack, await startLoginStage(stack, adapt), 'viewer')
   const reload = page.getByRole('button', { name: 'Reload to sign in' })
   // A response in flight can set the cookie again.
-  await waitUntil(() => page.context().clearCookies({ domain: 'localhost' }).then(() => reload.isVisible()))
+  await waitUntil(() =>
+    page
+      .context()
+      .clearCookies({ domain: 'localhost' })
+      .then(() => reload.isVisible()),
+  )
   expect(await page.getByText('unreachable').count()).toBe(0)
   await Promise.all([page.waitForEvent('load'), reload.click()])
   await page.getByText('viewer@example.org').waitFor()

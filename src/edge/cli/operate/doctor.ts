@@ -61,7 +61,10 @@ interface Diagnostics {
 }
 
 /** Runs the host checks and the broker checks, and fetches the cluster's health report. */
-export async function runDiagnostics(options: ApiClientOptions, memoryBytes = SETTINGS.memoryBytes.schema.safeParse(process.env[settingEnvVarName('memoryBytes')]).data ?? 0): Promise<Diagnostics> {
+export async function runDiagnostics(
+  options: ApiClientOptions,
+  memoryBytes = SETTINGS.memoryBytes.schema.safeParse(process.env[settingEnvVarName('memoryBytes')]).data ?? 0,
+): Promise<Diagnostics> {
   const remote = new ApiClient(options)
   const checks = runHostChecks(memoryBytes)
   try {

@@ -4,7 +4,13 @@ import { numberOfDFGCompiles } from 'bun:jsc'
 import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { findMemoryLimit, childEnvironment, descriptorLimit, checkFolderAccess, measureVolume } from '../../host/index.ts'
+import {
+  findMemoryLimit,
+  childEnvironment,
+  descriptorLimit,
+  checkFolderAccess,
+  measureVolume,
+} from '../../host/index.ts'
 import { formatBytes } from '../output.ts'
 
 export interface DoctorCheck {
@@ -68,7 +74,10 @@ export function runHostChecks(statedMemoryBytes: number): DoctorCheck[] {
       check: 'memory',
       found: formatBytes(memory),
       want: '512 MiB or more',
-      fix: source === '--memory-bytes' ? 'raise --memory-bytes to at least 512 MiB' : 'give the host or container at least 512 MiB of memory',
+      fix:
+        source === '--memory-bytes'
+          ? 'raise --memory-bytes to at least 512 MiB'
+          : 'give the host or container at least 512 MiB of memory',
     },
     ...swapChecks(),
     ...timeChecks(),
@@ -101,7 +110,10 @@ function swapChecks(): DoctorCheck[] {
  */
 function timeChecks(): DoctorCheck[] {
   if (Bun.which('timedatectl') === null) return []
-  const result = Bun.spawnSync(['timedatectl', 'show', '--property=NTPSynchronized', '--value'], { env: childEnvironment(), timeout: 5_000 })
+  const result = Bun.spawnSync(['timedatectl', 'show', '--property=NTPSynchronized', '--value'], {
+    env: childEnvironment(),
+    timeout: 5_000,
+  })
   const found = result.stdout.toString().trim()
   if (found !== 'yes' && found !== 'no') return []
   const fix =

@@ -32,7 +32,8 @@ export class RoleSessionCache {
   async get(): Promise<AwsCredentials> {
     const session = this.#session
     const isRecent = performance.now() < this.#renewedAtMs + RENEWAL_INTERVAL_MS
-    if (session !== null && (isRecent || Date.now() < session.expiresAtMs - RENEWAL_MARGIN_MS)) return session.credentials
+    if (session !== null && (isRecent || Date.now() < session.expiresAtMs - RENEWAL_MARGIN_MS))
+      return session.credentials
     return (this.#renewal ??= this.#renew().finally(() => (this.#renewal = null)))
   }
 

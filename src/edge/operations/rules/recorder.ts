@@ -87,7 +87,12 @@ export class OperationRecorder {
 
   /** Audits a topic that the operation `action` has created as a side effect. */
   auditCreation(
-    { principal, principalName, address, action }: Pick<AuditEntry, 'principal' | 'principalName' | 'address' | 'action'>,
+    {
+      principal,
+      principalName,
+      address,
+      action,
+    }: Pick<AuditEntry, 'principal' | 'principalName' | 'address' | 'action'>,
     topic: string,
   ): void {
     const details = describeCreation(this.#deps.broker, topic)

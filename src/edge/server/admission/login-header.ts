@@ -20,12 +20,16 @@ export class LoginHeader {
    * Moves the token to `headers.authorization` if it is the request's only credential. The header is removed in any case,
    * so that it is neither forwarded nor stored by a webhook.
    */
-  adopt({ request, headers, ticket }: Pick<AuthRequestInfo, 'request' | 'headers' | 'ticket'>, isOpenRoute: boolean): void {
+  adopt(
+    { request, headers, ticket }: Pick<AuthRequestInfo, 'request' | 'headers' | 'ticket'>,
+    isOpenRoute: boolean,
+  ): void {
     const token = request.headers.get(this.#name)
     if (token === null) return
     request.headers.delete(this.#name)
     Reflect.deleteProperty(headers, this.#name)
-    if (isOpenRoute || ticket !== null || extractCredential(headers) !== undefined || this.#isFromOtherOrigin(headers)) return
+    if (isOpenRoute || ticket !== null || extractCredential(headers) !== undefined || this.#isFromOtherOrigin(headers))
+      return
     Object.assign(headers, { authorization: `Bearer ${token.replace(/^bearer +/i, '')}` })
   }
 

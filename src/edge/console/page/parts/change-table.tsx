@@ -16,7 +16,9 @@ const COLUMNS: readonly TableColumn<Change>[] = [
   { title: 'Time', cell: ({ time }) => formatDateTime(Date.parse(time)).slice(0, -4) },
   {
     title: 'Who',
-    cell: ({ keyName, principalName, principal }) => <span title={principal}>{escapeBidiControls(keyName ?? principalName ?? principal)}</span>,
+    cell: ({ keyName, principalName, principal }) => (
+      <span title={principal}>{escapeBidiControls(keyName ?? principalName ?? principal)}</span>
+    ),
   },
   {
     title: 'Resource',

@@ -77,9 +77,10 @@ function Account() {
     <p class="account">
       <span title={`You are signed in as ${principal}`}>{principalName}</span>
       {!hasProxyLogin.value && (
-      <button type="button" class="link" onClick={hasApiKey() ? signOut : () => requireSignIn(null)}>
-        {hasApiKey() ? 'Sign out' : 'Sign in'}
-      </button>)}
+        <button type="button" class="link" onClick={hasApiKey() ? signOut : () => requireSignIn(null)}>
+          {hasApiKey() ? 'Sign out' : 'Sign in'}
+        </button>
+      )}
     </p>
   )
 }

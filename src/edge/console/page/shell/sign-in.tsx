@@ -25,7 +25,12 @@ export function SignInScreen({ rejection, isOfProxy }: SignInPrompt) {
         <h1>
           <Logo /> Sign in to Naru
         </h1>
-        {rejection !== null && error === null && <p class="notice warn">{isOfProxy ? 'The broker has refused the credential from your login proxy.' : 'You were signed out.'} {rejection}</p>}
+        {rejection !== null && error === null && (
+          <p class="notice warn">
+            {isOfProxy ? 'The broker has refused the credential from your login proxy.' : 'You were signed out.'}{' '}
+            {rejection}
+          </p>
+        )}
         <label>
           API key or JWT
           <input

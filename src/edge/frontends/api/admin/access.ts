@@ -80,7 +80,14 @@ export const accessOperations: readonly ControlOperation[] = [
       const { principal } = caller
       const { grants, expiresAt, quota } = caller.permissions
       const access = broker.image.access.mode ?? 'open'
-      const view: WhoAmIView = { principal, access, grants: grantsView(grants), expiresAt, ...(quota && { quota }), principalName: caller.name }
+      const view: WhoAmIView = {
+        principal,
+        access,
+        grants: grantsView(grants),
+        expiresAt,
+        ...(quota && { quota }),
+        principalName: caller.name,
+      }
       return jsonResponse(view)
     },
   },

@@ -241,7 +241,12 @@ export class Call {
 
   get #auditFields(): { principal: string; principalName: string | undefined; address: string; action: string } {
     const { caller, remoteAddress } = this.session
-    return { principal: caller.principal, principalName: caller.name, address: remoteAddress, action: `kafka:${this.header.api}` }
+    return {
+      principal: caller.principal,
+      principalName: caller.name,
+      address: remoteAddress,
+      action: `kafka:${this.header.api}`,
+    }
   }
 }
 

@@ -64,7 +64,12 @@ export class SocketAuthContext {
   }
 
   #auditFields(op: string): { principal: string; principalName: string | undefined; address: string; action: string } {
-    return { principal: this.#current.principal, principalName: this.#current.name, address: this.#address, action: `socket ${op}` }
+    return {
+      principal: this.#current.principal,
+      principalName: this.#current.name,
+      address: this.#address,
+      action: `socket ${op}`,
+    }
   }
 
   /** Builds a join command for a member that this caller will own. */
