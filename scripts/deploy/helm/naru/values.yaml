@@ -52,7 +52,8 @@ podAnnotations: {}
 podLabels: {}
 
 # How long a stopping broker keeps serving, so that the Service and load balancers can stop routing to it.
-stopNoticeMs: 5000
+# Defaults to 5000, or to 9000 with `--trusted-proxies` or `--config`.
+stopNoticeMs: null
 # Sets `--drain-ms`. With 65000, a stop interrupts no wait for a key or a job result.
 drainMs: null
 # Must exceed `stopNoticeMs` plus `drainMs` by at least 15 seconds.

@@ -36,7 +36,8 @@ spec:
       # A service named `naru` would otherwise set variables such as NARU_PORT.
       enableServiceLinks: false
       {{- /* `helm upgrade --reuse-values` from an older chart has neither value. */}}
-      {{- $noticeMs := ternary .Values.stopNoticeMs 5000 (hasKey .Values "stopNoticeMs") | int }}
+      {{- $mayHaveProxies := regexMatch "--trusted-proxies|NARU_TRUSTED_PROXIES|--config" (toJson (list .Values.extraArgs .Values.extraEnv)) }}
+      {{- $noticeMs := ternary (ternary 9000 5000 $mayHaveProxies) .Values.stopNoticeMs (kindIs "invalid" .Values.stopNoticeMs) | int }}
       {{- $graceSeconds := .Values.terminationGracePeriodSeconds | default 180 | int }}
       {{- if lt (mul $graceSeconds 1000) (add $noticeMs (int .Values.drainMs) 15000) }}
       {{- fail "terminationGracePeriodSeconds must exceed stopNoticeMs plus drainMs by at least 15 seconds" }}
@@ -164,9 +165,9 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3
-          {{- if regexMatch "^0[.][0-8][.]" .Values.image.tag }}
+          {{- if not (regexMatch "^v?(0[.](9|[1-9][0-9])|[1-9][0-9]?[.][0-9]+)[.][0-9]+$" (.Values.image.tag | default .Chart.AppVersion)) }}
           lifecycle:
-            # This version ignores NARU_STOP_NOTICE_MS.
+            # The image may be older than 0.9.0, and ignore the stop notice.
             preStop:
               sleep:
                 seconds: 5
