@@ -36,7 +36,7 @@ test('three brokers require keys from variables alone, and no output or child pr
   const seen = join(folder, 'environment')
   const job = ['sh', '-c', `env > ${seen}.new && mv ${seen}.new ${seen}`]
   const env = { PATH: process.env.PATH, ADMIN: SECRETS.ADMIN }
-  stack.use(Bun.spawn([binaryPath(), 'work', 't', 'q', ...connection, '--', ...job], { env, stderr: 'ignore' }))
+  stack.use(Bun.spawn([binaryPath(), 'work', 't', '--queue', 'q', ...connection, '--', ...job], { env }))
   await waitUntil(() => Bun.file(seen).exists())
 
   await Bun.write(join(folder, 'config.json'), '{"port":0}')

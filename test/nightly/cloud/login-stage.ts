@@ -133,7 +133,7 @@ export async function startLoginStage(
     if (!response.ok) throw new Error(await response.text())
     return response.json()
   }
-  await call('POST', 'topics/orders/partitions/0/records', 'first')
+  await call('POST', 'topics/orders/records', 'first')
   await call('PUT', 'topics/orders/queues/ship')
   return { origin, otherOrigin, issuer, call }
 }

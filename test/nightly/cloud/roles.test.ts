@@ -102,6 +102,7 @@ for (const name of Object.keys(SOURCES)) {
     await using stack = new AsyncDisposableStack()
     const { start, backup, midway, fail, rotate } = await setUp(stack, name)
     const [source, target] = [await start('source'), await start('target')]
+    await source.call('PUT', '/v1/topics/t', { partitions: 1 })
     await source.produce(
       't',
       range(100).map((value) => ({ value })),
