@@ -82,8 +82,8 @@ for (const [mode, settings] of Object.entries(MODES))
     await page.getByRole('button', { name: 'Purge queue…' }).click()
     await page.getByLabel('to confirm').fill('ship')
     await page.getByRole('button', { name: 'Purge queue', exact: true }).click()
-    await viewer.goto(`${origin}/#/queues/orders/ship/changes`)
-    await viewer.getByRole('row').filter({ hasText: 'purged the queue' }).getByText('operator@example.org').waitFor()
+    await page.goto(`${origin}/#/queues/orders/ship/changes?changed=@example.org`)
+    await page.getByRole('row').filter({ hasText: 'purged the queue' }).getByText('operator@example.org').waitFor()
   })
 
 test.concurrent('a live view shows every record once across three expired tokens', async () => {

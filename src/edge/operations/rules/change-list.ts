@@ -138,10 +138,10 @@ export async function listChanges(
 }
 
 function hasWords(
-  { keyName, principal, address, transport, resource, summary }: ChangeView,
+  { keyName, principalName, principal, address, transport, resource, summary }: ChangeView,
   words: readonly string[],
 ): boolean {
-  const text = [keyName, principal, address, transport, ...Object.entries(resource).flat(), summary]
+  const text = [keyName, principalName, principal, address, transport, ...Object.entries(resource).flat(), summary]
     .join(' ')
     .toLowerCase()
   return words.every((word) => text.includes(word))
