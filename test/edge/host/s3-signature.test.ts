@@ -100,7 +100,7 @@ test.each([
   const sent = requests.map(({ headers }) =>
     Object.keys(headers)
       .filter((name) => name.includes('encryption'))
-      .map((name) => headers[name])
+      .map((name) => String(headers[name]))
       .sort(),
   )
   expect(sent).toEqual([[], values, values, []])

@@ -42,7 +42,7 @@ async function startProvider(stack: AsyncDisposableStack, origin: string): Promi
     }),
   })
   const handle = provider.callback()
-  const server = createServer(async (request, response) => {
+  const respond = async (request, response) => {
     if (!request.url.startsWith('/interaction/')) return handle(request, response)
     const [, accountId] = /\brole=(\w+)/.exec(request.headers.cookie)
     const grant = new provider.Grant({ accountId, clientId: 'naru' })
@@ -51,7 +51,8 @@ async function startProvider(stack: AsyncDisposableStack, origin: string): Promi
       login: { accountId },
       consent: { grantId: await grant.save() },
     })
-  })
+  }
+  const server = createServer((request, response) => void respond(request, response))
   await new Promise((resolve) => server.listen(port, '127.0.0.1', resolve))
   stack.defer(() => server.close().closeAllConnections())
   return provider.issuer

@@ -84,7 +84,7 @@ async function setUp(stack: AsyncDisposableStack, name: string) {
         environment,
       }),
     /** Calls `act` during `work`, once that has transferred an object. */
-    async midway<Result>(act: () => Promise<void>, work: () => Promise<Result>): Promise<Result> {
+    midway: async <Result>(act: () => Promise<void>, work: () => Promise<Result>): Promise<Result> => {
       const { objectBytes } = s3
       let acting: Promise<void> | undefined
       s3.beforeRequest = async () => (s3.objectBytes > objectBytes ? (acting ??= act()) : undefined)
