@@ -118,3 +118,25 @@ test.each([true, false])(
     expect(warnings).toEqual([expect.stringContaining('use send()')])
   },
 )
+
+test.each([
+  [{ acks: '0' }, {}, { key: 'k' }],
+  [{ acks: '0' }, {}, { partition: 2 }],
+  [{}, { recordBytesMax: 1 }, {}],
+  [{}, { recordBytesMax: 1 }, { idempotencyKey: 'a' }],
+  [{}, { cleanup: 'compact' }, {}],
+  [{}, { cleanup: 'compact' }, { key: 'k', ttlMs: 1_000 }],
+  [{}, {}, { partition: 9 }],
+])(
+  'returns the same result as in other hosts for options %j, settings %j and record %j',
+  async (options, config, fields) => {
+    await broker.setUp('PUT', `/v1/topics/${topic}`, { partitions: 3, config })
+    const send = () =>
+      create(options)
+        .send(topic, { value: 'value', ...fields })
+        .catch(({ code, outcome }) => ({ code, outcome }))
+    const scoped = await send()
+    Reflect.deleteProperty(globalThis, 'EdgeRuntime')
+    expect(scoped).toEqual(await send())
+  },
+)

@@ -15,9 +15,16 @@ import { BATCH_AGE_SPREAD, UNKNOWN_POSITION } from './send-queue.ts'
 import { describeTopic, type TopicProducerContext } from './topic-send-queues.ts'
 
 const LINGER_STEP_MS = 25
+/** Other hosts route records without idempotency keys themselves, and send binary batches. These are their error codes. */
+const PLAIN_RECORD_CODES = new Map<NaruError['code'], NaruError['code']>([
+  ['record-too-large', 'bad-batch'],
+  ['unknown-partition', 'invalid-record'],
+])
 
 export interface DrivenBatch extends BatchSummary {
   readonly texts: string[]
+  /** Whether the application has given any record an idempotency key. */
+  hasOwnKeys: boolean
   /** The latest attempt to send the batch. Records are added only while it is null. */
   sending: SharedTask | null
   outcome: BatchAcknowledgement | NaruError | null
@@ -42,6 +49,7 @@ export class CallerDrivenQueue {
     const text = formatDeduplicatedRecord(record, this.#context.encoder.encode(record))
     const batch = this.#openBatch(record.partition ?? ANY_PARTITION)
     batch.recordCount = batch.texts.push(text)
+    batch.hasOwnKeys ||= Boolean(record.idempotencyKey)
     batch.costBytes += text.length
     this.#context.budget.usedBytes += text.length
     return batch
@@ -82,6 +90,7 @@ export class CallerDrivenQueue {
       partition,
       deadlineMs,
       texts: [],
+      hasOwnKeys: false,
       recordCount: 0,
       duplicateCount: 0,
       costBytes: 0,
@@ -128,10 +137,11 @@ export class CallerDrivenQueue {
     try {
       await this.#checkTopic(batch)
       isSent = true
-      records = await sendJsonBatch(batch, batch.texts, this.#context)
+      records = await this.#send(batch)
     } catch (cause) {
       const error = cause instanceof NaruError ? cause : this.#context.brokers.unreachableError(cause)
-      const { code, message, retryable, problem } = error
+      const { message, retryable, problem } = error
+      const code = (batch.hasOwnKeys ? undefined : PLAIN_RECORD_CODES.get(error.code)) ?? error.code
       const outcome = batch.isUncertain ? 'unknown' : isSent ? error.outcome : 'none'
       failure = new NaruError(code, message, { outcome, retryable, problem, cause })
     }
@@ -141,6 +151,18 @@ export class CallerDrivenQueue {
     this.#isTopicKnown = failure === null
     this.#batches.shift()
     this.#context.settled(batch, failure)
+  }
+
+  /** Only an acknowledgement tells where the broker has routed each record, which `send` returns for any `acks`. */
+  async #send(batch: DrivenBatch): Promise<BatchAcknowledgement['records']> {
+    const context = this.#context
+    if (context.settings.acks !== '0' || batch.partition !== ANY_PARTITION)
+      return sendJsonBatch(batch, batch.texts, context)
+    const records = await sendJsonBatch(batch, batch.texts, {
+      ...context,
+      settings: { ...context.settings, acks: '1' },
+    })
+    return records?.map((record) => ({ ...record, offset: -1, appendedAt: -1 }))
   }
 
   /** Applies `createTopics`. By itself, the broker creates a missing topic unless the request names a partition. */
