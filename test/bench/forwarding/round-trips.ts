@@ -31,7 +31,7 @@ let nameCount = 0
 /** Creates a topic with `count` records, or with one value of their size. Returns its name and its leader. */
 async function createTopic({ call }: Stage, count: number, isOneValue: boolean) {
   const topic = `t${nameCount++}`
-  const created = await call(1, 'PUT', `topics/${topic}`, { partitions: 1, config: { keyIndex: true } })
+  const created = await call(1, 'PUT', `topics/${topic}`, { partitions: 1, config: { keyIndex: 'on' } })
   const values = isOneValue ? [VALUE.repeat(count)] : Array(count).fill(VALUE)
   const records = values.map((value, n) => ({ key: `k${n}`, value }))
   for (let n = 0; n < records.length; n += 100)
