@@ -117,6 +117,7 @@ describe('the search for a live connection', () => {
     for (const { stopping } of requests) stopping.abort(null)
     await pass(3_000)
     expect(probes.map(({ aborted }) => aborted)).toEqual(Array(23).fill(true))
+    expect(requests.map(({ call }) => call.result)).toEqual([['aborted'], ['aborted']])
     probeMs = 1
     const { copies } = start()
     await pass(500)
