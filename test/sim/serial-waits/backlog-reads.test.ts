@@ -116,3 +116,28 @@ test.each([...Object.keys(READERS).map((name) => [name, 0] as const), ['pages', 
     expect([...unseen]).toEqual([])
   },
 )
+
+test.each(['pages', 'polls'])(
+  'readers of %s at different speeds do not take the batches of each other',
+  async (way) => {
+    const cluster = await createTopic(1, {})
+    await fill(cluster, 0, 100)
+    const readers = [100, 150, 400].map((limit) => ({ limit, cursor: '', left: RECORDS_EACH }))
+    for (const { limit } of readers) await cluster.call('PUT', `/v1/groups/g${limit}/members/m`, { topics: ['t'] })
+    cluster.placeLeaders()
+    await cluster.call('POST', '/v1/topics/t/partitions/0/leader', { broker: OTHER })
+    cluster.pass(1_000)
+    using received = spyOn(PeerDataTransport.prototype, 'onMessage')
+    while (readers[0].left > 0) {
+      for (const reader of readers.filter(({ left }) => left > 0)) {
+        const { limit, cursor } = reader
+        const page = await (way === 'pages'
+          ? READERS.pages(cluster, cursor, limit)
+          : cluster.call('POST', `/v1/groups/g${limit}/members/m/poll?limit=${limit}&commit=${cursor}`))
+        Object.assign(reader, { cursor: page.cursor, left: reader.left - page.records.length })
+      }
+    }
+    const bytes = received.mock.calls.reduce((sum, [, { length }]) => sum + length, 0)
+    expect(bytes / (readers.length * RECORDS_EACH * VALUE.length)).toBeWithin(1, way === 'pages' ? 1.5 : 1.2)
+  },
+)

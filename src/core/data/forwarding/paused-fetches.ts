@@ -20,12 +20,13 @@ const SHARE_MAX = 1 / 2
 
 /** The state that passes from the fetch of one request to that of the next. See the fields of `RemoteFetch`. */
 export interface FetchStream {
-  /** Equal for fetches that would receive the same batches from the same broker. */
+  /** Equal for fetches that would receive the same batches from the same broker, for the same group if any. */
   readonly key: string
   readonly leader: number
   readonly id: number
   readonly seekGeneration: number
   readonly startOffset: number
+  readonly pausedAtOffset: number
   readonly windowBytes: number
   readBytes: number
   /** The credit that is due to the leader. It is granted only if another request follows, and there is room. */
@@ -64,9 +65,12 @@ export class PausedFetches {
    * The caller must resume or shed it.
    */
   take(key: string, offset: number | null, windowBytes: number): PausedFetch | null {
-    const found = this.#byKey
+    const offsetIn = ({ stream }: PausedFetch): number => offset ?? stream.startOffset
+    const usable = this.#byKey
       .get(key)
-      ?.findLast((one) => one.covers(offset ?? one.stream.startOffset) && one.stream.windowBytes >= windowBytes)
+      ?.filter((one) => one.covers(offsetIn(one)) && one.stream.windowBytes >= windowBytes)
+    // A fetch that has paused elsewhere may belong to a slower reader, which would lose its batches.
+    const found = usable?.findLast((one) => one.stream.pausedAtOffset === offsetIn(one)) ?? usable?.at(-1)
     if (found !== undefined) this.remove(found)
     return found ?? null
   }

@@ -42,7 +42,7 @@ export async function openAssignedPositions(
   }
   const clamp = settings.from !== 'none'
   const opened = await Promise.all(
-    polled.positions.map((assigned) => openPosition(host, assigned, { clamp, isUncommitted })),
+    polled.positions.map((assigned) => openPosition(host, assigned, { clamp, isUncommitted, pagedBy: group })),
   )
   const positions: FetchPosition[] = []
   const cut: OffsetCommit[] = []
@@ -74,7 +74,7 @@ export function leaveAssignedPositions(opened: AssignedFetchPositions | GroupSer
 async function openPosition(
   host: FetchSessionDependencies,
   { topicId, partition, nextOffset, leaderEpoch }: AssignedPosition,
-  how: Pick<FetchRequest, 'clamp' | 'isUncommitted'>,
+  how: Pick<FetchRequest, 'clamp' | 'isUncommitted' | 'pagedBy'>,
 ): Promise<FetchPosition | FetchRefusal | null> {
   const route = host.route(topicId)
   if (route?.has(partition) !== true) return null
