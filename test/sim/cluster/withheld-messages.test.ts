@@ -85,6 +85,13 @@ test.each(CASES)('if %s is invalid, only its request fails, with %s', (_, kind, 
   expect(reportCount).toBeGreaterThan(0)
 })
 
+test("a command that no message can carry gets the controller's refusal from another broker too", () => {
+  const { sim, served, sender } = start()
+  const command = { kind: 'delete-topic', name: LONG }
+  const [local, remote] = [served, sender].map(({ member }) => sim.finish(member.forwarding.submit(command)))
+  expect([remote, local.kind]).toEqual([local, 'unknown-topic'])
+})
+
 test('a withheld message fails the simulation', () => {
   const { sim, ask } = start()
   expect(() => sim.finish(ask({ kind: 'open' }).then(() => sim.sleep(10)))).toThrow('would refuse')

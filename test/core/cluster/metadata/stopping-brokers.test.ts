@@ -1,6 +1,7 @@
 // The controller gives a stopping broker a leadership or a new replica only if no other broker can take it.
 
 import { expect, test } from 'bun:test'
+import { replicasChangedRecord } from '../../../../src/core/cluster/metadata/placement/alter-partition.ts'
 import { describeCandidates, electLeader } from '../../../../src/core/cluster/metadata/placement/in-sync.ts'
 import { ClusterMachineRig } from './cluster-bench.ts'
 
@@ -71,6 +72,27 @@ test('a resigning broker prefers a drained successor to a stopping one', () => {
   for (const nodeId of [1, 2]) stop(rig, nodeId)
   for (const nodeId of [1, 2]) rig.submit({ kind: 'leave-leads', nodeId })
   expect(leadersOf(rig)).toBe('3')
+})
+
+test('a drained broker gets nothing from a resignation or a balance while another can take it', () => {
+  const rig = start()
+  create(rig, 3)
+  rig.join(4)
+  for (const nodeId of [2, 4]) rig.submit({ kind: 'drain-broker', nodeId, drains: 'leaders' })
+  rig.submit({ kind: 'leave-leads', nodeId: 1 })
+  rig.submit({ kind: 'balance-replicas', isDryRun: false })
+  expect([leadersOf(rig), hostsOf(rig)]).toEqual(['3', '1 2 3'])
+})
+
+test('the drain of a leader without in-sync followers chooses an eligible replica that stays', () => {
+  const rig = start()
+  create(rig, 3)
+  const { id, partitions } = rig.image.topicNamed('t')
+  const led = partitions.find(({ leader }) => leader === 1)
+  rig.put(replicasChangedRecord(id, { ...led, isr: [1], elr: [2, 3], partitionEpoch: rig.image.nextEpoch }))
+  stop(rig, 2)
+  rig.submit({ kind: 'drain-broker', nodeId: 1, drains: 'leaders' })
+  expect(rig.image.topicNamed('t').partitions[led.partition].leader).toBe(3)
 })
 
 const BROKERS = { 1: { isFenced: true }, 2: { isStopping: true }, 3: { drains: 'leaders' }, 4: {} }
