@@ -52,6 +52,7 @@ export async function findKeyHold(
     .take(READS_MAX)) {
     const slice = await readRecordsFrom(host, route, partition, nextOffset, {
       ...wanted,
+      isMeasurement: true,
       tags: tags.length === 0 ? null : new Set(tags),
     })
     if (slice === null) continue
