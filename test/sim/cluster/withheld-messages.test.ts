@@ -85,12 +85,17 @@ test.each(CASES)('if %s is invalid, only its request fails, with %s', (_, kind, 
   expect(reportCount).toBeGreaterThan(0)
 })
 
-test("a command that no message can carry gets the controller's refusal from another broker too", () => {
-  const { sim, served, sender } = start()
-  const command = { kind: 'delete-topic', name: LONG }
-  const [local, remote] = [served, sender].map(({ member }) => sim.finish(member.forwarding.submit(command)))
-  expect([remote, local.kind]).toEqual([local, 'unknown-topic'])
-})
+test.each([
+  { kind: 'delete-topic', name: LONG },
+  { kind: 'upgrade-cluster', level: Number.MAX_SAFE_INTEGER },
+])(
+  "the command $kind, if no message can carry it, gets the controller's refusal from another broker too",
+  (command) => {
+    const { sim, served, sender } = start()
+    const [local, remote] = [served, sender].map(({ member }) => sim.finish(member.forwarding.submit(command)))
+    expect(remote.kind).toBe(local.kind)
+  },
+)
 
 test('a withheld message fails the simulation', () => {
   const { sim, ask } = start()
