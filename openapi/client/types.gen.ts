@@ -17411,7 +17411,7 @@ export type SearchData = {
          */
         equals?: string;
         /**
-         * Also search the stored records whose TTL has ended. This takes effect if the topic has a queue, or with the `alter` permission.
+         * Also search the stored records whose TTL has ended. This takes effect only with the `alter` permission.
          */
         expired?: boolean;
         /**

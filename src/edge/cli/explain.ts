@@ -78,7 +78,7 @@ async function explain(name: string, options: ExplainOptions): Promise<void> {
   if (records.length === 0)
     throw new CommandError(
       'no such record was found. It may be delayed or behind an open transaction. ' +
-        (topic.queues.length === 0 ? 'Without the alter permission, a search omits expired records. ' : '') +
+        'Without the alter permission, a search omits expired records. ' +
         'Retention, keep=unfinished, deleteDone or a trim may also have deleted it. ' +
         `See naru topic describe ${name} and naru cluster changes --topic ${name}`,
     )
@@ -98,7 +98,8 @@ async function findRecords(
   topic: Topic,
   { id, key, contains, record, from, limit }: ExplainOptions,
 ): Promise<string[]> {
-  const location = id === undefined ? record : await locateJob(topic, id)
+  const job = id === undefined ? undefined : await locateJob(topic, id)
+  const location = job ?? record
   if (location !== undefined) {
     const path = `${topic.path}/partitions/${location.partition}/records?from=${location.offset}&limit=1&preview=${PREVIEW}`
     const page = await topic.api.call<string>('GET', path, undefined, String).catch((error: unknown) => {
@@ -111,7 +112,8 @@ async function findRecords(
     const found = records
       .map((one) => JSON.stringify(one))
       .filter((text) => (JSON.parse(text) as StoredRecord).offset === location.offset)
-    return found.length > 0 ? found : findExpired(topic, location)
+    if (found.length > 0) return found
+    return job === undefined ? findExpired(topic, location) : [job.text]
   }
   const terms = Object.entries({ key, contains }).flatMap(([kind, text]) =>
     text === undefined ? [] : `${kind}=${text}`,
@@ -137,11 +139,12 @@ async function findExpired(topic: Topic, { partition, offset }: RecordLocation):
   return job === null ? [] : [JSON.stringify(job)]
 }
 
-async function locateJob(topic: Topic, id: string): Promise<RecordLocation> {
+async function locateJob(topic: Topic, id: string): Promise<RecordLocation & { readonly text: string }> {
   let why = 'The topic has no queue.'
   for (const { queue } of topic.queues) {
-    const { job, delayed, result, hint } = JSON.parse(await searchJob(topic, queue, { id })) as JobSearch
-    if (job !== null) return job
+    const search = await searchJob(topic, queue, { id })
+    const { job, delayed, result, hint } = JSON.parse(search) as JobSearch
+    if (job !== null) return { ...job, text: JSON.stringify((parseJsonLossless(search) as JobSearch).job) }
     if (delayed !== undefined)
       throw new CommandError(
         `the job has no record yet, because it is delayed until ${new Date(delayed.deliverAt).toISOString()}` +

@@ -136,7 +136,7 @@ test('tells that an open transaction hides a job', async () => {
   await call('POST', `/v1/transactions/${transaction}/abort`)
 })
 
-test('finds an expired order by every selection, but only for a key that could look it up as a job', async () => {
+test('finds an expired order by every selection, but a reader only by its job id', async () => {
   await call('PUT', '/v1/topics/offers', { partitions: 1 })
   await call('POST', '/v1/topics/offers/records', [{ key: 'o-7', value: 77, ttlMs: 1, headers: { 'job-id': 'j-7' } }])
   const finds = async (key: string, expired = true) => {
@@ -146,7 +146,21 @@ test('finds an expired order by every selection, but only for a key that could l
   await pollUntilTrue(Date.now() + 60_000, async () => !(await finds(keys.alice, false)))
   expect([await finds(keys.alice), await finds(keys.reader)]).toEqual([true, false])
   await call('PUT', '/v1/topics/offers/queues/send', {})
-  expect(await finds(keys.reader)).toBe(true)
+  expect(await finds(keys.reader)).toBe(false)
+  const lookUp = async (query: string) =>
+    (
+      await request(
+        { broker: cluster.broker(1), key: keys.reader },
+        'GET',
+        `/v1/topics/offers/queues/send/job?${query}`,
+      )
+    ).json()
+  expect(await lookUp('id=j-7')).toMatchObject({ job: { value: 77 } })
+  expect(await lookUp('record=0:0')).toMatchObject({ job: null, hint: expect.stringContaining('alter permission') })
+  const keyFile = join(cluster.folder, 'reader.key')
+  writeFileSync(keyFile, keys.reader, { mode: 0o600 })
+  const { out } = await cluster.broker(2).cli('explain', 'offers', '--id=j-7', '--key-file', keyFile)
+  expect(out).toMatch(/value +77.*queue send.*TTL has ended/s)
   for (const selection of ['--key=o-7', '--id=j-7', '--contains=77', '--record=0:0'])
     expect(await cli('explain', 'offers', selection)).toMatch(/ending +expired/)
   await expectView('topics/offers?find=key:o-7&at=0.0', '1 result', 'Expired')

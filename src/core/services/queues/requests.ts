@@ -256,7 +256,7 @@ export interface JobCancelResult {
 export interface JobSearchResult {
   readonly settings: QueueView['settings']
   /** The batch may include other records. */
-  readonly job: (RecordLocation & FoundJobStatus & { readonly batch: Uint8Array }) | null
+  readonly job: (RecordLocation & FoundJobStatus & { readonly batch: Uint8Array; readonly isExpired: boolean }) | null
   /** The newest job with the id that is not due yet. */
   readonly delayed?: { readonly deliverAt: number; readonly isCancelled: boolean }
   /** The position of the job, which its result still names after its record is deleted. */

@@ -199,6 +199,9 @@ async function findJob(
     : jobs.findAt({ topic, queue }, selection))
   if ('kind' in found) return problemResponse(queueRefusalToProblem(found, topic))
   const { job, position, result } = found
+  const isById = typeof selection === 'string'
+  // Positions can be enumerated, so they must not show a reader what a TTL hides.
+  if (!isById && job?.isExpired && !caller.mayOnTopic('alter', topic)) return expiredJobResponse(job)
   const wanted = position && {
     partition: position.partition,
     offset: position.offset,
@@ -220,7 +223,6 @@ async function findJob(
   }
   const showsResult = result !== null && caller.mayOnTopic('read', result.topic) && isResultJson(result.text)
   const { delayed, settings } = found
-  const isById = typeof selection === 'string'
   const isMissing = job === null && delayed === undefined && found.isComplete
   const rest = JSON.stringify({
     history,
@@ -233,6 +235,13 @@ async function findJob(
   const text = `{"job":${decoder.decode(out.view()) || 'null'},"result":${showsResult ? result.text : 'null'},${rest.slice(1)}`
   const refusal = caller.chargeRead(Buffer.byteLength(text))
   return refusal === null ? jsonTextResponse(text) : problemResponse(refusal)
+}
+
+/** Tells what has become of a job, without its record. */
+function expiredJobResponse({ state, ending }: FoundJobStatus): Response {
+  const fate = ending === undefined ? `Its state is "${state}".` : explainEnding(ending)
+  const hint = `Its TTL has ended, so you need its job id or the alter permission to see it. ${fate}`
+  return jsonResponse({ job: null, result: null, history: [], searchTruncated: false, hint })
 }
 
 /** Returns the id or the position that a request names. */

@@ -141,7 +141,7 @@ export const SEARCH_QUERY = {
       'quotes, such as `alice`. Write any other value as JSON, such as `42` or `true`.',
   ),
   expired: flagParameter(
-    'Also search the stored records whose TTL has ended. This takes effect if the topic has a queue, or with the `alter` permission.',
+    'Also search the stored records whose TTL has ended. This takes effect only with the `alter` permission.',
   ),
   limit: integerParameter('Maximum number of matching records to return.', z.int().min(1).max(SEARCH_RECORDS_MAX), 100),
   ...pickParameters(BATCH_FETCH_QUERY, 'cursor', 'from'),

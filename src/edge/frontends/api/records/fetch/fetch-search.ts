@@ -68,7 +68,6 @@ export async function searchRecords(
   }
   let isStreaming = false
   try {
-    const includesExpired = fetchCall.wantsExpired && (await maySeeExpired(path, address.topic, call))
     const session = await path.broker.openFetch(fetchCall.request)
     if (!(session instanceof FetchSession)) return problemResponse(refusalToProblem(session))
     const denied = call.permit.denial
@@ -76,23 +75,13 @@ export async function searchRecords(
       session.close()
       return problemResponse(denied)
     }
-    session.includesExpired = includesExpired
+    // A TTL hides a record from readers.
+    session.includesExpired = fetchCall.wantsExpired && call.caller.mayOnTopic('alter', address.topic)
     isStreaming = true
     return startSearch(path, fetchCall, session, call)
   } finally {
     if (!isStreaming) path.searches.release(1)
   }
-}
-
-/** A search reveals an expired record only to a caller who could also look it up as a job. */
-async function maySeeExpired(
-  { broker }: DataPathDeps,
-  topic: string,
-  { caller }: HttpRequestContext,
-): Promise<boolean> {
-  if (caller.mayOnTopic('alter', topic)) return true
-  const topicId = broker.image.topicNamed(topic)?.id
-  return topicId !== undefined && (await broker.queues.listEverywhere(topicId)).length > 0
 }
 
 function parseSearchRequest({ topic }: RouteParams, queryText: string, nowMs: number): SearchRequest | Problem {
