@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 from ._arguments import api_path, check_integer, to_filter, to_list
 from ._brokers import LONG_POLL_MS, Brokers, BrokerUrls, KeySource
 from ._errors import warn
-from ._feed import CursorFeed
+from ._feed import CursorFeed, Page
 from ._group_feed import GroupFeed
 from ._leaders import FollowLeader
 from ._records import ConsumedRecord, ValueFormat, check_value_format, decode_record, without_none
@@ -130,18 +130,29 @@ class _Consumer:
             return False
         return True
 
-    def _deliver(self, token: object, is_batched: bool) -> Iterator[list[ConsumedRecord]]:
+    def _deliver_records(self, token: object) -> Iterator[ConsumedRecord]:
         """Yields the rest of the page on the application's thread. A record is processed when the loop resumes."""
+        page = self._report_resets(token)
+        while page.has_next and not self._is_stopped:
+            yield decode_record(page.records[page.processed], self._topic, self._value_format)
+            self._check_loop(token)
+            page.processed += 1
+
+    def _deliver_batch(self, token: object) -> Iterator[list[ConsumedRecord]]:
+        """Like `_deliver_records`, but yields them as one list."""
+        page = self._report_resets(token)
+        if page.has_next and not self._is_stopped:
+            yield [decode_record(wire, self._topic, self._value_format) for wire in page.records[page.processed :]]
+            self._check_loop(token)
+            page.processed = len(page.records)
+
+    def _report_resets(self, token: object) -> Page:
         page = self._feed.page
         self._check_loop(token)
         while page.resets:
             self._on_reset(page.resets[0])
             del page.resets[0]
-        while page.has_next and not self._is_stopped:
-            end = len(page.records) if is_batched else page.processed + 1
-            yield [decode_record(wire, self._topic, self._value_format) for wire in page.records[page.processed : end]]
-            self._check_loop(token)
-            page.processed = end
+        return page
 
     def _check_loop(self, token: object) -> None:
         if token is not self._loop_token:
@@ -164,14 +175,13 @@ class Consumer(_Consumer):
     def __iter__(self) -> Iterator[ConsumedRecord]:
         token = self._loop_token = object()
         while call(self._advance()):
-            for (record,) in self._deliver(token, is_batched=False):
-                yield record
+            yield from self._deliver_records(token)
 
     def batches(self) -> Iterator[list[ConsumedRecord]]:
         """Yields lists of up to `prefetch_records` records."""
         token = self._loop_token = object()
         while call(self._advance()):
-            yield from self._deliver(token, is_batched=True)
+            yield from self._deliver_batch(token)
 
     def __enter__(self) -> "Consumer":
         call(self._open())
@@ -225,12 +235,12 @@ class AsyncConsumer(_Consumer):
 
     def __aiter__(self) -> AsyncIterator[ConsumedRecord]:
         token = self._loop_token = object()
-        return _AsyncLoop(self, lambda: (record for (record,) in self._deliver(token, is_batched=False)))
+        return _AsyncLoop(self, lambda: self._deliver_records(token))
 
     def batches(self) -> AsyncIterator[list[ConsumedRecord]]:
         """Yields lists of up to `prefetch_records` records."""
         token = self._loop_token = object()
-        return _AsyncLoop(self, lambda: self._deliver(token, is_batched=True))
+        return _AsyncLoop(self, lambda: self._deliver_batch(token))
 
     async def __aenter__(self) -> "AsyncConsumer":
         await call_async(self._open())
