@@ -21,7 +21,7 @@ export async function startStage({ binary }: Version, conditions: HostConditions
     peerBytes: 0,
     /** Bypasses the proxy. */
     urlOf: (id: number) => `http://127.0.0.1:${cluster.broker(id).port}`,
-    async call(id: number, method: string, path: string, body?: unknown): Promise<Response> {
+    async call(this: void, id: number, method: string, path: string, body?: unknown): Promise<Response> {
       const init =
         body === undefined ? {} : { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }
       const response = await fetch(`${stage.urlOf(id)}/v1/${path}`, { method, ...init })
@@ -29,7 +29,14 @@ export async function startStage({ binary }: Version, conditions: HostConditions
       return response
     },
     /** Creates a topic with `batches` in each partition, whose values do not compress well. */
-    async fill(topic: string, settings: { partitions: number }, batches: number, records: number, bytes: number) {
+    async fill(
+      this: void,
+      topic: string,
+      settings: { partitions: number },
+      batches: number,
+      records: number,
+      bytes: number,
+    ) {
       await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`, settings)
       const randomText = () => randomBytes(0.75 * bytes).toString('base64')
       const batch = Array.from({ length: records }, () => ({ value: randomText() }))

@@ -77,7 +77,7 @@ test('waiting polls hold nothing, and each takes one round trip', async () => {
 })
 
 /** Parks 30 polls, and wakes one after another. Nobody reads their responses. */
-async function stallCrowd({ server, forward }, ownerOf = (_: number) => 'g') {
+async function stallCrowd({ server, forward }, ownerOf: (n: number) => string = () => 'g') {
   const polls = []
   for (let n = 1; n <= 30; n++) {
     const { promise, resolve } = Promise.withResolvers<void>()

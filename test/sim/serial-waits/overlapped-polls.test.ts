@@ -27,12 +27,12 @@ test('a poll of three leaders waits only for the sync and the round trip of its 
   const { cluster, poll } = await startPolling()
   const trips = []
   for (cluster.entry of [1, 2, 3]) trips.push(await cluster.count('round trips', poll))
-  expect([trips.sort(), await cluster.count('syncs', poll)]).toEqual([[1, 2, 2], 1])
+  expect([trips.sort((a, b) => a - b), await cluster.count('syncs', poll)]).toEqual([[1, 2, 2], 1])
 })
 
 test('a poll whose commit fails returns no records, and ends its fetches', async () => {
   const { cluster, poll } = await startPolling()
-  const { submit } = GroupCoordinator.prototype
+  const submit = Reflect.get(GroupCoordinator.prototype, 'submit')
   using _ = spyOn(GroupCoordinator.prototype, 'submit').mockImplementation(function (...args) {
     return submit.apply(this, args).then((reply) => (reply.kind === 'polled' ? { kind: 'no-space' } : reply))
   })
