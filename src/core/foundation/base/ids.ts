@@ -18,9 +18,10 @@ export function topicIdFromRandomBytes(random: Uint8Array): TopicId {
 
 /** Maps the low five bits of each random byte to a base32 character ([a-z2-7]). */
 export function toBase32Letters(random: Uint8Array): string {
-  let text = ''
-  for (const byte of random) text += ALPHABET[byte & 31]
-  return text
+  // Appending to a string would allocate once per character.
+  const codes = new Array<number>(random.length)
+  for (let i = 0; i < random.length; i++) codes[i] = ALPHABET.charCodeAt(random[i] & 31)
+  return String.fromCharCode(...codes)
 }
 
 export function isTopicId(text: string): text is TopicId {

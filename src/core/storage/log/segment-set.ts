@@ -77,7 +77,13 @@ export class SegmentSet {
 
   /** Counts the segments that contain offsets in [startOffset, endOffset). */
   countWithin(startOffset: number, endOffset: number): number {
-    return this.list.filter((s, i) => s.base < endOffset && (this.list[i + 1]?.base ?? endOffset) > startOffset).length
+    const { list } = this
+    let count = 0
+    for (let i = 0; i < list.length; i++) {
+      const end = i + 1 < list.length ? list[i + 1].base : endOffset
+      if (list[i].base < endOffset && end > startOffset) count++
+    }
+    return count
   }
 
   /** Returns all segments except `active`, each with its end offset. `endOffset` is the log end offset. */

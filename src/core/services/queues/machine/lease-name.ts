@@ -9,6 +9,7 @@ import type { QueueState } from './queue.ts'
 /** Length of the hash suffix. Each character carries 5 bits. */
 const HASH_SUFFIX_CHARS = 6
 const encoder = new TextEncoder()
+const suffixBytes = new Uint8Array(HASH_SUFFIX_CHARS)
 
 export function buildLeaseId(queue: QueueState, partition: number, secret: string): string {
   const mark = lossMark(queue, partition)
@@ -34,5 +35,6 @@ export function isLeaseForPartition(queue: QueueState, partition: number, lease:
 function hashSuffix({ name, record }: QueueState, partition: number, secret: string): string {
   const bytes = encoder.encode([name.topicId, name.queue, record?.createdAt, partition, secret].join('/'))
   const hash = hashOfKey(bytes, 0, bytes.length)
-  return toBase32Letters(Uint8Array.from({ length: HASH_SUFFIX_CHARS }, (_, i) => hash >>> (5 * i)))
+  for (let i = 0; i < HASH_SUFFIX_CHARS; i++) suffixBytes[i] = hash >>> (5 * i)
+  return toBase32Letters(suffixBytes)
 }
