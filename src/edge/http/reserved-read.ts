@@ -56,11 +56,15 @@ export class ReservedReads implements ReservedReader {
   }
 
   #estimateFor(topic: string, likelyBytes: number): number {
+    if (this.#estimates.size > 0) this.#dropExpiredEstimates()
+    return this.#estimates.get(topic)?.bytes ?? (likelyBytes > LARGE_READ_BYTES ? likelyBytes : 0)
+  }
+
+  #dropExpiredEstimates(): void {
     for (const [oldest, { untilMs }] of this.#estimates) {
       if (untilMs > performance.now()) break
       this.#estimates.delete(oldest)
     }
-    return this.#estimates.get(topic)?.bytes ?? (likelyBytes > LARGE_READ_BYTES ? likelyBytes : 0)
   }
 
   #noteSize(topic: string, bytes: number): void {

@@ -28,11 +28,11 @@ const WAIT_TOLERANCE_MS = 100
 /** Distinguishes a wait that a stopping leader has ended from one that has timed out. */
 const INTERRUPTED_WAIT_HEADERS = { 'retry-after': '1' }
 
-export async function readRecordKey(
+export function readRecordKey(
   path: DataPathDeps,
   address: RouteParams,
   call: HttpRequestContext,
-): Promise<Response> {
+): Response | Promise<Response> {
   const parsed = parseKeyRequest(address, call, PARAMETERS, 'read')
   if (parsed instanceof Problem) return problemResponse(parsed)
   const ms = KEY_READ_QUERY.wait.parse(parsed.query, 'wait') ?? 0
