@@ -1,6 +1,6 @@
 // Checks the rules of the list of changes against a history in memory. `change-list.test.ts` uses the real one.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import type { AuditEntry } from '../../../src/edge/auth/index.ts'
 import type { OperationName } from '../../../src/edge/operations/rules/catalogue.ts'
 import { ChangeLister, listChanges } from '../../../src/edge/operations/rules/change-list.ts'
@@ -107,4 +107,25 @@ test('ends a filtered page after 20 reads, and passes an error on', async () => 
   expect([await list({ group: 'g0', limit: 1 }), await list({ group: 'g1', limit: 1 })]).toMatchObject([[], [{}]])
   attempts.list = async () => ({ kind: 'closing' }) as never
   expect(await list().catch(String)).toBe('Error: closing')
+})
+
+test('stops reading once the page is full', async () => {
+  const { add, list, attempts } = start()
+  for (const group of ['a', 'b']) add('deleteGroup', { group })
+  const reads = spyOn(attempts, 'list')
+  await list({ limit: 1 })
+  expect(reads).toHaveBeenCalledTimes(1)
+})
+
+test('remembers 16 offsets of each of the most recent committers', () => {
+  const { add } = start()
+  const commit = (last: number) => {
+    const offsets = Array.from({ length: 17 }, (_, i) => ({ topic: 't', partition: i, nextOffset: i < 16 ? 0 : last }))
+    return add('putGroupOffsets', { group: 'g' }, { parameters: { offsets } })
+  }
+  for (let i = 0; i < 5_000; i++) {
+    if (i % 500 === 0) commit(9)
+    add('putGroupOffsets', { group: `g${i}` }, { unchanged: true })
+  }
+  expect(commit(1)).toBe(false)
 })

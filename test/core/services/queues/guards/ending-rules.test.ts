@@ -219,6 +219,7 @@ test.each([
   ['1-2:purged-waiting@2 0-1:purged-waiting@1', 9, '0-1:purged-waiting@1 1-2:purged-waiting@2'],
   ['0-1:moved 1-2:purged@1 2-50:purged-waiting@1', 2, '0-1:moved 1-50:purged-waiting'],
   ['0-1:skipped@1 1-2:skipped@9000', 1, '0-2:skipped'],
+  ['0-1:purged-waiting@1 1-2:purged@1', 1, '0-2:purged-waiting'],
   ['0-1:purged 1-2:moved', 1, '0-2:overflow'],
   ['0-1:purged 2-3:purged', 1, '0-3:overflow'],
   ['0-1:moved 5-6:moved 20-90:upgrade 92-99:overflow', 3, '0-1:moved 5-6:moved 20-99:overflow'],
