@@ -21,6 +21,8 @@ export class CoordinatorFollower {
   noteHint(url: string | null, stopping: StopSignal): void {
     const brokers = this.#brokers
     if (url === null || (brokers.followLeader !== 'any' && !brokers.isListed(url))) return
+    // A listed `http` address may be meant only for an outage.
+    if (url.startsWith('http:') && brokers.url.startsWith('https:')) return
     if (Date.now() - (this.#probedAtMs.get(url) ?? -Infinity) < PROBE_INTERVAL_MS) return
     this.#probedAtMs.set(url, Date.now())
     // Unlike a health check, this route also fails if the broker refuses the credential or the host name.

@@ -23,6 +23,7 @@ def leader(proxy):
     [
         ("listed", ["http://a", "http://b"], "http://b", True),
         ("listed", ["http://a"], "http://b", False),
+        ("listed", ["https://a", "http://b"], "http://b", False),
         ("none", ["http://a", "http://b"], "http://b", False),
         ("any", ["http://a"], "http://b", True),
         ("any", ["https://a"], "https://b", True),

@@ -1,7 +1,8 @@
 // Tests where a group member sends its polls, and how large they are. Two proxies stand for a balancer and a coordinator.
 
-import { afterAll, expect, test } from 'bun:test'
+import { afterAll, expect, spyOn, test } from 'bun:test'
 import { BrokerSelector } from '../../src/client/brokers.ts'
+import { CoordinatorFollower } from '../../src/client/coordinator-follower.ts'
 import { Consumer } from '../../src/client/index.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { badGatewayResponse, FaultyProxy } from './faulty-proxy.ts'
@@ -71,4 +72,12 @@ test.each([{}, { group: undefined }])('prefetchBytes allows pages above 1 MiB wi
     await batches.return()
     expect(value.records).toHaveLength(count)
   }
+})
+
+test('a member that uses https does not move to a listed http address', () => {
+  const urls = ['https://a', 'http://b', 'https://c']
+  const brokers = new BrokerSelector(urls)
+  const probes = spyOn(brokers, 'fetchText').mockResolvedValue({})
+  for (const url of urls.slice(1)) new CoordinatorFollower(brokers).noteHint(url, new AbortController().signal)
+  expect(probes.mock.calls.map(([url]) => url)).toEqual(['https://c'])
 })

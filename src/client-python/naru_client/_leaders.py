@@ -54,10 +54,10 @@ class LeaderRoutes:
         self._routes = {resource: other for resource, other in self._routes.items() if other != url}
 
     def _is_allowed(self, url: str) -> bool:
-        if url in self._listed:
-            return self._policy != "none"
         loses_tls = url.startswith("http:") and any(listed.startswith("https:") for listed in self._listed)
-        return self._policy == "any" and not loses_tls and _ADDRESS.fullmatch(url) is not None
+        if loses_tls or self._policy == "none":
+            return False
+        return url in self._listed or (self._policy == "any" and _ADDRESS.fullmatch(url) is not None)
 
     async def _follow_after_probe(self, resource: str, url: str) -> None:
         if await self._probe(url):
