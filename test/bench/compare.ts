@@ -8,6 +8,7 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { binaryPath } from '../support/broker-process.ts'
 import { measureSyncedWriteRate } from './disk-floor.ts'
 import { drawChart } from './runner/chart.ts'
+import { compareAllocation } from './scenarios/allocation.ts'
 import { compareBacklogReads, compareCaughtUpPolls, compareGroupBacklog } from './scenarios/backlog.ts'
 import { compareFeeds } from './scenarios/feeds.ts'
 import {
@@ -105,6 +106,7 @@ const SCENARIO_GROUPS: Scenarios[] = [
     failover: compareFailover,
   },
   { backlog: compareBacklogReads, 'caught-up': compareCaughtUpPolls, 'group-backlog': compareGroupBacklog },
+  { allocation: compareAllocation },
   { start: compareStartup },
   { brokers: compareBrokerCounts },
   { partitions: compareManyPartitions },
@@ -127,7 +129,7 @@ const IN_PROCESS_SCENARIOS = [
 ]
 /** The scenarios that mean something only beside another version of Naru. */
 const VERSION_SCENARIOS = ['bulk-keys', 'small-reads', 'polls', 'compression', 'backlog', 'caught-up']
-const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, 'keyed-batches', ...Object.keys(FEATURE_SCENARIOS)]
+const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, 'allocation', 'keyed-batches', ...Object.keys(FEATURE_SCENARIOS)]
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
 const TARGET_DEFAULTS = {
   only: ['single', 'jobs', 'kafka-consumers', 'balanced', 'replicated-jobs', 'start'],
