@@ -192,6 +192,7 @@ test('a key file gives the values of one profile or a refusal, in every order an
     [profile('default', 'ONE'), /^ONE,us-east-1,$/],
     [profile('test', 'ONE'), /one must be named default/],
     ['[default]\nrole_arn = r\nsource_profile = prod\n', /default profile uses role_arn/],
+    ['[profile default]\nrole_arn = r\n', /default profile uses role_arn/],
     ['[default]\naws_access_key_id = ONE\n', /must set AWS_ACCESS_KEY_ID and/],
   ])
     for (const a of spellings(first))

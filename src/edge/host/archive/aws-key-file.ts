@@ -6,7 +6,7 @@ import type { AwsEnvironment } from './aws-http.ts'
 const KEY_LINE =
   /^\s*(?:export\s+)?(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY|AWS_SESSION_TOKEN)\s*[=:]\s*["']?([^"'\s]+)["']?(?:\s+[#;].*)?\s*$/i
 const OTHER_SOURCE_LINE = /^\s*(role_arn|credential_process|web_identity_token_file|login_session|sso_\w+)\s*[=:]/i
-const PROFILE_LINE = /^\s*\[([^\]]*)\]/
+const PROFILE_LINE = /^\s*\[(?:profile\s+(?=default\s*\]))?([^\]]*)\]/
 const KEY_ID = 'AWS_ACCESS_KEY_ID'
 
 /** The variables of one profile, or of the lines before the first, by the case in which the file spells them. */
