@@ -10,7 +10,7 @@ import { dirname, join, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { isValidResourceName } from '../../core/foundation/base/index.ts'
 import { CommandError, EXIT_CODES, print, printTable } from './output.ts'
-import { isVariablePath, readTextFile } from '../host/index.ts'
+import { isVariablePath, readTextFile, rejectLiteralSecret } from '../host/index.ts'
 
 export interface ConnectionProfile {
   readonly server: string
@@ -164,5 +164,10 @@ function parseProfiles(text: string): ProfilesFile | null {
 }
 
 function resolveSource(path: string): string {
+  try {
+    rejectLiteralSecret(path)
+  } catch (error) {
+    throw new CommandError((error as Error).message)
+  }
   return isVariablePath(path) ? path : resolve(path)
 }

@@ -40,4 +40,5 @@ export {
   isVariablePath,
   readFileOrVariable,
   readVariable,
+  rejectLiteralSecret,
 } from './secret-variable.ts'

@@ -6,6 +6,9 @@ import { readTextFile } from './text-file.ts'
 const PREFIX = 'env:'
 /** Any other name may be the secret itself, which a shell has expanded by mistake, so errors omit it. */
 const PRINTABLE_NAME = /^(?![A-F\d]{16,}$)[A-Z_][A-Z\d_]{0,63}$/
+/** Matches a PEM block, a file of AWS keys, an API key, a signing secret, and the output of `openssl rand`. */
+const SECRET_TEXT =
+  /-----BEGIN |aws_secret_access_key\s*[=:]|^(?:env:)?\s*(?:(?:naru|whsec)_[\w+/=-]{32,}|[a-f\d]{32,}|[a-z\d+/]{42,}={1,2})(?:\s|$)/i
 
 /** The variables that have been read as secrets. */
 const secretNames = new Set<string>()
@@ -15,8 +18,15 @@ export function isVariablePath(path: string): boolean {
   return path.startsWith(PREFIX) && !existsSync(path)
 }
 
+/** Throws if `path` names nothing and looks like a secret, which the error for a missing file would print. */
+export function rejectLiteralSecret(path: string): void {
+  if (SECRET_TEXT.test(path) && !existsSync(path) && !PRINTABLE_NAME.test(path.replace(PREFIX, '')))
+    throw new Error('the value looks like a secret. Pass the path of its file, or env:NAME without "$"')
+}
+
 /** Returns the variable that `path` names, or null if it names a file. Throws if the variable is unset or blank. */
 export function readVariable(path: string): string | null {
+  rejectLiteralSecret(path)
   if (!isVariablePath(path)) return null
   const name = path.slice(PREFIX.length)
   const text = process.env[name]
@@ -40,7 +50,9 @@ export function formatStoreCommand(command: string, path: string): string {
   return isVariablePath(path) ? `export ${path.slice(PREFIX.length)}=$(${command})` : `${command} > ${path}`
 }
 
-/** Returns the environment for a child process, which lacks the variables that have been read as secrets. */
+/** Returns the environment for a child process, without the secrets that were read or that a `NARU_` variable names. */
 export function childEnvironment(): Record<string, string | undefined> {
-  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !secretNames.has(name)))
+  const variables = Object.entries(process.env)
+  const settings = new Set(variables.filter(([name]) => name.startsWith('NARU_')).map(([, value]) => value))
+  return Object.fromEntries(variables.filter(([name]) => !secretNames.has(name) && !settings.has(PREFIX + name)))
 }

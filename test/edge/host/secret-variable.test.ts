@@ -1,5 +1,7 @@
 import { afterEach, expect, test } from 'bun:test'
+import { randomFillSync } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
+import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { readJwtTrustConfig } from '../../../src/edge/auth/issuers.ts'
 import { loadBrokerConfig } from '../../../src/edge/cli/serve.ts'
 import { SETTINGS, settingFlagName } from '../../../src/edge/config.ts'
@@ -14,6 +16,8 @@ import { createScratchFolder } from '../../support/broker-process.ts'
 afterEach(() => {
   delete process.env.TEST_SECRET
   delete process.env.TEST_KEYS
+  delete process.env.TEST_UNREAD
+  delete process.env.NARU_TEST_FILE
 })
 
 test('a secret is read from a variable, which child processes do not inherit', () => {
@@ -46,6 +50,31 @@ test.each(READ_FILES)('a blank variable for %s is an invalid setting', async (na
   await expect(loadBrokerConfig({ tlsCert: 'c', tlsKey: 'k', [name]: 'env:TEST_SECRET' })).rejects.toThrow(
     `${settingFlagName(name)}: the environment variable TEST_SECRET is not set`,
   )
+})
+
+test('a child process does not inherit a secret whose setting is overridden or unused', () => {
+  Object.assign(process.env, { TEST_UNREAD: 'value', NARU_TEST_FILE: 'env:TEST_UNREAD', TEST_KEYS: 'env:PATH' })
+  const { TEST_UNREAD, PATH } = childEnvironment()
+  expect([TEST_UNREAD, PATH]).toEqual([undefined, process.env.PATH])
+})
+
+const LITERAL_SECRETS = [
+  generateApiKey(randomFillSync),
+  ...['hex', 'base64'].map((encoding) => Buffer.alloc(32, 0xab).toString(encoding)),
+  '-----BEGIN PRIVATE KEY-----\nMIIB\n-----END PRIVATE KEY-----',
+  'AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=secret',
+]
+
+test.each(READ_FILES)('a secret in place of the path of %s is refused, and is not printed', async (name) => {
+  for (const secret of LITERAL_SECRETS) {
+    const message = await loadBrokerConfig({ tlsCert: 'c', tlsKey: 'k', [name]: secret }).catch(String)
+    expect(message).toContain('looks like a secret')
+    expect(message + readSecretFile(secret).why).not.toContain(secret)
+  }
+})
+
+test('a long variable name is not taken for a secret', () => {
+  expect(readSecretFile(`env:NARU_${'LONG_'.repeat(8)}KEY`).why).toContain('is not set')
 })
 
 test('issuers and their keys are read from variables, and other content is not quoted', () => {

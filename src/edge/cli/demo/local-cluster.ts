@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { childEnvironment } from '../../host/index.ts'
 import { CommandError } from '../output.ts'
 
 export const DEMO_BROKER_IDS = [1, 2, 3] as const
@@ -39,7 +40,7 @@ export class LocalCluster {
     const log = Bun.file(join(this.folder, `broker-${id}.log`))
     await Bun.write(log, '')
     // The user's settings must not apply, because they could name a real data directory or cluster.
-    const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('NARU_')))
+    const env = Object.fromEntries(Object.entries(childEnvironment()).filter(([name]) => !name.startsWith('NARU_')))
     // The brokers get their own process group, so that Ctrl-C reaches only the demo.
     const options = { env, cwd: this.folder, detached: true, stdin: 'ignore', stdout: log, stderr: log } as const
     if (this.#isRemoved) return
