@@ -27,6 +27,9 @@ export function etagOf(bytes: Uint8Array, at: number): string {
 
 /** Evaluates a condition. `etag` is null if the key does not exist. */
 export function isConditionMet({ ifMatch, ifNoneMatch }: KeyCondition, etag: string | null): boolean {
-  const matches = (tags: '*' | readonly string[]): boolean => etag !== null && (tags === '*' || tags.includes(etag))
-  return (ifMatch === null || matches(ifMatch)) && (ifNoneMatch === null || !matches(ifNoneMatch))
+  return (ifMatch === null || matches(ifMatch, etag)) && (ifNoneMatch === null || !matches(ifNoneMatch, etag))
+}
+
+function matches(tags: '*' | readonly string[], etag: string | null): boolean {
+  return etag !== null && (tags === '*' || tags.includes(etag))
 }

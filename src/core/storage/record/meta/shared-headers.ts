@@ -17,6 +17,7 @@ import type { RecordFieldSpans } from '../record/record.ts'
 export type HeaderNameValuePair = readonly [name: string, value: string]
 
 const encoder = createTextEncoder()
+const NO_BYTES = new Uint8Array(0)
 
 /** Encodes shared headers. Together they must fit the header limits of one record. */
 export function encodeSharedHeaders(headers: readonly HeaderNameValuePair[]): Uint8Array {
@@ -51,7 +52,7 @@ export function validateSharedHeaders(bytes: Uint8Array, at: number, end: number
  * Merges shared headers into records. It reuses one buffer, so a record's headers are valid only until the next call.
  */
 export class SharedHeaderMerger {
-  #bytes = new Uint8Array(0)
+  #bytes = NO_BYTES
 
   /**
    * Appends the validated `shared` headers to the record's own. Leaves the record unchanged if it would exceed the

@@ -143,7 +143,10 @@ function recordValueResponse(
   const { value: source, valueStart, valueEnd } = record
   const value =
     source.length <= COPIED_BYTES_MAX ? source.slice(valueStart, valueEnd) : source.subarray(valueStart, valueEnd)
-  const stored = decodeRecordHeaders(record).find(([name]) => name === CONTENT_TYPE_HEADER)?.[1]
+  const stored =
+    record.headerCount === 0
+      ? undefined
+      : decodeRecordHeaders(record).find(([name]) => name === CONTENT_TYPE_HEADER)?.[1]
   if (stored !== undefined && isStorableMediaType(stored))
     return share.send(value, stored, { ...headers, 'content-security-policy': SANDBOX_POLICY })
   return share.send(value, isJson ? 'application/json' : 'application/octet-stream', headers)

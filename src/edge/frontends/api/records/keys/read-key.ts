@@ -72,7 +72,7 @@ async function readKeyValue(
   if (result.kind === 'absent') return problemResponse(keyNotFound(topic, isEarly && !isAwaited(condition, null)))
   if (result.kind !== 'found') return problemResponse(refusalToProblem(result))
   const { batch, etag, partition } = result
-  if (!isConditionMet({ ifMatch, ifNoneMatch: null }, etag))
+  if (ifMatch !== null && !isConditionMet({ ifMatch, ifNoneMatch: null }, etag))
     return problemResponse(refusalToProblem({ kind: 'precondition-failed', etag }))
   const offset = baseOffsetOf(batch, 0)
   const headers = { etag: `"${etag}"`, 'naru-partition': String(partition), 'naru-offset': String(offset) }
