@@ -190,6 +190,7 @@ test('a key file gives the values of one profile or a refusal, in every order an
   const spellings = (text: string) => [text, text.replace(/aws_\w+/g, (name) => name.toUpperCase())]
   for (const [first, expected] of [
     [profile('default', 'ONE'), /^ONE,us-east-1,$/],
+    [profile('default', 'ONE') + profile('profile default', 'THREE'), /^ONE,us-east-1,$/],
     [profile('test', 'ONE'), /one must be named default/],
     ['[default]\nrole_arn = r\nsource_profile = prod\n', /default profile uses role_arn/],
     ['[profile default]\nrole_arn = r\n', /default profile uses role_arn/],

@@ -6,7 +6,7 @@ import type { AwsEnvironment } from './aws-http.ts'
 const KEY_LINE =
   /^\s*(?:export\s+)?(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY|AWS_SESSION_TOKEN)\s*[=:]\s*["']?([^"'\s]+)["']?(?:\s+[#;].*)?\s*$/i
 const OTHER_SOURCE_LINE = /^\s*(role_arn|credential_process|web_identity_token_file|login_session|sso_\w+)\s*[=:]/i
-const PROFILE_LINE = /^\s*\[(?:profile\s+(?=default\s*\]))?([^\]]*)\]/
+const PROFILE_LINE = /^\s*\[([^\]]*)\]/
 const KEY_ID = 'AWS_ACCESS_KEY_ID'
 
 /** The variables of one profile, or of the lines before the first, by the case in which the file spells them. */
@@ -30,11 +30,12 @@ export function parseKeyFile(text: string): AwsEnvironment | string {
     if (name !== undefined) section[name === name.toUpperCase() ? 'upper' : 'lower'][name.toUpperCase()] = value
   }
   if (KEY_ID in top.upper) return variablesOf(top)
-  const preferred = profiles.get('default') ?? top
-  const chosen = [preferred, top].find(hasVariables)
+  const defaults = [profiles.get('default'), top, profiles.get('profile default')].filter((one) => one !== undefined)
+  const chosen = defaults.find(hasVariables)
   if (chosen !== undefined) return variablesOf(chosen)
-  if (preferred.otherSource !== undefined)
-    return `the default profile uses ${preferred.otherSource}, which Naru does not support. Give that profile an access key`
+  const otherSource = defaults.find((one) => one.otherSource !== undefined)?.otherSource
+  if (otherSource !== undefined)
+    return `the default profile uses ${otherSource}, which Naru does not support. Give that profile an access key`
   const others = [...profiles.values()].filter(hasVariables)
   if (others.length > 1) return 'several profiles have an access key, so one must be named default'
   return variablesOf(others[0] ?? top)
