@@ -6,9 +6,17 @@ import { readTextFile } from './text-file.ts'
 const PREFIX = 'env:'
 /** Any other name may be the secret itself, which a shell has expanded by mistake, so errors omit it. */
 const PRINTABLE_NAME = /^(?![A-F\d]{16,}$)[A-Z_][A-Z\d_]{0,63}$/
-/** Matches a PEM block, a file of AWS keys, an API key, a signing secret, and the output of `openssl rand`. */
-const SECRET_TEXT =
-  /-----BEGIN |aws_secret_access_key\s*[=:]|^(?:env:)?\s*(?:(?:naru|whsec)_[\w+/=-]{32,}|[a-f\d]{32,}|[a-z\d+/]{42,}={1,2})(?:\s|$)/i
+/** A PEM block, a file of AWS keys, an API key or signing secret, a JWT, and random bytes in hex or base64. */
+const SECRET_PATTERNS = [
+  /-----BEGIN /,
+  /aws_secret_access_key\s*[=:]/i,
+  /^(?:naru|whsec)_[\w+/=-]{32,}$/m,
+  /^eyJ[\w-]+\.[\w-]+\.[\w-]+$/m,
+  /^[a-f\d]{32,}$/im,
+  /^[a-z\d+/]{42,}={1,2}$/im,
+  // Without padding, an absolute path would look the same.
+  /^(?!\/)(?=.*\d)[A-Za-z\d+/]{64}$/m,
+]
 
 /** The variables that have been read as secrets. */
 const secretNames = new Set<string>()
@@ -20,7 +28,8 @@ export function isVariablePath(path: string): boolean {
 
 /** Throws if `path` names nothing and looks like a secret, which the error for a missing file would print. */
 export function rejectLiteralSecret(path: string): void {
-  if (SECRET_TEXT.test(path) && !existsSync(path) && !PRINTABLE_NAME.test(path.replace(PREFIX, '')))
+  const text = path.replace(PREFIX, '').trim()
+  if (SECRET_PATTERNS.some((pattern) => pattern.test(text)) && !existsSync(path))
     throw new Error('the value looks like a secret. Pass the path of its file, or env:NAME without "$"')
 }
 

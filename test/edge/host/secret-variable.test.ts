@@ -37,6 +37,8 @@ test('an existing file takes precedence over the variable', () => {
   process.env.TEST_SECRET = 'variable'
   writeFileSync('env:TEST_SECRET', 'file', { mode: 0o600 })
   expect(readSecretFile('env:TEST_SECRET')).toEqual({ kind: 'secret', text: 'file' })
+  writeFileSync('ab'.repeat(16), 'named by a hash', { mode: 0o600 })
+  expect(readSecretFile('ab'.repeat(16)).text).toBe('named by a hash')
 })
 
 test.each(['naru_abc_123', 'AB12CD34EF56AB78', 'a+b/c=', 'toString'])('the error for env:%s omits the name', (name) => {
@@ -61,6 +63,8 @@ test('a child process does not inherit a secret whose setting is overridden or u
 const LITERAL_SECRETS = [
   generateApiKey(randomFillSync),
   ...['hex', 'base64'].map((encoding) => Buffer.alloc(32, 0xab).toString(encoding)),
+  Buffer.alloc(48, 0xab).toBase64(),
+  ' eyJhbGciOiJFUzI1NiJ9.e30.c2ln',
   '-----BEGIN PRIVATE KEY-----\nMIIB\n-----END PRIVATE KEY-----',
   'AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=secret',
 ]
