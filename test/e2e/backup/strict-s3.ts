@@ -75,7 +75,7 @@ export class StrictS3 {
     if (key === '') return this.#list(searchParams.get('prefix') ?? '', searchParams.get('start-after') ?? '')
     if (this.deniedPrefix !== null && key.startsWith(this.deniedPrefix)) return errorResponse(403, 'AccessDenied')
     if (request.method === 'PUT') return this.#put(key, bytes, request.headers)
-    if (request.method === 'GET') return this.#get(key, request.headers.get('range')!)
+    if (request.method === 'GET') return this.#get(key, request.headers.get('range'))
     this.objects.delete(key)
     return new Response(null, { status: 204 })
   }
@@ -96,9 +96,10 @@ export class StrictS3 {
     return new Response(null)
   }
 
-  #get(key: string, range: string): Response {
+  #get(key: string, range: string | null): Response {
     const bytes = this.objects.get(key)
     if (bytes === undefined) return missingObjectResponse(this.#rules)
+    if (range === null) return new Response(bytes, { headers: { etag: etagOf(bytes), 'accept-ranges': 'bytes' } })
     const [first, last] = range.match(/\d+/g)!.map(Number)
     if (first >= bytes.length) return errorResponse(416, 'InvalidRange')
     this.objectBytes += Math.min(bytes.length, last + 1) - first
