@@ -3,6 +3,7 @@
 import { afterAll, beforeEach, expect, spyOn, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { AwsCredentialProvider } from '../../../src/edge/host/archive/aws-credentials.ts'
 import { signS3Request } from '../../../src/edge/host/archive/aws-signature.ts'
 import { S3Archive } from '../../../src/edge/host/archive/s3-archive.ts'
 import { createScratchFolder } from '../../support/broker-process.ts'
@@ -202,4 +203,29 @@ test('a key file gives the values of one profile or a refusal, in every order an
           writeFileSync(keyFile, content, { mode: 0o600 })
           expect(await open({}, keyFile)().then(String, String)).toMatch(expected)
         }
+})
+
+// The provider is never asked for credentials, so it contacts nothing.
+test.each([
+  [undefined, {}, false],
+  [false, {}, false],
+  [true, {}, true],
+  [false, { AWS_ROLE_ARN: 'role' }, false],
+])('a role is selected only if it is fully configured (%p, %j)', (archiveInstanceRole, environment, expected) => {
+  const provider = new AwsCredentialProvider(
+    { archiveKeyFile: '', archiveInstanceRole },
+    'us-east-1',
+    environment,
+    null,
+  )
+  expect(provider.isRenewable).toBe(expected)
+})
+
+test('a missing key file is final, and an outage of STS is not', async () => {
+  await expect(open(ROLE, join(folder, 'absent'))()).rejects.toMatchObject({
+    code: 'refused',
+    message: expect.stringContaining('ENOENT'),
+  })
+  stsStatus = 503
+  await expect(open(ROLE)()).rejects.toMatchObject({ code: 'unavailable' })
 })
