@@ -15,7 +15,8 @@ const stop = (rig, nodeId, brokerEpoch = rig.image.broker(nodeId).brokerEpoch) =
 const create = (rig, replicationFactor) =>
   rig.submit({ kind: 'create-topic', name: 't', partitions: 6, replicationFactor })
 /** Lists the brokers that `pick` returns for any partition. */
-const brokersOf = (rig, pick) => [...new Set(rig.image.topicNamed('t').partitions.flatMap(pick))].sort().join(' ')
+const brokersOf = (rig, pick) =>
+  [...new Set(rig.image.topicNamed('t').partitions.flatMap(pick))].sort((a, b) => a - b).join(' ')
 const leadersOf = (rig) => brokersOf(rig, ({ leader }) => leader)
 const hostsOf = (rig) => brokersOf(rig, ({ replicas }) => replicas)
 
