@@ -9,6 +9,7 @@ import {
   childEnvironment,
   formatStoreCommand,
   isWorldAccessible,
+  readFileOrVariable,
   readSecretFile,
 } from '../../../src/edge/host/index.ts'
 import { createScratchFolder } from '../../support/broker-process.ts'
@@ -23,6 +24,7 @@ afterEach(() => {
 test('a secret is read from a variable, which child processes do not inherit', () => {
   process.env.TEST_SECRET = ' value\n'
   expect(readSecretFile('env:TEST_SECRET')).toEqual({ kind: 'secret', text: 'value' })
+  expect(readFileOrVariable('env:TEST_SECRET')).toBe(' value\n')
   expect(isWorldAccessible('env:TEST_SECRET')).toBe(false)
   expect(childEnvironment()).not.toHaveProperty('TEST_SECRET')
   expect(childEnvironment().PATH).toBe(process.env.PATH)

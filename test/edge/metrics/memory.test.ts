@@ -36,6 +36,7 @@ function createRegistry(): MetricsRegistry {
 }
 
 test('each kind of state has an estimate', () => {
+  expect(createRegistry().valuesOf('naru_memory_limit_bytes')).toEqual([[{}, 100]])
   const uses = createRegistry().valuesOf('naru_memory_use_bytes')
   expect(uses.map(([, bytes]) => bytes)).toEqual([7, 160, 26_000, 3, 16_000, 5])
 })
