@@ -1,6 +1,7 @@
 // A planned move fails no bulk change of a queue, however long the change takes, and holds no write while it waits.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
+import { QueueCoordinator } from '../../../src/core/services/queues/queue-coordinator.ts'
 import { type Json, ServedCluster } from './served-cluster.ts'
 
 const QUEUE = 'topics/t/queues/q'
@@ -107,4 +108,23 @@ test.each([
   setSyncMs(cluster, 0)
   sim.pass(5_000)
   expect(sim.finish(cluster.call('GET', QUEUE))).toMatchObject(expected)
+})
+
+test.each([
+  ['a stored retry returns its operation', {}, /^200 .*"operation"/, 20],
+  ['a retry of listed jobs has an unknown outcome', LISTED, /^504 /, 1],
+])('%s if a step is refused before the queue is unloaded', (_, body, expected, ready) => {
+  const cluster = start(20, WAITING, 20)
+  const { sim } = cluster
+  const submit = Reflect.get(QueueCoordinator.prototype, 'submit')
+  let steps = 0
+  using _spy = spyOn(QueueCoordinator.prototype, 'submit').mockImplementation(function (command, ...rest) {
+    if (command.kind === 'bulk-step' && ++steps === 2) return Promise.resolve({ kind: 'coordinator-loading' })
+    return submit.call(this, command, ...rest)
+  })
+  const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
+  const response = sim.finish(cluster.frontOf(coordinatorOf(cluster)).fetch(`${QUEUE}/retry`, init))
+  expect(`${response.status} ${sim.finish(response.text())}`).toMatch(expected)
+  sim.pass(5_000)
+  expect(sim.finish(cluster.call('GET', QUEUE))).toMatchObject({ ready })
 })

@@ -122,8 +122,7 @@ export class BulkOperationRunner {
     this.#runningIds.delete(operation.id)
     if (!('kind' in result)) return result
     void this.#context.timers.sleep(RESUME_DELAY_MS).then(() => this.resume(queue.name))
-    const isUnloaded = this.#coordinator.queue(queue.name) !== queue && queue.record !== null
-    return isUnloaded && isResumable(run)
+    return result.kind === 'unknown-outcome' && queue.record !== null && isResumable(run)
       ? { count: run.operation.count, isMore: true, operation: operation.id }
       : result
   }
@@ -288,7 +287,7 @@ function isStored({ totals }: QueueState, operation: BulkOperation): boolean {
   return totals?.operations?.some(({ id }) => id === operation.id) === true
 }
 
-/** Whether a committed step has stored all that remains of an operation, so that the next coordinator finishes it. */
+/** Whether a committed step has stored all that remains of an operation, so that this or the next coordinator finishes it. */
 function isResumable({ queue, first, operation, only, skipped }: BulkRun): boolean {
   return operation !== first && only === undefined && skipped.size === 0 && isStored(queue, operation)
 }
