@@ -7,6 +7,7 @@ import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath } from '../api/urls.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { formatRecordPosition, hasExpired, type ConsoleRecord } from '../api/record.ts'
+import { liveNow } from '../parts/clock.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { formatTimeAgo, formatDateTime, escapeBidiControls, timeZoneLabel } from '../parts/format.ts'
 import { Icon } from '../parts/icon.tsx'
@@ -101,7 +102,7 @@ function Detail({ topic, record, onCopy, onLoad, renderLife }: DetailProps) {
       <RecordMetadataList record={record} />
       <RecordValueViewer record={record} stored={stored} onLoad={onLoad} />
       {!topic.startsWith('__') && renderLife({ topic, partition, offset })}
-      {!hasExpired(record, Date.now()) && (
+      {!hasExpired(record, liveNow()) && (
         <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />
       )}
       {isAllowedOnTopic('write', topic) && record.valueBytes === undefined && (
@@ -131,7 +132,7 @@ export function RecordMetadataList({
         {formatDateTime(appendedAt)} {timeZoneLabel()}, {formatTimeAgo(appendedAt)}
       </RecordMetadataRow>
       {ttlMs !== undefined && (
-        <RecordMetadataRow name={hasExpired(record, Date.now()) ? 'Expired' : 'Expires'}>
+        <RecordMetadataRow name={hasExpired(record, liveNow()) ? 'Expired' : 'Expires'}>
           {formatDateTime(appendedAt + ttlMs)} {timeZoneLabel()}
         </RecordMetadataRow>
       )}
