@@ -151,3 +151,17 @@ test.each([
   rig.pass(4_900)
   expect(rig.isDecided).toBe(false)
 })
+
+test('a coordinator prepares without holding any write', () => {
+  const rig = new Rig()
+  rig.receive(2, { id: 7, end: 4, hold: [] })
+  expect([rig.sent, rig.hold.mock.calls]).toEqual([[{ to: 2, id: 7 }], []])
+})
+
+test('holds the partitions that the command would move after the preparation', () => {
+  const moves = [{ ...moveOf(2), isCoordinator: true }]
+  const rig = new Rig().run(moves)
+  moves[0] = moveOf(3)
+  rig.receive(2, { id: rig.sent[0].id })
+  expect(rig.sent.map(({ to }) => to)).toEqual([2, 3])
+})
