@@ -102,7 +102,7 @@ function Detail({ topic, record, onCopy, onLoad, renderLife }: DetailProps) {
       <RecordMetadataList record={record} />
       <RecordValueViewer record={record} stored={stored} onLoad={onLoad} />
       {!topic.startsWith('__') && renderLife({ topic, partition, offset })}
-      {!hasExpired(record, liveNow()) && (
+      {(record.ttlMs === undefined || !hasExpired(record, liveNow())) && (
         <CodeSnippet text={buildCurlCommand(stored)} label="Read this value with curl" />
       )}
       {isAllowedOnTopic('write', topic) && record.valueBytes === undefined && (
