@@ -343,8 +343,8 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   if ((fair || (isTerminal && view.limitedBy === 'key-order')) && busiestKeys.length > 0) await printKeys(busiestKeys)
   // A script reads the last table up to the end of the output.
   const pace = formatPace(view)
-  if (!isTerminal) for (const line of pace) printSummary(line)
-  else if (pace.length > 0) await print(`\n${pace.join('\n')}\n`)
+  if (isTerminal && pace.length > 0) await print(`\n${pace.join('\n')}\n`)
+  else if (view.limitedBy !== undefined) for (const line of pace) printSummary(line)
 }
 
 /** Formats how long the jobs of a queue take, and what limits it. */
