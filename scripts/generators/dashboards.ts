@@ -140,6 +140,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Queues that cannot store results', 'naru_queue_results_blocked', 'topic', 'queue'),
       panel('Size of the attempt history', 'naru_attempt_history_bytes', 'instance'),
       panel('Entries dropped from the attempt history', 'naru_attempt_history_dropped_total', 'kind'),
+      panel('Completed jobs left out of the history', 'naru_completions_unsampled_total', 'instance'),
       panel('Pending scheduled records', 'naru_schedule_pending', 'instance'),
       panel('Pending debounced records', 'naru_schedule_debounced', 'instance'),
       panel('Overdue scheduled records', 'naru_schedule_overdue', 'instance'),
