@@ -137,7 +137,7 @@ test('"queue describe" names redeliverAlone while it isolates a job', async () =
   await pollUntilTrue(Date.now() + 60_000, async () => (await broker.call('GET', queue)).ready === 1)
   expect((await naru('queue describe isolated q')).err).toContain('redeliverAlone')
   await broker.call('PUT', queue, { attemptsMax: 5 })
-  expect((await naru('queue describe isolated q')).err).not.toContain('redeliverAlone')
+  expect((await naru('queue describe isolated q')).err).toBe('')
 })
 
 test('the error for a surplus argument does not repeat it, because it may be a secret', async () => {

@@ -117,9 +117,11 @@ test('tells what happened to an order', async () => {
 })
 
 test('tells why a queue is slow', async () => {
-  expect(await cli('queue', 'describe', 'orders', 'audit')).toMatch(
-    /mean wait: .*oldest job in flight: .*raise inFlightMax/s,
-  )
+  expect(JSON.parse(await cli('queue', 'describe', 'orders', 'audit', '--json'))).toMatchObject({
+    waitMs: expect.any(Number),
+    oldestLeasedAt: expect.any(String),
+    limitDetail: expect.stringContaining('raise inFlightMax'),
+  })
   await expectView('queues/orders/audit/in-flight', 'raise inFlightMax', 'Longest run began')
   await expectAccessibleLayout(page, 'limited-queue')
   await expectView('', 'in-flight limit')

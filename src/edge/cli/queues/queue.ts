@@ -12,7 +12,6 @@ import {
   print,
   printJson,
   printRecords,
-  printSummary,
   printTable,
   warn,
   formatRecordCount,
@@ -344,7 +343,6 @@ async function printQueue(options: QueueCommandOptions, view: QueueView): Promis
   // A script reads the last table up to the end of the output.
   const pace = formatPace(view)
   if (isTerminal && pace.length > 0) await print(`\n${pace.join('\n')}\n`)
-  else if (view.limitedBy !== undefined) for (const line of pace) printSummary(line)
 }
 
 /** Formats how long the jobs of a queue take, and what limits it. */
