@@ -34,7 +34,7 @@ function shortSuite(suite: string, budgetMinutes: number, ...inputs: string[]): 
 }
 
 function kafka(file: string, budgetMinutes: number): GateUnit {
-  const command = `test/nightly/kafka/run ./test/nightly/kafka/${file}.test.ts`
+  const command = `test/nightly/kafka/run --clients-only ./test/nightly/kafka/${file}.test.ts`
   return { ...wholeSuite('kafka', budgetMinutes, 'test/nightly/kafka'), name: `kafka_${file}`, command }
 }
 
