@@ -8,6 +8,7 @@ import type { GateUnit } from './units.ts'
 
 /** A unit times out after this multiple of its budget, which allows for a slow machine and for first installations. */
 const TIMEOUT_BUDGETS = 3
+const ONE_CORE = join(import.meta.dir, '../../toolchain/one-core')
 
 type Verdict = 'passed' | 'failed' | 'skipped tests' | 'timed out'
 
@@ -102,10 +103,10 @@ export class Gate {
   async #execute(unit: GateUnit, log: string, variables: Record<string, string>): Promise<Verdict> {
     const { root, environment, signal } = this.#options
     // A simulation has a virtual clock, so it can yield the processor to real brokers.
-    const priority = unit.lane === 'simulations' ? ['nice', '-n', '5'] : []
+    const prefix = unit.lane === 'simulations' ? ['nice', '-n', '5', ONE_CORE] : []
     const output = openSync(log, 'w')
     const timeout = AbortSignal.timeout(Math.ceil(unit.budgetMinutes * TIMEOUT_BUDGETS * 60_000))
-    const child = Bun.spawn([...priority, 'bash', '-euo', 'pipefail', '-c', unit.command], {
+    const child = Bun.spawn([...prefix, 'bash', '-euo', 'pipefail', '-c', unit.command], {
       cwd: root,
       env: { ...environment, ...variables },
       stdio: ['ignore', output, output],
