@@ -123,8 +123,12 @@ export class JobInspector {
     const result = stored && { topic: view.settings.results!, text: stored.text }
     const found = { settings: view.settings, position: record ?? stored?.run ?? null, result, isComplete: true }
     if (record === null || status === null) return { ...found, job: null }
+    // A result outlives its topic, and a new topic of the same name has the same positions.
     const hasResult =
-      stored?.isFailure === false && stored.run?.offset === record.offset && stored.run.partition === record.partition
+      stored?.isFailure === false &&
+      stored.storedAt >= located.route.topic.createdAt &&
+      stored.run?.offset === record.offset &&
+      stored.run.partition === record.partition
     const isProven = hasResult && status.ending?.cause === 'unknown' && status.outcome === undefined
     const attempts = status.attempts || (status.state === 'waiting' ? 0 : (stored?.run?.attempts ?? 0))
     const job = { ...record, ...status, attempts }

@@ -2,6 +2,7 @@
 
 import type { Codec } from '../../../foundation/ports/index.ts'
 import {
+  appendedAtOf,
   readRecordHeader,
   RecordAttribute,
   RecordFieldSpans,
@@ -30,6 +31,7 @@ export interface JobRun extends RecordLocation {
 export interface StoredJobResult {
   readonly text: string
   readonly isFailure: boolean
+  readonly storedAt: number
   readonly tags: readonly string[]
   /** Null if the job was delayed, or if an application or a broker before 0.4.0 wrote the record. */
   readonly run: JobRun | null
@@ -73,5 +75,6 @@ export function decodeJobResult(batch: Uint8Array, codec: Codec): StoredJobResul
     failedAt: readCount(FAILED_AT_HEADER),
     isCancelled: readRecordHeader(record, CANCELLED_HEADER) !== null,
   }
-  return { text, isFailure: text.startsWith(FAILURE_PREFIX), tags: reader.tags?.tagsOf(reader.ordinal) ?? [], run }
+  const tags = reader.tags?.tagsOf(reader.ordinal) ?? []
+  return { text, isFailure: text.startsWith(FAILURE_PREFIX), storedAt: appendedAtOf(batch, 0), tags, run }
 }

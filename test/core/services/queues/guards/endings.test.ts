@@ -2,6 +2,7 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { RecordSlicer } from '../../../../../src/core/services/redelivery/index.ts'
+import { RecordFieldSpans, setRecordHeaders } from '../../../../../src/core/storage/record/index.ts'
 import { loseAllUnsynced } from '../../../../sim/disk.ts'
 import { withLimits } from '../../../../sim/small-limits.ts'
 import { decodeDelivery, JOBS_QUEUE, QueueRig } from '../queue-rig.ts'
@@ -171,6 +172,29 @@ test('a moved job gets a result that does not claim a completion', () => {
     ['moved'],
     ['{"status":"failed","reason":"moved","attempts":1}'],
   ])
+})
+
+test('a result proves the completion of its own job, but not of one in a new topic with the same name', () => {
+  const rig = start()
+    .create('out', 1, { keyIndex: 'on' })
+    .put({ results: 'out', tags: ['a'] })
+  const send = () => {
+    const record = Object.assign(new RecordFieldSpans(), { tags: ['a'] })
+    setRecordHeaders(record, [['job-id', 'j']])
+    const session = rig.open('jobs')
+    session.add(record, null)
+    rig.run(session.finish())
+  }
+  send()
+  rig.settle(rig.receive(1, { waitMs: 1_000 }))
+  expect(answers(rig.put({ tags: ['b'] }), 0)).toEqual(['completed'])
+
+  rig.pass(1_000)
+  rig.submit({ kind: 'delete-topic', name: 'jobs' })
+  rig.create('jobs', 1).put({ results: 'out', tags: ['b'] })
+  send()
+  rig.receive(1, { waitMs: 1_000 })
+  expect(answers(rig.put({ tags: ['a'] }), 0)).toEqual(['tags-changed'])
 })
 
 test('narrower tags exclude an unread record, but not a job that the queue tracks', () => {
