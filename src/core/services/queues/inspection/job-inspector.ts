@@ -125,12 +125,13 @@ export class JobInspector {
     if (record === null || status === null) return { ...found, job: null }
     // A result outlives its topic, and a new topic of the same name has the same positions.
     const hasResult =
-      stored?.isFailure === false &&
+      stored !== null &&
       stored.storedAt >= located.route.topic.createdAt &&
       stored.run?.offset === record.offset &&
       stored.run.partition === record.partition
-    const isProven = hasResult && status.ending?.cause === 'unknown' && status.outcome === undefined
-    const attempts = status.attempts || (status.state === 'waiting' ? 0 : (stored?.run?.attempts ?? 0))
+    const isProven =
+      hasResult && !stored.isFailure && status.ending?.cause === 'unknown' && status.outcome === undefined
+    const attempts = status.attempts || (hasResult && status.state !== 'waiting' ? stored.run.attempts : 0)
     const job = { ...record, ...status, attempts }
     if (!isProven && status.ending?.cause !== 'completed') return { ...found, job }
     const details = await findCompletion(this.#context, view, record)

@@ -174,25 +174,39 @@ test('a moved job gets a result that does not claim a completion', () => {
   ])
 })
 
+function sendWithId(rig: QueueRig): void {
+  const record = Object.assign(new RecordFieldSpans(), { tags: ['a'] })
+  setRecordHeaders(record, [['job-id', 'j']])
+  const session = rig.open('jobs')
+  session.add(record, null)
+  rig.run(session.finish())
+}
+
+test.each<[string, (rig: QueueRig) => unknown]>([
+  ['purged', (rig) => purge(rig)],
+  ['cancelled', (rig) => [cancel(rig, 1), rig.receive(1, { waitMs: 1_000 })]],
+])('the result of an earlier job with the same id does not hide a %s job', (cause, end) => {
+  const rig = start().create('out', 1, { keyIndex: 'on' }).put({ results: 'out' })
+  sendWithId(rig)
+  rig.settle(rig.receive(1, { waitMs: 1_000 }))
+  sendWithId(rig)
+  end(rig)
+  const found = rig.run(rig.broker.queues.jobs.find({ ...JOBS_QUEUE, id: 'j' }))
+  expect(found).toMatchObject({ job: { offset: 1, attempts: 0, ending: { cause } } })
+})
+
 test('a result proves the completion of its own job, but not of one in a new topic with the same name', () => {
   const rig = start()
     .create('out', 1, { keyIndex: 'on' })
     .put({ results: 'out', tags: ['a'] })
-  const send = () => {
-    const record = Object.assign(new RecordFieldSpans(), { tags: ['a'] })
-    setRecordHeaders(record, [['job-id', 'j']])
-    const session = rig.open('jobs')
-    session.add(record, null)
-    rig.run(session.finish())
-  }
-  send()
+  sendWithId(rig)
   rig.settle(rig.receive(1, { waitMs: 1_000 }))
   expect(answers(rig.put({ tags: ['b'] }), 0)).toEqual(['completed'])
 
   rig.pass(1_000)
   rig.submit({ kind: 'delete-topic', name: 'jobs' })
   rig.create('jobs', 1).put({ results: 'out', tags: ['b'] })
-  send()
+  sendWithId(rig)
   rig.receive(1, { waitMs: 1_000 })
   expect(answers(rig.put({ tags: ['a'] }), 0)).toEqual(['tags-changed'])
 })
