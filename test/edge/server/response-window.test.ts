@@ -8,16 +8,17 @@ import { ForwardedRequestServer } from '../../../src/edge/peer/requests/request-
 import { ResponseRelay } from '../../../src/edge/server/forwarding/relay.ts'
 import { ResponseWindow, ResponseWindows } from '../../../src/edge/server/forwarding/response-window.ts'
 import { SimClock } from '../../sim/clock.ts'
-import { waitForCondition } from '../peer/peer-rig.ts'
 
 const MIB = 1 << 20
 const STALL_MS = 30_000
 const BODY = new Uint8Array(3 * MIB).map((_, i) => i + (i >> 12))
 
-function connect(poolBytes = 48 * MIB) {
+/** Unless `learnsSpeeds` is set, every reader counts as fast. */
+function connect(poolBytes = 48 * MIB, learnsSpeeds = false) {
   const clock = new SimClock()
   const pool = new MemoryPool(poolBytes, clock, STALL_MS)
   const windows = new ResponseWindows(pool)
+  if (!learnsSpeeds) windows.isFast = () => true
   const served = new ResponseMemoryBudget({ bytesMax: 1 << 30, clock, buffers: new ResponseBufferPool() })
   const chunks: number[] = []
   const linkTo = (receiver: () => ForwardedRequestClient | ForwardedRequestServer) => {
@@ -35,9 +36,9 @@ function connect(poolBytes = 48 * MIB) {
       await ready
       return served.reserve({ request, connection: null, caller: {} }, 't').send(BODY.subarray(0, bytes), 'a/b', {})
     }
-    const responseWindow = new ResponseWindow(windows, owner, () => relay.fail(new Error('too slowly')))
+    const responseWindow = new ResponseWindow(windows, `/${owner}`, owner, () => relay.fail(new Error('too slowly')))
     const { body } = await client.fetch(1, '/', { responseWindow, signal })
-    const listener = { onWait() {}, onChunk() {}, onEnd: () => responseWindow.release() }
+    const listener = { onWait() {}, onChunk() {}, onEnd: () => responseWindow.end() }
     const relay = new ResponseRelay(body!, 'a/b', responseWindow, listener)
     return new Response(relay.readable)
   }
@@ -69,7 +70,7 @@ test('waiting polls hold nothing, and each takes one round trip', async () => {
   for (let n = 1; n <= 50; n++) {
     const { promise, resolve } = Promise.withResolvers<void>()
     polls.push({ wake: resolve, response: forward(MIB, promise) })
-    await waitForCondition(() => server.count === n)
+    while (server.count < n) await new Promise(setImmediate)
   }
   expect(pool.usedBytes).toBe(0)
   for (const { wake, response } of polls) await (wake(), await response).bytes()
@@ -82,7 +83,7 @@ async function stallCrowd({ server, forward }, ownerOf: (n: number) => string = 
   for (let n = 1; n <= 30; n++) {
     const { promise, resolve } = Promise.withResolvers<void>()
     polls.push({ wake: resolve, response: forward(MIB, promise, ownerOf(n)) })
-    await waitForCondition(() => server.count === n)
+    while (server.count < n) await new Promise(setImmediate)
   }
   return Array.fromAsync(polls, ({ wake, response }) => (wake(), response))
 }
@@ -139,6 +140,52 @@ test('a response that fails within a chunk returns its credit', async () => {
     return new Response(new ReadableStream({ pull }))
   }
   for (let n = 0; n < 6; n++)
-    expect(await client.fetch(1, '/', { responseWindow: { open: () => MIB } }).catch(String)).toContain('aborted')
+    expect(
+      await client
+        .fetch(1, '/', { responseWindow: { open: () => ({ bytes: MIB, creditBytes: 4 * MIB }) } })
+        .catch(String),
+    ).toContain('aborted')
   expect(await countChunks(MIB)).toBe(1)
+})
+
+test('a crowd of new readers that stall leaves a fast reader one round trip', async () => {
+  const link = connect(48 * MIB, true)
+  const { pool, chunks, countChunks } = link
+  expect(await countChunks(MIB, 'early')).toBe(1)
+  chunks.length = 0
+  await stallCrowd(link, String)
+  expect([pool.usedBytes / MIB, chunks.filter((bytes) => bytes > 64 * 1024).length]).toEqual([4, 4 + 2])
+  const trips = await Array.fromAsync(['early', 'late', 'late'], (owner) => countChunks(MIB, owner))
+  expect(trips).toEqual([1, 16, 1])
+})
+
+test.each([
+  [false, MIB, 1_000, true],
+  [true, MIB, 1_100, false],
+  [false, 3 * MIB, 3_000, true],
+  [true, 3 * MIB, 3_100, false],
+  [false, 128 * 1024, 0, false],
+  [true, 100, 0, true],
+  [true, 100, 1_100, false],
+])('a reader (fast: %p) that takes %d bytes in %d ms is then fast: %p', (wasFast, bytes, readMs, isFast) => {
+  const clock = new SimClock()
+  const windows = new ResponseWindows(new MemoryPool(48 * MIB, clock, STALL_MS))
+  if (wasFast) windows.noteSpeed('/g', MIB, 0)
+  const window = new ResponseWindow(windows, '/g', 'g', () => {})
+  for (let piece = 0; piece < 4; piece++) {
+    if (piece % 2 === 0) {
+      window.open()
+      clock.pass(20_000) // A wait for the other broker does not count.
+    }
+    window.noteProgress(bytes / 4)
+    clock.pass(readMs / 4)
+  }
+  window.end()
+  expect(windows.isFast('/g')).toBe(isFast)
+})
+
+test('a broker remembers the 4,096 most recent fast readers', () => {
+  const windows = new ResponseWindows(new MemoryPool(MIB, new SimClock()))
+  for (const n of [...Array(4_096).keys(), 0, 4_096]) windows.noteSpeed(`/${n}`, MIB, 0)
+  expect(['/0', '/1', '/2', '/4096'].map((path) => windows.isFast(path))).toEqual([true, false, true, true])
 })

@@ -4,6 +4,7 @@ import { PendingRequests } from '../../../core/foundation/base/index.ts'
 import type { Peer } from '../../../core/foundation/ports/index.ts'
 import { type ForwardedBody, BODY_CHUNK_BYTES_MAX, IncomingBodyChunks, OutgoingBodyChunks } from './body-chunks.ts'
 import {
+  type ChunkWindow,
   FORWARDED_HEADERS_MAX,
   type ForwardedMethod,
   type ForwardingHeader,
@@ -20,8 +21,8 @@ const EMPTY_BODY = new Uint8Array(0)
 
 /** The memory for the next chunk of a response. */
 interface ResponseWindow {
-  /** Returns the size that the chunk may have, or undefined if it must be small. */
-  open(): number | undefined
+  /** Returns the limits of the chunk, or undefined if it must be small. */
+  open(): ChunkWindow
   /** Takes a chunk that has used the link's credit. It must call `returnCredit` once. */
   fill(bytes: number, returnCredit: () => void): void
   /** Drops the chunk, and fails the response. */
@@ -69,7 +70,7 @@ export class ForwardedRequestClient {
     const id = this.#pending.allocateId()
     return new Promise<Response>((resolve, reject) => {
       const pieces = new IncomingBodyChunks(
-        () => this.#channel.sendHeader(to, { kind: 'next', id, windowBytes: responseWindow?.open() }),
+        () => this.#channel.sendHeader(to, { kind: 'next', id, window: responseWindow?.open() }),
         () => this.#cancel(id),
       )
       this.#pending.add(id, {
@@ -88,8 +89,8 @@ export class ForwardedRequestClient {
         onChunkConsumed: () => {},
       })
       signal?.addEventListener('abort', () => this.#cancel(id))
-      const windowBytes = responseWindow?.open()
-      const requestHeader = { kind: 'ask', id, method: method as ForwardedMethod, target, windowBytes } as const
+      const window = responseWindow?.open()
+      const requestHeader = { kind: 'ask', id, method: method as ForwardedMethod, target, window } as const
       const given = [...sentHeaders] as [string, string][]
       this.#send(to, { ...requestHeader, headers: given, more: false }, (body ?? null) as ForwardedBody | null).catch(
         (error: Error) => this.#cancel(id, error),

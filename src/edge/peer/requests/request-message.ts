@@ -8,12 +8,15 @@ export const FORWARDED_HEADERS_MAX = 256
 
 const Id = z.int().min(0)
 const Headers = z.array(z.tuple([z.string(), z.string()])).max(FORWARDED_HEADERS_MAX)
-/** The size of the next response chunk up to which the link's credit may be used. Requires feature level 13. */
-const WindowBytes = z
+const CreditBytes = z
   .int()
   .min(1)
   .max(4 << 20)
-  .optional()
+/**
+ * Lets the next response chunk grow to `bytes`, as long as all chunks together use at most `creditBytes` of the link's
+ * credit. Requires feature level 13.
+ */
+const WindowOffer = z.strictObject({ bytes: CreditBytes, creditBytes: CreditBytes }).optional()
 /** Set if the chunk has used the link's credit. Only a chunk with a window does. */
 const UsesCredit = z.literal(true).optional()
 const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
@@ -32,14 +35,14 @@ const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
     target: z.string().regex(/^\/[!-~]*$/),
     headers: Headers,
     more: z.boolean(),
-    windowBytes: WindowBytes,
+    window: WindowOffer,
   }),
   z.strictObject({ kind: z.literal('body'), id: Id, more: z.boolean() }),
-  z.strictObject({ kind: z.literal('next'), id: Id, windowBytes: WindowBytes }),
+  z.strictObject({ kind: z.literal('next'), id: Id, window: WindowOffer }),
   z.strictObject({ kind: z.literal('gone'), id: Id }),
   z.strictObject({ kind: z.literal('end-wait'), id: Id }),
   // From feature level 13, `credit` returns the credit that a response chunk has used.
-  z.strictObject({ kind: z.literal('credit'), id: Id, bytes: WindowBytes.unwrap() }),
+  z.strictObject({ kind: z.literal('credit'), id: Id, bytes: CreditBytes }),
   // Sent by the serving broker: `took` requests the next request chunk, `answer` starts the response, `piece` carries a
   // response chunk, and `broke` aborts the response.
   z.strictObject({ kind: z.literal('took'), id: Id }),
@@ -57,6 +60,7 @@ const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
 
 export type ForwardingHeader = z.output<typeof ForwardingHeaderSchema>
 export type ForwardingHeaderOfKind<Kind extends ForwardingHeader['kind']> = Extract<ForwardingHeader, { kind: Kind }>
+export type ChunkWindow = z.output<typeof WindowOffer>
 export type ForwardedMethod = (typeof METHODS)[number]
 
 /** The part of the peer link that request forwarding needs. */

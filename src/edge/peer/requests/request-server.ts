@@ -3,7 +3,12 @@
 import { limits } from '../../../core/foundation/base/index.ts'
 import type { Peer } from '../../../core/foundation/ports/index.ts'
 import { IncomingBodyChunks, OutgoingBodyChunks } from './body-chunks.ts'
-import type { ForwardingHeader, ForwardingHeaderOfKind, ForwardingMessageSender } from './request-message.ts'
+import type {
+  ChunkWindow,
+  ForwardingHeader,
+  ForwardingHeaderOfKind,
+  ForwardingMessageSender,
+} from './request-message.ts'
 
 /** A response is aborted if its next chunk is not requested for this long. */
 const UNREAD_TIMEOUT_MS = 120_000
@@ -23,8 +28,8 @@ interface InFlightRequest {
   readonly abort: AbortController
   /** The time since which the response has waited for its reader, or infinity if it is not waiting. */
   unreadSinceMs: number
-  /** The size up to which the next chunk may join pieces of the response. */
-  windowBytes: number
+  /** The limits up to which the next chunk may join pieces of the response. */
+  window: ChunkWindow
   /** Called when the forwarding broker requests the next chunk of the response. */
   next(): void
 }
@@ -66,7 +71,7 @@ export class ForwardedRequestServer {
       case 'next': {
         const inFlight = this.#inFlight.get(key)
         if (inFlight === undefined) return
-        inFlight.windowBytes = head.windowBytes ?? 0
+        inFlight.window = head.window
         return inFlight.next()
       }
       case 'credit': {
@@ -109,7 +114,7 @@ export class ForwardedRequestServer {
       endWait: new AbortController(),
       abort: new AbortController(),
       unreadSinceMs: Infinity,
-      windowBytes: requestHeader.windowBytes ?? 0,
+      window: requestHeader.window,
       next: () => {},
     }
     this.#inFlight.set(key, inFlight)
@@ -159,15 +164,13 @@ export class ForwardedRequestServer {
     const takeChunk = async (): Promise<{ bytes: Uint8Array; more: boolean; usesCredit?: true }> => {
       const nextTick = new Promise<undefined>((resolve) => setImmediate(() => resolve(undefined)))
       const pieces: Uint8Array[] = []
+      const { window } = inFlight
       let creditBytes = 0
       try {
         for (let totalBytes = 0; ; following = readAhead()) {
           const piece = await Promise.race([following, nextTick])
           totalBytes += piece?.length ?? 0
-          const roomBytes = Math.min(
-            inFlight.windowBytes,
-            creditBytes + limits.FORWARDED_CREDIT_BYTES_MAX - credit.usedBytes,
-          )
+          const roomBytes = window ? Math.min(window.bytes, creditBytes + window.creditBytes - credit.usedBytes) : 0
           if (!piece || (pieces.length > 0 && totalBytes > roomBytes)) {
             const more = piece !== null
             return creditBytes === 0

@@ -132,7 +132,7 @@ export class ForwardedRequest extends Deadline {
     this.#topicOrGroup = call.path.split('/')[3]
     const close = (): void => this.#relay?.fail(new Error('the client is reading too slowly'))
     if (hasFeature(image, 'responseWindows'))
-      this.#window = new ResponseWindow(context.windows, this.#topicOrGroup, close)
+      this.#window = new ResponseWindow(context.windows, call.path, this.#topicOrGroup, close)
     this.#isWrite = call.request.method !== 'GET' && call.request.method !== 'HEAD'
   }
 
@@ -277,7 +277,7 @@ export class ForwardedRequest extends Deadline {
 
   #end(onEnd: () => void): void {
     this.#disarm()
-    this.#window?.release()
+    this.#window?.end()
     restoreIdleTimeout(this.#call)
     onEnd()
   }
