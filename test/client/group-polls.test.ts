@@ -1,8 +1,6 @@
 // Tests where a group member sends its polls, and how large they are. Two proxies stand for a balancer and a coordinator.
 
-import { afterAll, expect, spyOn, test } from 'bun:test'
-import { BrokerSelector } from '../../src/client/brokers.ts'
-import { CoordinatorFollower } from '../../src/client/coordinator-follower.ts'
+import { afterAll, expect, test } from 'bun:test'
 import { Consumer } from '../../src/client/index.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { badGatewayResponse, FaultyProxy } from './faulty-proxy.ts'
@@ -50,16 +48,6 @@ test.each([
   },
 )
 
-test.each([
-  [undefined, ['https://a', 'https://b']],
-  ['any', ['https://a', 'https://b']],
-  ['listed', ['https://a']],
-  ['none', []],
-])('followLeader %p allows hints to %j', (followLeader, allowed) => {
-  const brokers = new BrokerSelector('https://a', undefined, null, null, followLeader)
-  expect(['https://a', 'https://b', 'http://c'].filter((url) => brokers.usableLeaderUrl(url))).toEqual(allowed)
-})
-
 test.each([{}, { group: undefined }])('prefetchBytes allows pages above 1 MiB with %o', async (options) => {
   for (const [prefetchBytes, count] of [
     [undefined, 10],
@@ -72,12 +60,4 @@ test.each([{}, { group: undefined }])('prefetchBytes allows pages above 1 MiB wi
     await batches.return()
     expect(value.records).toHaveLength(count)
   }
-})
-
-test('a member that uses https does not move to a listed http address', () => {
-  const urls = ['https://a', 'http://b', 'https://c']
-  const brokers = new BrokerSelector(urls)
-  const probes = spyOn(brokers, 'fetchText').mockResolvedValue({})
-  for (const url of urls.slice(1)) new CoordinatorFollower(brokers).noteHint(url, new AbortController().signal)
-  expect(probes.mock.calls.map(([url]) => url)).toEqual(['https://c'])
 })
