@@ -88,7 +88,7 @@ export async function send(
   }
   const id = record.scheduleId ?? generateRandomId()
   try {
-    const { scheduled } = await post(options, topic, { ...traced, scheduleId: id }, id === record.scheduleId)
+    const { scheduled } = await post(options, topic, { ...traced, scheduleId: id })
     return { topic, id, deliverAt: scheduled?.[0]?.deliverAt ?? null }
   } catch (error) {
     // The caller may repeat a call whose record has since been delivered.
@@ -98,12 +98,7 @@ export async function send(
   }
 }
 
-function post(
-  options: SendOptions,
-  topic: string,
-  record: ProducerRecord & DelayedRecord,
-  isReplacement = false,
-): Promise<ProduceResponse> {
+function post(options: SendOptions, topic: string, record: ProducerRecord & DelayedRecord): Promise<ProduceResponse> {
   const { ticket, timeoutMs = TIMEOUT_MS } = options
   const body = serializeRecord(record)
   const brokers = new UrlRouter(options.brokers, options.key)
@@ -118,7 +113,7 @@ function post(
     settings,
     stopping: new StopController(),
     bodyBytes: body.length,
-    isReplacement,
+    isReplacement: isScheduled(record),
     tracing: options.tracing,
     requested(): void {},
   }

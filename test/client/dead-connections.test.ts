@@ -125,6 +125,14 @@ const SEQUENCES: Record<string, (stage: Stage) => Promise<unknown>> = {
   async 'Producer.schedule'({ producer, topic }) {
     for (const value of [0, 1]) await producer.schedule(topic, { ...LATER, value, scheduleId: 'x' })
   },
+  async 'Producer.schedule with a generated id'({ producer, topic }) {
+    const { id } = await producer.schedule(topic, LATER)
+    await producer.schedule(topic, { ...LATER, value: 2, scheduleId: id })
+  },
+  async 'send with a generated id'({ options, topic }) {
+    const { id } = await send(options, topic, LATER)
+    await send(options, topic, { ...LATER, value: 2, scheduleId: id })
+  },
   async 'send with debounce'({ options, topic }) {
     for (const value of [0, 1]) await send(options, topic, { ...LATER, value, debounce: 'x' })
   },

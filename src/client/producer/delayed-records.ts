@@ -57,17 +57,14 @@ export async function scheduleDelayedRecord(
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)
   const names = [`${topic}/${id}`, ...(debounce === undefined ? [] : [`${topic}/~debounce-${debounce}`])]
   try {
-    const { scheduled = [] } = await sendInOrder(
-      { ...context, bodyBytes: body.length, isReplacement: record.scheduleId !== undefined },
-      names,
-      (request) =>
-        produce({
-          ...request,
-          path: { topic },
-          // The body is already serialized, so every retry sends the same bytes.
-          body: body as unknown as ProduceBody,
-          bodySerializer: null,
-        }),
+    const { scheduled = [] } = await sendInOrder({ ...context, bodyBytes: body.length }, names, (request) =>
+      produce({
+        ...request,
+        path: { topic },
+        // The body is already serialized, so every retry sends the same bytes.
+        body: body as unknown as ProduceBody,
+        bodySerializer: null,
+      }),
     )
     return { topic, id, deliverAt: scheduled[0]?.deliverAt ?? null }
   } catch (error) {
@@ -87,7 +84,7 @@ export function wasScheduledEarlier(error: unknown, { debounce }: DelayedRecord)
 
 /** Cancels a delayed record. Resolves once the record is guaranteed not to be delivered. */
 export async function cancelDelayedRecord(topic: string, id: string, context: DelayedWriteContext): Promise<void> {
-  await sendInOrder({ ...context, isReplacement: true }, [`${topic}/${id}`], (request) =>
+  await sendInOrder(context, [`${topic}/${id}`], (request) =>
     cancelScheduled({ ...request, path: { topic, scheduled: id } }),
   )
 }
@@ -95,5 +92,8 @@ export async function cancelDelayedRecord(topic: string, id: string, context: De
 /** Sends a request after the earlier ones for its names. The wait counts towards `deliveryTimeoutMs`. */
 function sendInOrder<Data>(context: DelayedWriteContext, names: readonly string[], send: Send<Data>): Promise<Data> {
   const deadlineMs = Date.now() + context.settings.deliveryTimeoutMs
-  return context.delayedWrites.run(names, () => sendWithRetries({ ...context, deadlineMs }, 'request', send))
+  // The caller can also replace a record whose id was generated.
+  return context.delayedWrites.run(names, () =>
+    sendWithRetries({ ...context, deadlineMs, isReplacement: true }, 'request', send),
+  )
 }
