@@ -1,6 +1,7 @@
 // Tests the windows of forwarded responses, from the serving broker's stream to the client of the forwarding one.
 
 import { expect, spyOn, test } from 'bun:test'
+import { randomBytes } from 'node:crypto'
 import { MemoryPool } from '../../../src/core/foundation/base/index.ts'
 import { ResponseBufferPool, ResponseMemoryBudget } from '../../../src/edge/http/index.ts'
 import { ForwardedRequestClient } from '../../../src/edge/peer/requests/request-client.ts'
@@ -11,7 +12,7 @@ import { SimClock } from '../../sim/clock.ts'
 
 const MIB = 1 << 20
 const STALL_MS = 30_000
-const BODY = new Uint8Array(3 * MIB).map((_, i) => i + (i >> 12))
+const BODY = randomBytes(3 * MIB)
 
 /** Unless `learnsSpeeds` is set, every reader counts as fast. */
 function connect(poolBytes = 48 * MIB, learnsSpeeds = false) {
@@ -22,7 +23,8 @@ function connect(poolBytes = 48 * MIB, learnsSpeeds = false) {
   const served = new ResponseMemoryBudget({ bytesMax: 1 << 30, clock, buffers: new ResponseBufferPool() })
   const chunks: number[] = []
   const linkTo = (receiver: () => ForwardedRequestClient | ForwardedRequestServer) => {
-    const send = (_, head, bytes = new Uint8Array(0)) => {
+    const send = (_, head, ...body) => {
+      const bytes = Buffer.concat(body)
       if (head.kind === 'answer' || head.kind === 'piece') chunks.push(bytes.length)
       setImmediate(() => receiver().onMessage({ nodeId: 1 }, head, bytes))
       return true

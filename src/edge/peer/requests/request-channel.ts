@@ -19,7 +19,7 @@ const SERVER_MESSAGE_KINDS = new Set<ForwardingHeader['kind']>(['took', 'answer'
 
 export class ForwardedRequestChannel implements PeerListener, ForwardingMessageSender {
   readonly #transport: PeerTransport
-  readonly #channel: RequestChannel<{ head: ForwardingHeader; bytes: Uint8Array }>
+  readonly #channel: RequestChannel<{ head: ForwardingHeader; body: Uint8Array[] }>
   readonly #http: PeerHttpClient
   readonly #client = new ForwardedRequestClient(this)
   readonly #server = new ForwardedRequestServer(this)
@@ -29,7 +29,7 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
     this.#channel = new RequestChannel(transport, {
       subject: 'request',
       channel: 'bulk',
-      encode: ({ head, bytes }) => [encodeForwardingHeader(head), bytes],
+      encode: ({ head, body }) => [encodeForwardingHeader(head), ...body],
       validate: ([header]) => decodeForwardingMessage(header),
     })
     this.#http = new PeerHttpClient(transport.resolver)
@@ -81,14 +81,14 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
     this.#server.onDown(nodeId)
   }
 
-  #trySend(to: number, head: ForwardingHeader, bytes: Uint8Array): boolean {
-    const sent = this.#channel.send(to, { head, bytes })
+  #trySend(to: number, head: ForwardingHeader, body: Uint8Array[]): boolean {
+    const sent = this.#channel.send(to, { head, body })
     if (sent === 'invalid') throw new Error(`node ${to} would refuse the message`)
     return sent === 'sent'
   }
 
-  async send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void> {
-    while (!this.#trySend(to, head, bytes)) {
+  async send(to: number, head: ForwardingHeader, ...body: Uint8Array[]): Promise<void> {
+    while (!this.#trySend(to, head, body)) {
       if (!this.isUp(to)) throw new Error(`the connection to node ${to} was lost`)
       await Bun.sleep(SEND_RETRY_INTERVAL_MS)
     }
@@ -96,6 +96,6 @@ export class ForwardedRequestChannel implements PeerListener, ForwardingMessageS
 
   sendHeader(to: number, head: ForwardingHeader): void {
     // The error can be ignored, because both brokers abort their in-flight requests when the link is lost.
-    this.send(to, head, new Uint8Array(0)).catch(() => {})
+    this.send(to, head).catch(() => {})
   }
 }

@@ -67,7 +67,7 @@ export type ForwardedMethod = (typeof METHODS)[number]
 export interface ForwardingMessageSender {
   isUp(nodeId: number): boolean
   /** Sends a message. If the channel's buffer is full, waits for space first. Rejects if the link is lost. */
-  send(to: number, head: ForwardingHeader, bytes: Uint8Array): Promise<void>
+  send(to: number, head: ForwardingHeader, ...body: Uint8Array[]): Promise<void>
   /** Sends a header without a body and ignores failures. */
   sendHeader(to: number, head: ForwardingHeader): void
 }

@@ -161,7 +161,7 @@ export class ForwardedRequestServer {
     let following = readAhead()
     const credit = this.#creditOf(to)
     /** Joins the pieces that are ready in this tick, as far as they fit in the window and in the link's credit. */
-    const takeChunk = async (): Promise<{ bytes: Uint8Array; more: boolean; usesCredit?: true }> => {
+    const takeChunk = async (): Promise<{ pieces: Uint8Array[]; more: boolean; usesCredit?: true }> => {
       const nextTick = new Promise<undefined>((resolve) => setImmediate(() => resolve(undefined)))
       const pieces: Uint8Array[] = []
       const { window } = inFlight
@@ -172,10 +172,7 @@ export class ForwardedRequestServer {
           totalBytes += piece?.length ?? 0
           const roomBytes = window ? Math.min(window.bytes, creditBytes + window.creditBytes - credit.usedBytes) : 0
           if (!piece || (pieces.length > 0 && totalBytes > roomBytes)) {
-            const more = piece !== null
-            return creditBytes === 0
-              ? { bytes: pieces[0] ?? EMPTY_BODY, more }
-              : { bytes: Buffer.concat(pieces), more, usesCredit: true }
+            return { pieces, more: piece !== null, ...(creditBytes > 0 && { usesCredit: true }) }
           }
           if (pieces.push(piece) === 1) continue
           credit.usedBytes += totalBytes - creditBytes
@@ -190,8 +187,8 @@ export class ForwardedRequestServer {
     const head = { kind: 'answer', id, status, headers: [...headers] as [string, string][] } as const
     /** Resolves to whether more chunks follow. The chunk is not retained during the wait for its reader. */
     const sendChunk = async (header: typeof head | { kind: 'piece'; id: number }): Promise<boolean> => {
-      const { bytes, ...fields } = await takeChunk()
-      await this.#channel.send(to, { ...header, ...fields }, bytes)
+      const { pieces, ...fields } = await takeChunk()
+      await this.#channel.send(to, { ...header, ...fields }, ...pieces)
       return fields.more
     }
     for (let more = await sendChunk(head); more && !signal.aborted;) {
