@@ -5,6 +5,7 @@ import inspect
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from concurrent.futures import Future
 from ssl import SSLContext
+from time import monotonic
 from typing import Any, TypeVar
 
 from ._arguments import api_path, check_integer, to_filter, to_list
@@ -133,9 +134,13 @@ class _Consumer:
     def _deliver_records(self, token: object) -> Iterator[ConsumedRecord]:
         """Yields the rest of the page on the application's thread. A record is processed when the loop resumes."""
         page = self._report_resets(token)
-        while page.has_next and not self._is_stopped:
-            yield decode_record(page.records[page.processed], self._topic, self._value_format)
-            self._check_loop(token)
+        # This runs for every record, so it avoids calls.
+        for wire in page.records[page.processed :]:
+            if self._is_stopped or monotonic() >= page.owned_until:
+                return
+            yield decode_record(wire, self._topic, self._value_format)
+            if token is not self._loop_token:
+                self._check_loop(token)
             page.processed += 1
 
     def _deliver_batch(self, token: object) -> Iterator[list[ConsumedRecord]]:
