@@ -272,3 +272,17 @@ describe('in a request-scoped host', () => {
     expect(await bodyOf(1)).toBe(2)
   })
 })
+
+test.each(['idempotencyKey', 'scheduleId', 'debounce'])('send() rejects a number as its %s', async (name) => {
+  const sent = [NaN, Infinity, 1].map((number) => track(send({ brokers }, 't', { value: 1, [name]: number })))
+  await pass()
+  expect(sent).toMatchObject(Array(3).fill({ result: { code: 'invalid-record', outcome: 'none' } }))
+})
+
+test.each(['scheduleId', 'debounce'])('schedule() does not turn NaN into a %s', async (name) => {
+  track(new Producer({ brokers }).schedule('t', { value: 1, delayMs: 5, [name]: NaN }))
+  await pass()
+  expect(await bodyOf(0)).toMatchObject({ delayMs: 5, [name]: null })
+  calls[0].respond()
+  await pass()
+})

@@ -53,7 +53,9 @@ export async function scheduleDelayedRecord(
 ): Promise<ScheduledRecord> {
   context.values.check(record)
   const { delayMs, deliverAt, debounce, delayMaxMs, scheduleId: id = generateRandomId() } = record
-  const time = stringifyRequest({ scheduleId: id, delayMs, deliverAt, debounce, delayMaxMs }).slice(0, -1)
+  const timing = JSON.parse(stringifyRequest({ delayMs, deliverAt, delayMaxMs })) as object
+  // `stringifyRequest` would turn `NaN` into a name that different records share.
+  const time = JSON.stringify({ scheduleId: id, debounce, ...timing }).slice(0, -1)
   const body = encoder.encode(`${time}${formatRecordJsonFields(record, context.encoder.encode(record, true))}}`)
   const names = [`${topic}/${id}`, ...(debounce === undefined ? [] : [`${topic}/~debounce-${debounce}`])]
   try {
