@@ -158,6 +158,7 @@ export class Consumer<T = unknown> implements AsyncIterable<ConsumedRecord<T>> {
       tags: tags.length === 0 ? null : tags,
       keys: recordKeys === undefined ? null : [...recordKeys],
       isolation: options.isolation === 'uncommitted' ? { isolation: 'uncommitted' } : {},
+      pageBytes: options.pageBytes,
       member: this.#member,
       closing: this.#closing.signal,
       requestTimeoutMs: REQUEST_TIMEOUT_MS,

@@ -13,10 +13,10 @@ def no_background_commits(monkeypatch):
 
 
 @pytest.mark.parametrize("kind", ["reader", "member"])
-def test_prefetch_bytes_allows_pages_above_one_mebibyte(stage, kind):
+def test_page_bytes_allows_pages_above_one_mebibyte(stage, kind):
     stage.create_topic()
     stage.produce(["x" * 100_000] * 30, key="k")
-    for options, count in [({}, 10), ({"prefetch_bytes": 2**30}, 30), ({"prefetch_bytes": 1}, 1)]:
+    for options, count in [({}, 10), ({"page_bytes": 2**30}, 30), ({"page_bytes": 1}, 1)]:
         with getattr(stage, kind)(**options) as consumer:
             assert len(next(consumer.batches())) == count
 

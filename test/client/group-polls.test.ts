@@ -48,13 +48,13 @@ test.each([
   },
 )
 
-test.each([{}, { group: undefined }])('prefetchBytes allows pages above 1 MiB with %o', async (options) => {
-  for (const [prefetchBytes, count] of [
-    [undefined, 10],
-    [1_000, 10],
-    [1 << 30, 30],
+test.each([{}, { group: undefined }])('only pageBytes allows pages above 1 MiB with %o', async (options) => {
+  for (const [size, count] of [
+    [{ prefetchBytes: 8 << 20 }, 10],
+    [{ pageBytes: 1, prefetchBytes: 1 }, 1],
+    [{ pageBytes: 1 << 30 }, 30],
   ]) {
-    await using consumer = createMember({ brokers: fixture.url, prefetchBytes, ...options })
+    await using consumer = createMember({ brokers: fixture.url, ...size, ...options })
     const batches = consumer.batches()
     const { value } = await batches.next()
     await batches.return()

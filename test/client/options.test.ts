@@ -104,6 +104,7 @@ const READER = {
   transports: [[['poll', 'events']], [[], 'poll'], [['sse'], ['websocket', 'sse']]],
   prefetchRecords: COUNT,
   prefetchBytes: COUNT,
+  pageBytes: COUNT,
   onReset: CALLBACK,
   onStateComplete: CALLBACK,
   onInterrupted: CALLBACK,

@@ -43,7 +43,7 @@ class _Consumer:
         tags: Sequence[str] | None = None,
         follow: bool = True,
         prefetch_records: int = 1_000,
-        prefetch_bytes: int = 2**20,
+        page_bytes: int = 2**20,
         value_format: ValueFormat = "auto",
         session_ms: int = 45_000,
         poll_ms: int | None = None,
@@ -51,8 +51,8 @@ class _Consumer:
         on_reset: Callable[[dict[str, Any]], object] = _log_reset,
     ) -> None:
         check_integer("prefetch_records", prefetch_records)
-        check_integer("prefetch_bytes", prefetch_bytes)
-        page_size = {"limit": prefetch_records, "maxBytes": f"{min(prefetch_bytes, PAGE_BYTES_MAX)}B"}
+        check_integer("page_bytes", page_bytes)
+        page_size = {"limit": prefetch_records, "maxBytes": f"{min(page_bytes, PAGE_BYTES_MAX)}B"}
         if inspect.iscoroutinefunction(on_reset):
             raise TypeError("on_reset must be a plain function")
         names, tags = to_list(topics), to_filter("tags", tags)

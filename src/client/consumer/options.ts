@@ -78,6 +78,8 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptio
   prefetchRecords?: number | undefined
   /** Maximum number of bytes to prefetch. A single batch that is larger is still received. Default: 1 MiB. */
   prefetchBytes?: number | undefined
+  /** Maximum size of the response to a poll, up to 8 MiB. A larger record is still received. Default: 1 MiB. */
+  pageBytes?: number | undefined
   /** Called when the consumer skips records that no longer exist, for example because retention deleted them. */
   onReset?: ((reset: Reset) => void | Promise<void>) | undefined
   /** With `from: 'state'`, called after the last record of the state has been processed and before the first change. */
@@ -125,6 +127,7 @@ export const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>
   transports: rule.listOf(rule.where("'websocket', 'events' or 'poll'", (name) => typeof name === 'string')),
   prefetchRecords: rule.integer(1),
   prefetchBytes: rule.integer(1),
+  pageBytes: rule.integer(1),
   onReset: rule.callback,
   onStateComplete: rule.callback,
   onInterrupted: rule.callback,

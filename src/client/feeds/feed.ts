@@ -33,6 +33,7 @@ export interface ConsumerTransportContext {
   /** Aborts when the consumer needs no more records. A group member's connection stays open until it has left. */
   readonly closing: AbortSignal
   readonly requestTimeoutMs: number
+  readonly pageBytes: number | undefined
   /**
    * Whether a WebSocket requests stored batches instead of JSON records. False if a custom parser is set, because such
    * a parser needs JSON text. Also false once a batch has failed to decode.
@@ -138,11 +139,10 @@ export function resumePosition({ inbox, from, followsState }: ConsumerTransportC
   return inbox.cursor === null ? { from } : { cursor: inbox.cursor, ...(followsState && { from }) }
 }
 
-/** Returns the parameters that size a fetch or poll. A small `prefetchBytes` does not shrink a page. */
-export function pageSize({ inbox: { bounds } }: ConsumerTransportContext): { limit: number; maxBytes?: string } {
-  const limit = Math.min(bounds.records, limits.FETCH_RECORDS_MAX)
-  const bytes = Math.min(bounds.bytes, limits.FETCH_BYTES_MAX)
-  return bytes > limits.FETCH_BYTES_DEFAULT ? { limit, maxBytes: `${bytes}B` } : { limit }
+/** Returns the parameters that size a fetch or poll. */
+export function pageSize({ inbox, pageBytes }: ConsumerTransportContext): { limit: number; maxBytes?: string } {
+  const limit = Math.min(inbox.bounds.records, limits.FETCH_RECORDS_MAX)
+  return pageBytes === undefined ? { limit } : { limit, maxBytes: `${Math.min(pageBytes, limits.FETCH_BYTES_MAX)}B` }
 }
 
 /** Returns the start position as the field of a group member's join. */

@@ -12,7 +12,7 @@ import { startStage, type Version } from './stage.ts'
 const RECORDS = 160_000
 const WARM_UP_DRAINS = 4
 const FAR_MS = PROFILES.cloud.clientRoundTripMs
-const LARGE_PAGES = { prefetch_records: 20_000, prefetch_bytes: 8 << 20 }
+const LARGE_PAGES = { prefetch_records: 20_000, page_bytes: 8 << 20 }
 const NEAR = { label: 'Defaults, client 2 ms away', clientRoundTripMs: 2, records: RECORDS / 2, options: {} }
 const ROWS = [
   NEAR,
@@ -34,8 +34,8 @@ export async function comparePythonDrains(versions: readonly Version[], rounds: 
     )
     const drain = async ({ clientRoundTripMs, records, options }: (typeof ROWS)[number]): Promise<number> => {
       for (const host of hosts) host.set({ clientRoundTripMs })
-      // The client of 0.8.0 has no `prefetch_bytes`.
-      const known = version.pythonClient === PYTHON_CLIENT ? options : { ...options, prefetch_bytes: undefined }
+      // The client of 0.8.0 has no `page_bytes`.
+      const known = version.pythonClient === PYTHON_CLIENT ? options : { ...options, page_bytes: undefined }
       const script = join(import.meta.dir, 'python_drain.py')
       return Number(
         await $`${PYTHON} ${script} ${version.pythonClient} ${url} ${records} ${JSON.stringify(known)}`.text(),
