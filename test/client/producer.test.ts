@@ -525,6 +525,15 @@ test('warns once about each kind of input that has no effect', async () => {
 })
 
 describe('flushing and closing a producer', () => {
+  test('close does not repeat the error that a concurrent flush reports', async () => {
+    await fixture.broker.setUp('PUT', '/v1/topics/flushed', { config: { recordBytesMax: 1_024 } })
+    const producer = new Producer({ brokers: fixture.url, onWarning() {} })
+    await producer.send('flushed', { value: 1 })
+    void producer.add('flushed', { value: 'x'.repeat(2_000) })
+    const results = await Promise.allSettled([producer.flush(), producer.close()])
+    expect(results.map(({ status }) => status)).toEqual(['rejected', 'fulfilled'])
+  })
+
   test('flush and close store all added records, and send fails after close', async () => {
     const topic = await newTopic()
     const producer = new Producer({ brokers: fixture.url, lingerMs: 60_000 })
