@@ -32,3 +32,13 @@ test.each<[string, (push: PushRig) => unknown]>([
   end(push)
   expect([push.status.downSince, push.rig.describe().totals!.downSince]).toEqual([null, undefined])
 })
+
+test('a new coordinator reports a stored outage only after a request has failed', () => {
+  const push = startOutage()
+  const { downSince } = push.status
+  push.delayMs = 5_000
+  push.rig.crash().pass(1_000)
+  expect(push.status.downSince).toBeNull()
+  push.rig.pass(20_000)
+  expect(push.status.downSince).toBe(downSince)
+})

@@ -128,7 +128,8 @@ export class PushEndpointMonitor {
       lastFailureAt: this.#lastFailureAt,
       lastFailure: this.#lastFailure,
       failedShare: this.#recent.failed / Math.max(this.#recent.all, 1),
-      downSince: this.downSince ?? null,
+      // An outage that an earlier coordinator has observed may have ended.
+      downSince: this.#lastFailure === null ? null : (this.downSince ?? null),
       nextProbeAt: toFutureTime(Math.max(this.resumeAtMs, this.isSweeping ? this.repeatAtMs : 0)),
       retryAfterUntil: toFutureTime(this.#pausedUntilMs),
     }
