@@ -345,6 +345,7 @@ function createQueueServices(
     callRemoteBroker: commands.register(FINISHED_RECORDS_PROTOCOL, (command) => finishedRecords.deleteLocally(command)),
   })
   const queues: QueueService = new QueueService({
+    commits: data.commits,
     finishedRecords,
     stateBytesMax: budgets.queueStateBytesMax,
     aheadBytesMax: budgets.queueAheadBytesMax,

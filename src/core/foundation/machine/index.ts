@@ -16,3 +16,4 @@ export {
 } from './machine.ts'
 export { parseStoredJson } from './stored-json.ts'
 export { StateMachineRuntime, type SubmitResult } from './runtime.ts'
+export { totalRecordBytes } from './state-log-writer.ts'

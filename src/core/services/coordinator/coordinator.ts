@@ -12,7 +12,8 @@ import type { Replica } from '../../data/replicas/index.ts'
 import type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../data/contracts/index.ts'
 import type { StateBatchEncoder } from './state-batch-encoder.ts'
 import { StateSnapshotStore, snapshotRenewalIntervalMs } from './state-snapshot-store.ts'
-import { LatestRecordStateLog, PartitionStateLog } from './partition-state-log.ts'
+import { LatestRecordStateLog, type LatestRecordStateLogOptions } from './latest-record-state-log.ts'
+import { PartitionStateLog } from './partition-state-log.ts'
 
 export type { CoordinatorRefusal, NotCoordinatorRefusal } from '../../data/contracts/index.ts'
 
@@ -37,8 +38,8 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
   readonly batchEncoder: StateBatchEncoder
   /** Enables snapshots, for state machines with long logs. Without it, each load replays the full log. */
   readonly snapshots?: { readonly disk: Disk; readonly everyBytes: number }
-  /** Skips superseded records during a load, which is faster if keys are rewritten often and are costly to apply. */
-  readonly loadsLatestOnly?: boolean
+  /** Selects `LatestRecordStateLog`, which is faster if keys are rewritten often. It takes no snapshots. */
+  readonly latestOnly?: Pick<LatestRecordStateLogOptions, 'commits'>
   /** Creates an empty state machine. Called once per load. */
   readonly create: () => StateMachine<Command, Rec, Reply, View>
   readonly records: RecordCodec<Rec>
@@ -83,14 +84,16 @@ export class Coordinator<Command, Rec, Reply, View> {
 
   constructor(options: CoordinatorOptions<Command, Rec, Reply, View>) {
     this.#options = options
-    const { replica, batchEncoder, snapshots, clock, events, hasLease } = options
+    const { replica, batchEncoder, snapshots, latestOnly, clock, events, hasLease } = options
     const stored =
       snapshots === undefined
         ? null
         : new StateSnapshotStore({ disk: snapshots.disk, clock, events, batchEncoder }, replica)
-    const log = [replica, batchEncoder, hasLease, () => this.#onLeadershipLost(), stored] as const
+    const onLeadEnded = (): void => this.#onLeadershipLost()
     this.#stateLog =
-      options.loadsLatestOnly === true ? new LatestRecordStateLog(clock, ...log) : new PartitionStateLog(...log)
+      latestOnly === undefined
+        ? new PartitionStateLog(replica, batchEncoder, hasLease, onLeadEnded, stored)
+        : new LatestRecordStateLog({ ...options, ...latestOnly }, onLeadEnded)
     this.#opened = this.#open()
   }
 

@@ -3,7 +3,7 @@
 // retains the latest record of each key, so replaying the compacted log yields the same state. Snapshots only shorten
 // the replay.
 
-import { isBugInjected, TimeSlicer } from '../../foundation/base/index.ts'
+import { isBugInjected } from '../../foundation/base/index.ts'
 import {
   type StateLog,
   type StateLogAppendResult,
@@ -19,7 +19,7 @@ import {
   RecordAttribute,
   RecordReader,
 } from '../../storage/record/index.ts'
-import type { Clock, Codec } from '../../foundation/ports/index.ts'
+import type { Codec } from '../../foundation/ports/index.ts'
 import type { BatchVisitor } from '../../storage/log/index.ts'
 import type { ReadableReplica, Replica } from '../../data/replicas/index.ts'
 import type { StateBatchEncoder } from './state-batch-encoder.ts'
@@ -122,7 +122,8 @@ export class PartitionStateLog implements StateLog {
 
   /** Reports all uncommitted records as lost. Their outcome is unknown, because the next leader may commit them. */
   endLead(): void {
-    if (NARU_INJECT_BUGS && isBugInjected('answer-after-lead')) this.#listener?.onCommitted(this.#endOffset)
+    if (NARU_INJECT_BUGS && isBugInjected('answer-after-lead')) this.#listener?.onCommitted(this.endOffset)
+    this.dropUnwritten()
     this.#endOffset = this.#committedEnd
     this.#listener?.onLost(this.#committedEnd, 'unknown')
     this.close()
@@ -130,9 +131,13 @@ export class PartitionStateLog implements StateLog {
 
   /** Detaches the listener from the partition. */
   close(): void {
+    this.dropUnwritten()
     this.#replica.onMove = null
     this.#listener = null
   }
+
+  /** Lets a subclass drop the records that it has held back, because they must never follow lost ones. */
+  protected dropUnwritten(): void {}
 
   /** Called when the high watermark advances, the log is truncated or leadership is lost. */
   #onReplicaChanged(): void {
@@ -147,37 +152,10 @@ export class PartitionStateLog implements StateLog {
       this.#listener?.onCommitted(highWatermark)
     }
     if (endOffset < this.#endOffset) {
+      this.dropUnwritten()
       this.#endOffset = endOffset
       this.failedWrites++
       this.#listener?.onLost(endOffset, 'none')
-    }
-  }
-}
-
-/** A state log that replays only the latest record of each key, as if it were fully compacted. */
-export class LatestRecordStateLog extends PartitionStateLog {
-  readonly #clock: Clock
-
-  constructor(clock: Clock, ...log: ConstructorParameters<typeof PartitionStateLog>) {
-    super(...log)
-    this.#clock = clock
-  }
-
-  override async read(
-    from: number,
-    upTo: number,
-    visit: (record: StoredRecord, offset: number) => void,
-  ): Promise<void> {
-    const latest = new Map<string | undefined, [StoredRecord, number]>()
-    await super.read(from, upTo, (record, offset) => {
-      const key = record.key?.toBase64()
-      latest.delete(key)
-      latest.set(key, [record, offset])
-    })
-    const slices = new TimeSlicer(this.#clock)
-    for (const [record, offset] of latest.values()) {
-      visit(record, offset)
-      await slices.pause()
     }
   }
 }

@@ -19,6 +19,7 @@ import {
   type MinRequiredOffsets,
   type StateBatchEncoder,
 } from '../coordinator/index.ts'
+import type { GroupCommit } from '../../storage/volume/index.ts'
 import type { Replica } from '../../data/replicas/index.ts'
 import type { QueueCoordinatorReply, QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from './requests.ts'
 import { AcknowledgementRetrier } from './results/acknowledgement-retrier.ts'
@@ -54,6 +55,7 @@ export interface QueueCoordinatorContext
   readonly fetchPath: QueueDispatcherContext['fetchPath']
   readonly schedules: JobFinderContext['schedules']
   readonly events: EventLogger
+  readonly commits: Pick<GroupCommit, 'beforeNextWrite'>
   readonly pen: StateBatchEncoder
   readonly push: QueuePushService
   readonly trimmer: AcknowledgedRecordTrimmer
@@ -111,7 +113,7 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       events,
       batchEncoder: pen,
       hasLease,
-      loadsLatestOnly: true,
+      latestOnly: { commits: context.commits },
       create: () =>
         (this.#machine = new QueueMachine({
           ...context,

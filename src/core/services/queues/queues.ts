@@ -77,7 +77,7 @@ import { JobInspector, type LocatedQueue } from './inspection/job-inspector.ts'
 import { countUnreadGaps } from './inspection/unread-gaps.ts'
 import { generateLeaseId } from './lease-name.ts'
 import { QueueAttemptService } from './inspection/queue-attempts.ts'
-import { QueueCoordinator } from './queue-coordinator.ts'
+import { QueueCoordinator, type QueueCoordinatorContext } from './queue-coordinator.ts'
 import { lacksReceivers, QueueDescriber } from './inspection/queue-describer.ts'
 import type { DeliveryConditions } from './inspection/queue-limit.ts'
 import type { ReceiverTracker } from './receiver-tracker.ts'
@@ -96,6 +96,7 @@ import { decideSetOrder } from './machine/reordering.ts'
 export interface QueueServiceOptions
   extends CoordinatorRegistryContext, Pick<QueuePushServiceOptions, 'attempts' | 'pushSender' | 'meter' | 'traffic'> {
   readonly producePath: ProduceService
+  readonly commits: QueueCoordinatorContext['commits']
   readonly keys: KeyService
   readonly transactions: TransactionService
   readonly schedules: ScheduleService
