@@ -31,10 +31,14 @@ export const EMPTY_ADDRESS: RouteParams = {
   webhook: '',
 }
 
+type KeyRouteMatch = RouteMatch & { readonly address: RouteParams }
+
 export class Router {
   readonly #router = new RegExpRouter<Route>()
   /** Cache of recent matches by method and path. Paths that match no route are not cached. */
   readonly #cache = new Map<string, Map<string, RouteMatch>>(METHODS.map((method) => [method, new Map()]))
+  /** The paths of keys rarely repeat, so they are cached without their last segment. */
+  readonly #keyCache = new Map<string, Map<string, KeyRouteMatch>>(METHODS.map((method) => [method, new Map()]))
 
   constructor(routes: Iterable<Route>) {
     for (const route of routes) this.#router.add(route.method, route.path.replaceAll(/\{(\w+)\}/g, ':$1'), route)
@@ -42,11 +46,16 @@ export class Router {
 
   /** Returns the matching route, or null if there is none. HEAD also matches GET routes with `servesHead`. */
   find(method: string, path: string): RouteMatch | null {
-    const known = this.#cache.get(method)
-    return known?.get(path) ?? this.#match(method, path, known)
+    return this.#cache.get(method)?.get(path) ?? this.#findKeyRoute(method, path) ?? this.#match(method, path)
   }
 
-  #match(method: string, path: string, known: Map<string, RouteMatch> | undefined): RouteMatch | null {
+  #findKeyRoute(method: string, path: string): RouteMatch | undefined {
+    const keyStart = path.lastIndexOf('/') + 1
+    const found = keyStart === path.length ? undefined : this.#keyCache.get(method)?.get(path.slice(0, keyStart))
+    return found && { route: found.route, address: { ...found.address, recordKey: path.slice(keyStart) } }
+  }
+
+  #match(method: string, path: string): RouteMatch | null {
     const [handlers, segments] = this.#router.match(method, path)
     const handler = handlers[0]
     if (handler === undefined) {
@@ -55,18 +64,22 @@ export class Router {
     }
     const [route, indices] = handler
     const address = parsePathParams(indices as Readonly<Record<string, number>>, segments as readonly string[])
+    if (address instanceof Problem || path.length > CACHED_PATH_LENGTH_MAX) return { route, address }
     const found = { route, address }
-    if (known === undefined || address instanceof Problem || path.length > CACHED_PATH_LENGTH_MAX) return found
-    // The paths of keys rarely repeat, and would displace those that do.
-    if (address.recordKey !== '') return found
-    if (known.size >= CACHED_PATHS_MAX) known.clear()
-    known.set(path, found)
+    if (address.recordKey === '') remember(this.#cache.get(method), path, found)
+    else if (route.path.endsWith('{recordKey}'))
+      remember(this.#keyCache.get(method), path.slice(0, -address.recordKey.length), found)
     return found
   }
 
   methodsAt(path: string): HttpMethod[] {
     return METHODS.filter((method) => this.find(method, path) !== null)
   }
+}
+
+function remember<Match>(cache: Map<string, Match> | undefined, path: string, found: Match): void {
+  if (cache?.size === CACHED_PATHS_MAX) cache.clear()
+  cache?.set(path, found)
 }
 
 /**
