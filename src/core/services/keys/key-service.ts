@@ -78,12 +78,19 @@ export class KeyService {
    */
   read(request: KeyReadRequest): Promise<KeyReadResult | ProduceRefusal>
   read(request: KeyReadRequest, reservedBytes: number): Promise<KeyReadResult | UnreservedKeyResult | ProduceRefusal>
-  async read(
-    { topic, key, wait, cancellation }: KeyReadRequest,
-    reservedBytes?: number,
+  read(request: KeyReadRequest, reservedBytes?: number): Promise<KeyOperationResult | ProduceRefusal> {
+    const route = this.#routeOf(request.topic)
+    if (route !== null) return this.#readFrom(route, request, reservedBytes)
+    return this.routeOf(request.topic).then((found) =>
+      found instanceof TopicRoutingTable ? this.#readFrom(found, request, reservedBytes) : found,
+    )
+  }
+
+  #readFrom(
+    route: TopicRoutingTable,
+    { key, wait, cancellation }: KeyReadRequest,
+    reservedBytes: number | undefined,
   ): Promise<KeyOperationResult | ProduceRefusal> {
-    const route = this.#routeOf(topic) ?? (await this.routeOf(topic))
-    if (!(route instanceof TopicRoutingTable)) return route
     const partition = route.slots.partitionOfKey(key, 0, key.length)
     const operation = { kind: 'read', wait: wait ?? null } as const
     const options = { cancellation, reservedBytes }

@@ -39,6 +39,8 @@ const SANDBOX_POLICY = "sandbox; default-src 'none'; frame-ancestors 'none'"
 /** A view makes the runtime move a small array out of the heap, which costs more than a copy. */
 const COPIED_BYTES_MAX = 1_000
 
+type ValueResult = Response | number | null
+
 export async function fetchRecordValue(
   path: DataPathDeps,
   address: RouteParams,
@@ -94,34 +96,36 @@ async function readValueFromSession(
  * Builds the response for the record at `offset`, and adds its metadata to `headers`. Returns null if `batches` has no
  * readable record at that offset, and the required memory if the reservation cannot grow to it.
  */
-export async function findValueResponse(
+export function findValueResponse(
   batches: Uint8Array,
   offset: number,
   codec: Codec,
   share: ResponseMemoryReservation,
   headers: Record<string, string> = {},
-): Promise<Response | number | null> {
+): ValueResult | Promise<ValueResult> {
   let at = 0
   while (at < batches.length && lastOffsetOf(batches, at) < offset) at += batchBytesOf(batches, at)
-  const reader = new RecordReader()
   if (at >= batches.length) return null
   const overLimit = share.refusalFor(batches.length)
   if (overLimit !== null) return problemResponse(overLimit)
   const isInflatedAsync = needsAsyncInflate(batches, at)
   const heldBytes = isInflatedAsync ? batches.length + recordsBytesOf(batches, at) : 0
   if (!share.memory.tryGrow(heldBytes)) return heldBytes
-  const records = isInflatedAsync ? await inflateRecordsAsync(batches, at, codec) : null
-  const isReadable = records === null || records instanceof Uint8Array
-  if (!isReadable || !reader.open(batches, at, codec, records)) return null
-  reader.skipTo(offset)
-  for (let record = reader.next(); record !== null; record = reader.next()) {
-    if (record.offset > offset) return null
-    if (record.offset < offset) continue
+  const respond = (records: Uint8Array | null): ValueResult => {
+    const reader = new RecordReader()
+    if (!reader.open(batches, at, codec, records)) return null
+    reader.skipTo(offset)
+    let record = reader.next()
+    while (record !== null && record.offset < offset) record = reader.next()
+    if (record?.offset !== offset) return null
     const valueBytes = record.valueEnd - record.valueStart
     if (!share.memory.tryGrow(valueBytes)) return Math.max(heldBytes, valueBytes)
     return recordValueResponse(record, appendedAtOf(batches, at), share, headers)
   }
-  return null
+  if (!isInflatedAsync) return respond(null)
+  return inflateRecordsAsync(batches, at, codec).then((records) =>
+    records instanceof Uint8Array ? respond(records) : null,
+  )
 }
 
 function recordValueResponse(
