@@ -58,11 +58,12 @@ export class ProduceBodyKindCache {
 }
 
 export function mediaTypeOf(contentType: string): string {
+  if (contentType === 'application/json') return contentType
   return parse(contentType, { parameters: false }).type.toLowerCase()
 }
 
 export function charsetOf(contentType: string | undefined): string | undefined {
-  return contentType === undefined ? undefined : parse(contentType).parameters['charset']
+  return contentType?.includes(';') ? parse(contentType).parameters['charset'] : undefined
 }
 
 /** Returns true if `text` is a media type that is short enough to store with a record and safe to send as a header. */
@@ -93,7 +94,7 @@ function rejectUnsupportedEnvelope(mediaType: string): Problem | null {
 
 /** Returns an error if the charset is not compatible with UTF-8, or null otherwise. */
 export function validateJsonCharset(contentType: string): Problem | null {
-  const { charset } = parse(contentType).parameters
+  const charset = charsetOf(contentType)
   if (charset === undefined || /^(?:us-)?ascii$/i.test(charset) || findEncoding(charset) === 'utf-8') return null
   return new Problem(
     'unsupported-media-type',
