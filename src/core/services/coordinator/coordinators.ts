@@ -58,6 +58,8 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
   #topicCreation: Promise<CoordinatorRefusal | null> | null = null
   #hasStarted = false
   #isClosing = false
+  /** The hash slot of the latest name, because one request looks up its coordinator several times. */
+  #latestSlot: { readonly name: string; readonly slot: number } | null = null
 
   constructor(context: CoordinatorRegistryContext, topic: InternalTopic, open: (replica: Replica) => C) {
     this.#context = context
@@ -221,8 +223,11 @@ export class CoordinatorRegistry<C extends ClosableCoordinator> {
   partitionOf(name: string): number | null {
     const topic = this.#context.routes.image.topicNamed(this.#topic)
     if (topic === null) return null
-    const bytes = encoder.encode(name)
-    return hashSlotOfKey(bytes, 0, bytes.length) % topic.nextPartition
+    if (this.#latestSlot?.name !== name) {
+      const bytes = encoder.encode(name)
+      this.#latestSlot = { name, slot: hashSlotOfKey(bytes, 0, bytes.length) }
+    }
+    return this.#latestSlot.slot % topic.nextPartition
   }
 
   /** Requests topic creation from the controller. Concurrent calls share one request. */

@@ -516,7 +516,12 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
   }
 }
 
+/** One request asks for the same key about ten times. A new string would be copied and hashed for each lookup. */
+let latestKey = { topicId: '', queue: '', key: '/' }
+
 /** Returns the queue's string key, which is also hashed to select its coordinator. */
 export function queueKey({ topicId, queue }: QueueId): string {
-  return `${topicId}/${queue}`
+  if (queue !== latestKey.queue || topicId !== latestKey.topicId)
+    latestKey = { topicId, queue, key: `${topicId}/${queue}` }
+  return latestKey.key
 }
