@@ -6,6 +6,7 @@ import { InvalidPeerMessageError } from '../../foundation/ports/index.ts'
 import { isForwardableBatch, type ProduceSessionDependencies } from '../../data/produce/index.ts'
 import { isControlBatch } from '../../storage/record/index.ts'
 import type { PeerDataTransport, PeerKeyRequest } from '../../data/forwarding/index.ts'
+import type { Replica } from '../../data/replicas/index.ts'
 import { Cancellation, type KeyLeaderDependencies, KeyRequestContext } from './key-request-context.ts'
 import { insertKeys, readKey, writeKey } from './leader-operations.ts'
 import { readStatePage } from './state-page.ts'
@@ -135,12 +136,11 @@ export class KeyLeader {
   #estimateResultBytes({ topicId, partition, operation }: KeyRequest, key: Uint8Array): number {
     const replica = this.#context.routes.route(topicId)?.replica(partition)
     if (!replica) return 0
-    const bytesAt = (offset: number): number => replica.bytesBetween(offset, offset + 1)
-    if (operation.kind === 'state') return bytesAt(Math.max(operation.from, replica.startOffset))
+    if (operation.kind === 'state') return bytesAt(replica, Math.max(operation.from, replica.startOffset))
     if (operation.kind !== 'read' || operation.wait?.ifNoneMatch) return 0
     const index = replica.keyIndex
     const entry = index?.find(key)
-    return entry && index!.isLive(entry) ? bytesAt(entry.offset) : 0
+    return entry && index!.isLive(entry) ? bytesAt(replica, entry.offset) : 0
   }
 
   cancel(from: number, id: number): void {
@@ -171,6 +171,10 @@ export class KeyLeader {
         return peers.send(to, { kind: 'refused', id, refusal: result })
     }
   }
+}
+
+function bytesAt(replica: Replica, offset: number): number {
+  return replica.bytesBetween(offset, offset + 1)
 }
 
 function unreservedResult({ reservedBytes = Infinity }: KeyRequest, bytes: number): UnreservedKeyResult | null {

@@ -33,6 +33,7 @@ const WRITE_TIMEOUT_MS = 15_000
 const LEADER_RETRY_INTERVAL_MS = 50
 /** The errors after which a request has had no effect and may soon succeed. */
 const RETRIED_KINDS: ReadonlySet<string> = new Set(['not-leader', 'loading', 'closing'])
+const PLAIN_READ = { kind: 'read', wait: null } as const
 const NO_BYTES = new Uint8Array(0)
 const encoder = new TextEncoder()
 
@@ -92,7 +93,7 @@ export class KeyService {
     reservedBytes: number | undefined,
   ): Promise<KeyOperationResult | ProduceRefusal> {
     const partition = route.slots.partitionOfKey(key, 0, key.length)
-    const operation = { kind: 'read', wait: wait ?? null } as const
+    const operation = wait === undefined ? PLAIN_READ : { ...PLAIN_READ, wait }
     const options = { cancellation, reservedBytes }
     return this.#send(route, partition, operation, READ_TIMEOUT_MS, key, NO_BYTES, options)
   }

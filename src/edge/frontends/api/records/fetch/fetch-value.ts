@@ -38,6 +38,7 @@ import { REMOTE_FETCH_TIMEOUT_MS } from './fetch.ts'
 const SANDBOX_POLICY = "sandbox; default-src 'none'; frame-ancestors 'none'"
 /** A view makes the runtime move a small array out of the heap, which costs more than a copy. */
 const COPIED_BYTES_MAX = 1_000
+const reader = new RecordReader()
 
 type ValueResult = Response | number | null
 
@@ -112,7 +113,6 @@ export function findValueResponse(
   const heldBytes = isInflatedAsync ? batches.length + recordsBytesOf(batches, at) : 0
   if (!share.memory.tryGrow(heldBytes)) return heldBytes
   const respond = (records: Uint8Array | null): ValueResult => {
-    const reader = new RecordReader()
     if (!reader.open(batches, at, codec, records)) return null
     reader.skipTo(offset)
     let record = reader.next()

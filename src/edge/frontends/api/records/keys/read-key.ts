@@ -81,7 +81,8 @@ async function readKeyValue(
       status: 304,
       headers: { ...headers, ...(isEarly && INTERRUPTED_WAIT_HEADERS), ...COMMON_RESPONSE_HEADERS },
     })
-  const response = await findValueResponse(batch, offset, path.broker.codec, share, headers)
+  const finding = findValueResponse(batch, offset, path.broker.codec, share, headers)
+  const response = finding instanceof Promise ? await finding : finding
   return response ?? problemResponse(refusalToProblem({ kind: 'loading' }))
 }
 
