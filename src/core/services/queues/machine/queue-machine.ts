@@ -191,7 +191,7 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
         record.cancelledEpoch ?? queue.partitions.get(partition)?.cancelledEpochFrom(record.nextOffset)
       return field === null && cancelledEpoch === undefined ? record : { ...record, ...field, cancelledEpoch }
     }
-    return { ...decision, records: decision.records.map(stamp) }
+    return decision.records.some(isPosition) ? { ...decision, records: decision.records.map(stamp) } : decision
   }
 
   #decideFor(queue: QueueState, command: Extract<QueueCommand, QueueId>, now: number): QueueDecision {
@@ -514,6 +514,10 @@ export class QueueMachine implements StateMachine<QueueCommand, QueueRecord, Que
     }
     return null
   }
+}
+
+function isPosition({ kind }: QueueRecord): boolean {
+  return kind === 'place'
 }
 
 /** One request asks for the same key about ten times. A new string would be copied and hashed for each lookup. */

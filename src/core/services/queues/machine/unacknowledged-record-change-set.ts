@@ -44,7 +44,9 @@ interface DraftBlock {
 
 export class UnacknowledgedRecordChangeSet {
   readonly #queue: QueueState
-  readonly #blocks = new Map<string, DraftBlock>()
+  readonly #blocks: DraftBlock[] = []
+  /** The blocks that were `#latest` before. Most decisions have only one block. */
+  #blocksByKey: Map<string, DraftBlock> | null = null
   #bitmapPages: Map<string, { kind: BitmapKind; partition: number; page: number; offsets: Set<number> }> | null = null
   /** The room for dead records that remains in each partition. */
   #deadRooms: Map<number, number> | null = null
@@ -105,7 +107,7 @@ export class UnacknowledgedRecordChangeSet {
   records(): QueueRecord[] {
     const { topicId, queue } = this.#queue.name
     const records: QueueRecord[] = []
-    for (const { partition, block, slots, isChanged, mask, runs: before } of this.#blocks.values()) {
+    for (const { partition, block, slots, isChanged, mask, runs: before } of this.#blocks) {
       if (!isChanged) continue
       const from = block * OFFSETS_PER_QUEUE_BLOCK
       const patch =
@@ -129,9 +131,9 @@ export class UnacknowledgedRecordChangeSet {
     const block = Math.floor(offset / OFFSETS_PER_QUEUE_BLOCK)
     const latest = this.#latest
     if (latest !== null && latest.block === block && latest.partition === partition) return latest
-    const key = `${partition}/${block}`
-    let drafted = this.#blocks.get(key)
-    if (drafted === undefined) this.#blocks.set(key, (drafted = this.#copy(partition, block)))
+    if (latest !== null) (this.#blocksByKey ??= new Map()).set(`${latest.partition}/${latest.block}`, latest)
+    let drafted = this.#blocksByKey?.get(`${partition}/${block}`)
+    if (drafted === undefined) this.#blocks.push((drafted = this.#copy(partition, block)))
     this.#latest = drafted
     return drafted
   }
