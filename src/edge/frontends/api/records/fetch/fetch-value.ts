@@ -38,9 +38,22 @@ import { REMOTE_FETCH_TIMEOUT_MS } from './fetch.ts'
 const SANDBOX_POLICY = "sandbox; default-src 'none'; frame-ancestors 'none'"
 /** A view makes the runtime move a small array out of the heap, which costs more than a copy. */
 const COPIED_BYTES_MAX = 1_000
-const reader = new RecordReader()
+const SHARED_READER_BYTES_MAX = 64 * 1024
+const sharedReader = new RecordReader()
 
 type ValueResult = Response | number | null
+
+interface WantedValue {
+  readonly batches: Uint8Array
+  /** The byte position of the batch that spans `offset`. */
+  readonly at: number
+  readonly offset: number
+  readonly codec: Codec
+  readonly share: ResponseMemoryReservation
+  readonly headers: Record<string, string>
+  /** The memory that is reserved for decompressing the batch. */
+  readonly heldBytes: number
+}
 
 export async function fetchRecordValue(
   path: DataPathDeps,
@@ -112,20 +125,30 @@ export function findValueResponse(
   const isInflatedAsync = needsAsyncInflate(batches, at)
   const heldBytes = isInflatedAsync ? batches.length + recordsBytesOf(batches, at) : 0
   if (!share.memory.tryGrow(heldBytes)) return heldBytes
-  const respond = (records: Uint8Array | null): ValueResult => {
-    if (!reader.open(batches, at, codec, records)) return null
-    reader.skipTo(offset)
-    let record = reader.next()
-    while (record !== null && record.offset < offset) record = reader.next()
-    if (record?.offset !== offset) return null
-    const valueBytes = record.valueEnd - record.valueStart
-    if (!share.memory.tryGrow(valueBytes)) return Math.max(heldBytes, valueBytes)
-    return recordValueResponse(record, appendedAtOf(batches, at), share, headers)
-  }
-  if (!isInflatedAsync) return respond(null)
-  return inflateRecordsAsync(batches, at, codec).then((records) =>
-    records instanceof Uint8Array ? respond(records) : null,
-  )
+  const wanted = { batches, at, offset, codec, share, headers, heldBytes }
+  return isInflatedAsync ? inflateAndRespond(wanted) : respondFromBatch(wanted, null)
+}
+
+async function inflateAndRespond(wanted: WantedValue): Promise<ValueResult> {
+  const records = await inflateRecordsAsync(wanted.batches, wanted.at, wanted.codec)
+  return records instanceof Uint8Array ? respondFromBatch(wanted, records) : null
+}
+
+function respondFromBatch(
+  { batches, at, offset, codec, share, headers, heldBytes }: WantedValue,
+  records: Uint8Array | null,
+): ValueResult {
+  // The shared reader keeps its last batch alive.
+  const reader =
+    recordsBytesOf(batches, at) + batches.length <= SHARED_READER_BYTES_MAX ? sharedReader : new RecordReader()
+  if (!reader.open(batches, at, codec, records)) return null
+  reader.skipTo(offset)
+  let record = reader.next()
+  while (record !== null && record.offset < offset) record = reader.next()
+  if (record?.offset !== offset) return null
+  const valueBytes = record.valueEnd - record.valueStart
+  if (!share.memory.tryGrow(valueBytes)) return Math.max(heldBytes, valueBytes)
+  return recordValueResponse(record, appendedAtOf(batches, at), share, headers)
 }
 
 function recordValueResponse(
