@@ -66,6 +66,19 @@ test.each([
   expect(hostsOf(rig)).toBe('1 3')
 })
 
+test('a drain whose only candidate is stopping is accepted, and waits for a broker that stays', () => {
+  const rig = start(1)
+  create(rig, 1)
+  rig.join(2)
+  stop(rig, 2)
+  rig.submit({ kind: 'drain-broker', nodeId: 1, drains: 'replicas' })
+  rig.submit({ kind: 'drain-step', nodeId: 1 })
+  expect([rig.image.broker(1).drains, hostsOf(rig)]).toEqual(['replicas', '1'])
+  rig.join(3)
+  rig.submit({ kind: 'drain-step', nodeId: 1 })
+  expect(hostsOf(rig)).toBe('1 3')
+})
+
 test('a resigning broker prefers a drained successor to a stopping one', () => {
   const rig = start()
   create(rig, 3)

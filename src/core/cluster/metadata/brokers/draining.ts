@@ -50,11 +50,13 @@ export function decideDrainBroker(
   const reply = { kind: 'draining', nodeId, drains } as const
   const transfers = drains === 'none' ? [] : transfersToElr(image, nodeId)
   if ((broker.drains ?? 'none') === drains) return { records: transfers, reply }
-  const isLast = drains !== 'none' && ![...candidateBrokers(image, nodeId)].some((other) => other.drains === undefined)
+  // A stopping broker counts, because the moves can wait for its restart.
+  const others = acceptingBrokers(image, nodeId)
+  const isLast = drains !== 'none' && !others.some((other) => other.drains === undefined)
   if (isLast) return refuseOperation('no-room', { nodeIds: [nodeId] })
   if (drains === 'replicas') {
     const stuck: TopicNameAndPartition[] = []
-    const candidates = nodeIdsOf(candidateBrokers(image, nodeId))
+    const candidates = nodeIdsOf(others)
     for (const [topic, known] of image.partitionsOn(nodeId)) {
       if (!canMoveReplica(known, nodeId, candidates)) stuck.push({ topic: topic.name, partition: known.partition })
       if (stuck.length === LISTED_PARTITIONS_MAX) break
@@ -119,7 +121,7 @@ export function decideRebuildStep(
 ): StateMachineDecision<ClusterRecord, BrokerReply, ClusterCommand> {
   const reply = { kind: 'done' } as const
   if (!hasFeature(image, 'replication') || image.broker(nodeId)?.isFenced !== true) return { records: [], reply }
-  const candidates = nodeIdsOf([...candidateBrokers(image, nodeId)].filter((broker) => !isImpaired(broker)))
+  const candidates = nodeIdsOf(candidateBrokers(image, nodeId).filter((broker) => !isImpaired(broker)))
   const rackOf = (id: number): string | number => image.broker(id)?.rack ?? id
   const keepsRacks = (known: PartitionImage): boolean => {
     const others = new Set(
@@ -184,11 +186,14 @@ function canMoveReplica(known: PartitionImage, nodeId: number, candidates: Reado
   return !wanted.includes(nodeId) || candidates.values().some((id) => !wanted.includes(id))
 }
 
-/** The live brokers that accept new replicas and are not stopping, except this one. */
-function* candidateBrokers(image: ClusterImage, except: number): Iterable<BrokerImage> {
-  for (const broker of image.liveBrokers()) {
-    if (broker.nodeId !== except && acceptsReplicas(broker) && !broker.isStopping) yield broker
-  }
+/** The live brokers that accept new replicas, except this one. */
+function acceptingBrokers(image: ClusterImage, except: number): BrokerImage[] {
+  return [...image.liveBrokers()].filter((broker) => broker.nodeId !== except && acceptsReplicas(broker))
+}
+
+/** The brokers to which a replica of this one can move now. */
+function candidateBrokers(image: ClusterImage, except: number): BrokerImage[] {
+  return acceptingBrokers(image, except).filter(({ isStopping }) => !isStopping)
 }
 
 export function decideUnregisterBroker(
