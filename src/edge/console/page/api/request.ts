@@ -121,7 +121,7 @@ async function fetchResponse(to: string, options: FetchOptions): Promise<Respons
     method,
     headers,
     // Following a redirect to a login page would fail like a lost connection.
-    redirect: hasApiKey() ? 'follow' : 'manual',
+    redirect: hasProxyLogin.peek() ? 'manual' : 'follow',
     ...(body !== undefined && { body }),
     ...(aborted !== undefined && { signal: aborted }),
   }).catch((error: unknown) => {
