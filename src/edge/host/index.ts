@@ -8,6 +8,7 @@ export {
 } from './certificates.ts'
 export { type AcceptedSocketInspector, inspectAcceptedSockets, preferNewestListener } from './accepted-sockets.ts'
 export { openArchive } from './archive/archive.ts'
+export { S3ResponseError } from './archive/s3-archive.ts'
 export { readBootId } from './boot-id.ts'
 export { bunBufferFreeing, freeUnsharedBytes } from './buffer-freeing.ts'
 export { systemClock } from './clock.ts'

@@ -99,7 +99,7 @@ test('a request is repeated once with a new session if S3 reports an expired one
   expiredCount = 1
   expect([await send(), stsCalls]).toEqual([['ASIA', 'us-east-1', 'for-first'], 2])
   expiredCount = 3
-  await expect(send()).rejects.toMatchObject({ code: 'unavailable' })
+  await expect(send()).rejects.toMatchObject({ code: 'refused' })
   const key = { AWS_ACCESS_KEY_ID: 'ENV', AWS_SECRET_ACCESS_KEY: 's' }
   await expect(open({ ...ROLE, ...key })()).rejects.toMatchObject({ code: 'refused' })
 })

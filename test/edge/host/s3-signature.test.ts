@@ -73,9 +73,10 @@ test('the error for a redirect to another region names that region and the flag'
   })
 })
 
-test('status 401 is final, and its error names the credentials', async () => {
+test('status 401 can be retried, and its error names the credentials', async () => {
   await expect(archive.remove('unauthorized')).rejects.toMatchObject({
-    code: 'refused',
+    code: 'unavailable',
+    status: 401,
     message: expect.stringContaining('Check the S3 credentials'),
   })
 })

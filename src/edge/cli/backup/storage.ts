@@ -7,7 +7,7 @@ import { BACKUP_MANIFEST_FILE_NAME, type BackupFiles, FILE_HEAD_BYTES } from '..
 import { concatBytes, equalBytes } from '../../../core/foundation/base/index.ts'
 import { ArchiveError } from '../../../core/foundation/ports/index.ts'
 import { SETTINGS } from '../../config.ts'
-import { openArchive } from '../../host/index.ts'
+import { openArchive, S3ResponseError } from '../../host/index.ts'
 import { CommandError, EXIT_CODES, UsageError, warn } from '../output.ts'
 
 export interface StorageOptions {
@@ -21,6 +21,8 @@ export interface StorageOptions {
 
 /** Transient S3 errors are retried with a delay that doubles each time: 15.5 s of waiting in total. */
 const S3_ATTEMPTS_MAX = 6
+/** Status 401 usually means a wrong key, but a gateway can also return it briefly. */
+const S3_UNAUTHORIZED_ATTEMPTS_MAX = 3
 const S3_RETRY_DELAY_MS = 500
 const S3_TIMEOUT_MS = 120_000
 const READ_BYTES = 4 * 1024 * 1024
@@ -149,13 +151,15 @@ export class BackupStorage implements BackupFiles {
   }
 
   async #call<Result>(action: string, run: () => Promise<Result>): Promise<Result> {
+    let unauthorizedCount = 0
     for (let attempt = 1; ; attempt++) {
       try {
         return await (this.#isS3 ? withTimeout(run()) : run())
       } catch (error) {
         if (!(error instanceof ArchiveError)) throw error
         const isTransient = this.#isS3 && error.code === 'unavailable'
-        if (!isTransient || attempt === S3_ATTEMPTS_MAX) {
+        if (error instanceof S3ResponseError && error.status === 401) unauthorizedCount++
+        if (!isTransient || attempt === S3_ATTEMPTS_MAX || unauthorizedCount === S3_UNAUTHORIZED_ATTEMPTS_MAX) {
           const exitCode = isTransient ? EXIT_CODES.tryAgain : EXIT_CODES.failed
           throw new CommandError(`cannot ${action} ${this.location}: ${describeError(error)}`, exitCode)
         }

@@ -36,6 +36,8 @@ const AssumeRoleResponseSchema = z.object({
 })
 
 export class AwsCredentialProvider {
+  /** Whether a role's sessions come from the host. Unlike STS, it can return an expired one during an outage. */
+  readonly isHostRole: boolean
   readonly #keyFile: string
   readonly #region: string
   readonly #environment: AwsEnvironment
@@ -59,6 +61,7 @@ export class AwsCredentialProvider {
         : selectHostRole(environment, settings.archiveInstanceRole === true)
     const hasKey = this.#keyFile !== '' || this.#fromEnvironment !== null
     this.#role = hasKey || fetchSession === null ? null : new RoleSessionCache(fetchSession)
+    this.isHostRole = this.#role !== null && !(tokenFile && role)
   }
 
   get isRenewable(): boolean {
