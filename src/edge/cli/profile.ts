@@ -165,7 +165,8 @@ function parseProfiles(text: string): ProfilesFile | null {
 
 function resolveSource(path: string): string {
   try {
-    rejectLiteralSecret(path)
+    // No key or certificate is hexadecimal, but a file that is created later may be named by a hash.
+    if (!/^[a-f\d]+$/i.test(path)) rejectLiteralSecret(path)
   } catch (error) {
     throw new CommandError((error as Error).message)
   }

@@ -3,6 +3,7 @@
 import type { Command } from 'commander'
 import {
   type Config,
+  type ConfigResult,
   CREDENTIAL_SETTINGS,
   settingFlagName,
   resolveConfig,
@@ -70,22 +71,25 @@ function formatDefaultAndRange(setting: (typeof SETTINGS)[keyof typeof SETTINGS]
 }
 
 export async function loadBrokerConfig(flags: Record<string, unknown>): Promise<Config> {
-  const resolved = resolveConfig(flags, process.env, await readConfigFile(flags['config']), findClosestKnownName)
-  const problems = resolved.kind === 'config' ? checkVariables(resolved.config) : resolved.problems
-  if (resolved.kind === 'config' && problems.length === 0) return resolved.config
-  throw new CommandError(`invalid settings:\n  ${problems.join('\n  ')}`, EXIT_CODES.settings)
+  const parsed = resolveConfig(flags, process.env, await readConfigFile(flags['config']), findClosestKnownName)
+  const resolved = parsed.kind === 'config' ? checkVariables(parsed.config) : parsed
+  if (resolved.kind === 'config') return resolved.config
+  throw new CommandError(`invalid settings:\n  ${resolved.problems.join('\n  ')}`, EXIT_CODES.settings)
 }
 
-/** Reads every `env:NAME` before the settings are logged or a child process starts, and returns the errors. */
-function checkVariables(config: Config): string[] {
-  return CREDENTIAL_SETTINGS.flatMap((name) => {
+/** Reads every `env:NAME` before the settings are logged or a child process starts. */
+function checkVariables(config: Config): ConfigResult {
+  const problems: string[] = []
+  for (const name of CREDENTIAL_SETTINGS) {
     try {
       readVariable(config[name])
-      return []
     } catch (error) {
-      return [`${settingFlagName(name)}: ${(error as Error).message}`]
+      // An unused setting must not prevent the start. It is cleared, because its value may be the secret itself.
+      if (name === 'archiveKeyFile' && !config.archive.startsWith('s3:')) config = { ...config, [name]: '' }
+      else problems.push(`${settingFlagName(name)}: ${(error as Error).message}`)
     }
-  })
+  }
+  return problems.length === 0 ? { kind: 'config', config } : { kind: 'invalid', problems }
 }
 
 /**

@@ -18,6 +18,22 @@ const SECRET_PATTERNS = [
   /^(?!\/)(?=.*\d)[A-Za-z\d+/]{64}$/m,
 ]
 
+/** The variables of the broker's and the other commands' settings that accept `env:NAME`. */
+const CREDENTIAL_VARIABLES = [
+  'NARU_ADMIN_KEY_FILE',
+  'NARU_CLUSTER_SECRET_FILE',
+  'NARU_ARCHIVE_KEY_FILE',
+  'NARU_JWT_FILE',
+  'NARU_TLS_CERT',
+  'NARU_TLS_KEY',
+  'NARU_TLS_CA',
+  'NARU_TLS_CLIENT_CA',
+  'NARU_KEY_FILE',
+  'NARU_CA',
+  'NARU_CLIENT_CERT',
+  'NARU_CLIENT_KEY',
+]
+
 /** The variables that have been read as secrets. */
 const secretNames = new Set<string>()
 
@@ -59,9 +75,9 @@ export function formatStoreCommand(command: string, path: string): string {
   return isVariablePath(path) ? `export ${path.slice(PREFIX.length)}=$(${command})` : `${command} > ${path}`
 }
 
-/** Returns the environment for a child process, without the secrets that were read or that a `NARU_` variable names. */
+/** Returns the environment for a child process, without the secrets that were read or that a setting's variable names. */
 export function childEnvironment(): Record<string, string | undefined> {
   const variables = Object.entries(process.env)
-  const settings = new Set(variables.filter(([name]) => name.startsWith('NARU_')).map(([, value]) => value))
+  const settings = new Set(CREDENTIAL_VARIABLES.map((name) => process.env[name]))
   return Object.fromEntries(variables.filter(([name]) => !secretNames.has(name) && !settings.has(PREFIX + name)))
 }

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { readJwtTrustConfig } from '../../../src/edge/auth/issuers.ts'
 import { loadBrokerConfig } from '../../../src/edge/cli/serve.ts'
-import { SETTINGS, settingFlagName } from '../../../src/edge/config.ts'
+import { SETTINGS, settingEnvVarName, settingFlagName } from '../../../src/edge/config.ts'
 import {
   childEnvironment,
   formatStoreCommand,
@@ -47,20 +47,32 @@ test.each(['naru_abc_123', 'AB12CD34EF56AB78', 'a+b/c=', 'toString'])('the error
   expect(readSecretFile(`env:${name}`)).toEqual({ kind: 'unusable', why: expect.not.stringContaining(name) })
 })
 
+const USING_ALL_FILES = { tlsCert: 'c', tlsKey: 'k', archive: 's3://bucket' }
 const READ_FILES = Object.keys(SETTINGS).filter((name) => SETTINGS[name].argument === 'file' && name !== 'auditFile')
 
 test.each(READ_FILES)('a blank variable for %s is an invalid setting', async (name) => {
   process.env.TEST_SECRET = ' '
-  await expect(loadBrokerConfig({ tlsCert: 'c', tlsKey: 'k', [name]: 'env:TEST_SECRET' })).rejects.toThrow(
+  await expect(loadBrokerConfig({ ...USING_ALL_FILES, [name]: 'env:TEST_SECRET' })).rejects.toThrow(
     `${settingFlagName(name)}: the environment variable TEST_SECRET is not set`,
   )
 })
 
-test('a child process does not inherit a secret whose setting is overridden or unused', () => {
-  Object.assign(process.env, { TEST_UNREAD: 'value', NARU_TEST_FILE: 'env:TEST_UNREAD', TEST_KEYS: 'env:PATH' })
-  const { TEST_UNREAD, PATH } = childEnvironment()
-  expect([TEST_UNREAD, PATH]).toEqual([undefined, process.env.PATH])
-})
+test.each(['env:TEST_SECRET', 'ab'.repeat(16)])(
+  'a broker without an archive ignores the unusable key file %s',
+  async (archiveKeyFile) => {
+    expect(await loadBrokerConfig({ archiveKeyFile })).toMatchObject({ archiveKeyFile: '' })
+  },
+)
+
+test.each([...READ_FILES, 'keyFile', 'clientKey'].map(settingEnvVarName))(
+  'a child process does not inherit the secret that %s names, even if it is overridden or unused',
+  (variable) => {
+    Object.assign(process.env, { TEST_UNREAD: 'value', [variable]: 'env:TEST_UNREAD', NARU_TEST_FILE: 'env:PATH' })
+    const { TEST_UNREAD, PATH } = childEnvironment()
+    delete process.env[variable]
+    expect([TEST_UNREAD, PATH]).toEqual([undefined, process.env.PATH])
+  },
+)
 
 const LITERAL_SECRETS = [
   generateApiKey(randomFillSync),
@@ -73,7 +85,7 @@ const LITERAL_SECRETS = [
 
 test.each(READ_FILES)('a secret in place of the path of %s is refused, and is not printed', async (name) => {
   for (const secret of LITERAL_SECRETS) {
-    const message = await loadBrokerConfig({ tlsCert: 'c', tlsKey: 'k', [name]: secret }).catch(String)
+    const message = await loadBrokerConfig({ ...USING_ALL_FILES, [name]: secret }).catch(String)
     expect(message).toContain('looks like a secret')
     expect(message + readSecretFile(secret).why).not.toContain(secret)
   }
