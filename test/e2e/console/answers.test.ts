@@ -99,7 +99,7 @@ afterAll(async () => {
 
 test('tells what happened to an order', async () => {
   const story =
-    /queue audit.*in-flight.*queue mail.*purged.*queue ship.*attempts +2.*completed.*packer.*carrier timeout.*billing: passed/s
+    /queue audit.*in-flight.*queue mail.*purged.*queue ship.*completed.*attempts +2.*packer.*carrier timeout.*billing: passed/s
   for (const selection of ['--key=order-1234', '--id=job-1234', '--contains=1234', '--record=0:0'])
     expect(await cli('explain', 'orders', selection)).toMatch(story)
   expect(await cli('explain', 'orders', '--id=job-1235')).toContain('billing: not passed')

@@ -13,11 +13,14 @@ export function formatJob(
   const formatTime = (ms: number | undefined): string | undefined =>
     ms === undefined ? undefined : new Date(ms).toISOString()
   const { cause, detail, at, waitMs, runMs, receiver } = job?.ending ?? {}
+  // New lines go last, and version 0.8.0 knew the attempts of a completed job only from its result.
+  const attempts = { attempts: job?.attempts }
+  const areAttemptsNew = cause === 'completed' && result === null
   const facts = {
     state: job?.state ?? (delayed === undefined ? 'unknown, because its record was not found' : 'delayed'),
     record: job && `${job.partition}:${job.offset}`,
     added: formatTime(job?.appendedAt),
-    attempts: job?.attempts,
+    ...(!areAttemptsNew && attempts),
     receiver: job?.receiver,
     until: formatTime(job?.until),
     failed: formatTime(job?.failedAt),
@@ -29,6 +32,7 @@ export function formatJob(
     started: formatTime(job?.leasedAt),
     ending: cause && `${cause}. ${detail}`,
     ended: formatTime(at),
+    ...(areAttemptsNew && attempts),
     waited: waitMs !== undefined && `${waitMs} ms`,
     ran: runMs !== undefined && `${runMs} ms`,
     worker: receiver,
