@@ -127,6 +127,18 @@ test('tells why a queue is slow', async () => {
   await expectView('', 'in-flight limit')
 })
 
+test('tells that a missing record may be aborted, and does not count it', async () => {
+  await call('PUT', '/v1/topics/seats', { partitions: 1 })
+  await call('PUT', '/v1/topics/seats/queues/reserve', {})
+  const { transaction } = await call('POST', '/v1/transactions', { timeoutMs: 300_000 })
+  await call('POST', `/v1/topics/seats/records?transaction=${transaction}`, { value: 1 })
+  await call('POST', `/v1/transactions/${transaction}/abort`)
+  await call('POST', '/v1/topics/seats/records', { value: 2 })
+  await expectView('topics/seats', /^1 record in 1 partition/)
+  expect(await cli('explain', 'seats', '--record=0:0')).toContain('aborted transaction')
+  expect(await cli('explain', 'seats', '--record=0:9')).not.toContain('aborted transaction')
+})
+
 test('tells that an open transaction hides a job', async () => {
   await call('PUT', '/v1/topics/refunds', { partitions: 1 })
   await call('PUT', '/v1/topics/refunds/queues/pay', {})

@@ -181,7 +181,8 @@ class EndingSimulation {
     const session = this.#rig.fetch('jobs')
     session.close()
     const name = { topicId: session.positions[0].topic.id, queue: JOBS_QUEUE.queue }
-    return this.#rig.run(readJobAt(session.host, session.host.route(name.topicId)!, name, job)) as JobRecord
+    const record = this.#rig.run(readJobAt(session.host, session.host.route(name.topicId)!, name, job))
+    return (record === 'gap' ? null : record) as JobRecord
   }
 
   /** Compacts the topic, and usually turns compaction off before the queue reaches the holes. */

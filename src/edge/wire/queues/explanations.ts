@@ -59,6 +59,15 @@ export function explainMissingJob(
   return `${search}${cause} To look up jobs for longer, ${remedy}${results === null ? ', or set results on the queue' : ''}.`
 }
 
+/** Explains why an offset within the log has no record. */
+export function explainGap(keep: string | undefined): string {
+  const cleanup = keep === 'unfinished' || keep === 'both' ? `compaction or keep=${keep}` : 'compaction'
+  return (
+    'The offset may belong to an aborted transaction, whose records are never delivered, or to the end marker of a ' +
+    `transaction. A read with isolation=uncommitted shows aborted records. Otherwise, ${cleanup} has removed the record.`
+  )
+}
+
 /** States the cause of a limit and its remedy. */
 export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
   const { ratePerS, ratePerKeyPerS, inFlightMax, inFlightPerKeyMax } = queue.settings

@@ -101,8 +101,15 @@ export class JobInspector {
     const { route, view } = located
     const record = await readJobAt(this.#context.fetchPath, route, view, location)
     if (record === 'unreadable') return UNREADABLE
-    if (record === null || record === 'hidden')
-      return { settings: view.settings, job: null, position: location, result: null, isComplete: record === null }
+    if (record === null || typeof record === 'string')
+      return {
+        settings: view.settings,
+        job: null,
+        position: location,
+        result: null,
+        isComplete: record !== 'hidden',
+        isGap: record === 'gap',
+      }
     const finder = new JobFinder(this.#context, route, view.settings, { ...address, id: record.id }, null)
     return this.#describe(located, finder, record, null)
   }

@@ -1,9 +1,9 @@
 // The screen for one topic, with tabs for its records, keys, partitions, consumer groups, queues, delayed records,
 // webhooks, settings, changes and connection examples.
 
-import type { Topic } from '../../../../../openapi/client/types.gen.ts'
+import type { Topic, TopicList } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
-import { apiPath } from '../api/urls.ts'
+import { apiPath, withQueryParams } from '../api/urls.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { ChangesOfMissing, ChangeTable } from '../parts/change-table.tsx'
 import { formatCountWithNoun } from '../parts/format.ts'
@@ -47,7 +47,7 @@ export function TopicScreen({ topic, part }: TopicScreenProps) {
         <h1>
           <a href={buildRouteLink(['topics'])}>Topics</a> {topic}
         </h1>
-        {answer !== null && <p class="muted">{summaryOf(answer)}</p>}
+        {answer !== null && <TopicSummary {...answer} />}
         {answer !== null && isAllowedOnTopic('write', topic) && (
           <a
             class="button primary"
@@ -111,10 +111,10 @@ function TabContent(props: Omit<TopicScreenProps, 'topic'> & { topic: Topic; onC
   }
 }
 
-function summaryOf({ partitions }: Topic): string {
-  const records = partitions.reduce(
-    (sum, { logStartOffset, highWatermark }) => sum + (highWatermark ?? 0) - (logStartOffset ?? 0),
-    0,
-  )
-  return `${formatCountWithNoun(records, 'record')} in ${formatCountWithNoun(partitions.length, 'partition')}`
+/** Takes the count from the list of topics, because offsets include markers and aborted, expired and compacted records. */
+function TopicSummary({ topic, partitions }: Topic) {
+  const list = usePolledResource<TopicList>(withQueryParams('v1/topics', { prefix: topic, stats: 'true', limit: 1 }))
+  const stats = list.answer?.topics.find((one) => one.topic === topic)?.stats
+  const records = stats ? `${stats.isEstimate ? '~' : ''}${formatCountWithNoun(stats.records, 'record')} in ` : ''
+  return <p class="muted">{records + formatCountWithNoun(partitions.length, 'partition')}</p>
 }

@@ -20,6 +20,7 @@ import {
   omitUndefined,
   ByteWriter,
   explainEnding,
+  explainGap,
   explainMissingJob,
   Problem,
   type ProblemCode,
@@ -223,13 +224,14 @@ async function findJob(
   }
   const showsResult = result !== null && caller.mayOnTopic('read', result.topic) && isResultJson(result.text)
   const { delayed, settings } = found
+  const keep = broker.image.topicNamed(topic)?.config.keep
   const isMissing = job === null && delayed === undefined && found.isComplete
   const rest = JSON.stringify({
     history,
     searchTruncated: !found.isComplete,
     delayed,
     ...('kind' in attempts && { historyUnavailable: true }),
-    ...(isMissing && { hint: explainMissingJob(broker.image.topicNamed(topic)?.config.keep, settings, isById) }),
+    ...(isMissing && { hint: found.isGap === true ? explainGap(keep) : explainMissingJob(keep, settings, isById) }),
     ...(!isById && !found.isComplete && { hint: 'An open transaction hides the record until it commits or aborts.' }),
   })
   const text = `{"job":${decoder.decode(out.view()) || 'null'},"result":${showsResult ? result.text : 'null'},${rest.slice(1)}`
