@@ -2,13 +2,15 @@
 
 import type { Command } from 'commander'
 import type {
+  Change,
+  ChangePage,
   GroupList,
   GroupOffsets,
   JobSearch,
   QueueList,
   Record as StoredRecord,
 } from '../../../openapi/client/types.gen.ts'
-import { escapeControlChars } from '../../core/foundation/base/index.ts'
+import { escapeControlChars, movesPastRecord } from '../../core/foundation/base/index.ts'
 import { ApiClient, BrokerResponseError } from './api-client.ts'
 import { parseJsonLossless } from './exact-json.ts'
 import { parseNonNegativeIntegerOption } from './non-negative-integer.ts'
@@ -48,8 +50,12 @@ interface RecordLife {
     readonly group: string
     readonly nextOffset: number | null
     readonly hasPassed: boolean
+    /** The time of a reset that has moved the group past the record. */
+    readonly resetAt: string | undefined
   }[]
 }
+
+type Group = GroupOffsets & { readonly changes: readonly Change[] }
 
 const PREVIEW = '4KiB'
 
@@ -166,18 +172,31 @@ function searchJob({ api, path }: Topic, queue: string, selection: Record<string
     })
 }
 
-async function readGroups({ api, name: topic }: Topic): Promise<GroupOffsets[]> {
-  const groups: GroupOffsets[] = []
+async function readGroups({ api, name: topic }: Topic): Promise<Group[]> {
+  const groups: Group[] = []
   for (let after: string | null = ''; after !== null;) {
     const page: GroupList = await api.call<GroupList>('GET', `/v1/groups?${new URLSearchParams({ topic, after })}`)
     for (const { group } of page.groups)
-      groups.push(await api.call('GET', `/v1/groups/${encodeURIComponent(group)}/offsets`))
+      groups.push({
+        ...(await api.call<GroupOffsets>('GET', `/v1/groups/${encodeURIComponent(group)}/offsets`)),
+        changes: await readChanges(api, group),
+      })
     after = page.after
   }
   return groups
 }
 
-async function readLife(topic: Topic, groups: readonly GroupOffsets[], record: string): Promise<RecordLife> {
+/** Returns no changes if the key may not see them, or the cluster does not list them. */
+async function readChanges(api: ApiClient, group: string): Promise<Change[]> {
+  try {
+    return (await api.call<ChangePage>('GET', `/v1/changes?${new URLSearchParams({ group })}`)).changes
+  } catch (error) {
+    if (error instanceof BrokerResponseError) return []
+    throw error
+  }
+}
+
+async function readLife(topic: Topic, groups: readonly Group[], record: string): Promise<RecordLife> {
   const { partition, offset } = JSON.parse(record) as StoredRecord
   return {
     record,
@@ -185,10 +204,12 @@ async function readLife(topic: Topic, groups: readonly GroupOffsets[], record: s
       const search = await searchJob(topic, view.queue, { record: `${partition}:${offset}` })
       return { queue: view.queue, search, note: findNote(view, JSON.parse(search) as JobSearch) }
     }),
-    groups: groups.map(({ group, offsets }) => {
+    groups: groups.map(({ group, offsets, changes }) => {
       const nextOffset =
         offsets.find((one) => one.topic === topic.name && one.partition === partition)?.nextOffset ?? null
-      return { group, nextOffset, hasPassed: (nextOffset ?? 0) > offset }
+      const hasPassed = (nextOffset ?? 0) > offset
+      const reset = changes.find((change) => hasPassed && movesPastRecord(change, topic.name, partition, offset))
+      return { group, nextOffset, hasPassed, resetAt: reset?.time }
     }),
   }
 }
@@ -224,8 +245,11 @@ function formatLife({ record, queues, groups }: RecordLife): string {
     return `queue ${queue}\n${indent(note === undefined ? report : `${report}${note}\n`)}`
   })
   const progress = groups.map(
-    ({ group, nextOffset, hasPassed }) =>
-      `group ${group}: ${hasPassed ? 'passed' : 'not passed'} (committed offset ${nextOffset ?? 'none'})\n`,
+    ({ group, nextOffset, hasPassed, resetAt }) =>
+      `group ${group}: ${hasPassed ? 'passed' : 'not passed'} (committed offset ${nextOffset ?? 'none'})\n` +
+      (resetAt === undefined
+        ? ''
+        : `  Its offset was set past this record, so it may not have read it: naru cluster changes --group ${group}\n`),
   )
   return `record ${partition}:${offset}\n${indent([lines.join(''), ...jobs, ...progress].join('\n'))}`
 }

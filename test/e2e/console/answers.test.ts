@@ -99,7 +99,7 @@ afterAll(async () => {
 
 test('tells what happened to an order', async () => {
   const story =
-    /queue audit.*in-flight.*queue mail.*purged.*queue ship.*completed.*attempts +2.*packer.*carrier timeout.*billing: passed/s
+    /queue audit.*in-flight.*queue mail.*purged.*queue ship.*completed.*attempts +2.*packer.*carrier timeout.*billing: passed.*set past/s
   for (const selection of ['--key=order-1234', '--id=job-1234', '--contains=1234', '--record=0:0'])
     expect(await cli('explain', 'orders', selection)).toMatch(story)
   expect(await cli('explain', 'orders', '--id=job-1235')).toContain('billing: not passed')
@@ -109,7 +109,14 @@ test('tells what happened to an order', async () => {
     attempts: 2,
   })
   await expectView('topics/orders?find=job:job-1234', 'order-1234')
-  await expectView('topics/orders?at=0.0', 'Purged', /attempt 2 · ran .* by packer/, 'carrier timeout', /^Passed/)
+  await expectView(
+    'topics/orders?at=0.0',
+    'Purged',
+    /attempt 2 · ran .* by packer/,
+    'carrier timeout',
+    /^Passed/,
+    'set past this record',
+  )
   await expectAccessibleLayout(page, 'record-life')
   await expectView('queues/orders/ship/completed', 'job-1234', 'packer')
   await expectAccessibleLayout(page, 'completed')

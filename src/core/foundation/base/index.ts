@@ -85,3 +85,4 @@ export { isPartitioner, type Partitioner, PARTITIONERS } from './partitioners.ts
 export { stringifyRequest } from './request-json.ts'
 export { followSecureRedirects, InsecureRedirectError } from './secure-redirects.ts'
 export { createTextDecoder, createTextEncoder } from './text-codecs.ts'
+export { movesPastRecord } from './offset-moves.ts'

@@ -1,7 +1,9 @@
 // Shows what has become of a record: its attempts and outcome in each queue, and which consumer groups have passed it.
 
-import type { GroupList, GroupOffsets, Queue, QueueList } from '../../../../../openapi/client/types.gen.ts'
+import type { ChangePage, GroupList, GroupOffsets, Queue, QueueList } from '../../../../../openapi/client/types.gen.ts'
 import { useState } from 'preact/hooks'
+import { movesPastRecord } from '../../../../core/foundation/base/index.ts'
+import { isAllowedOnCluster } from '../api/access.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { formatRecordPosition } from '../api/record.ts'
 import { apiPath, withQueryParams } from '../api/urls.ts'
@@ -75,6 +77,10 @@ function GroupProgress({ group, place: { topic, partition, offset } }: { group: 
   const { answer, problem } = usePolledResource<GroupOffsets>(apiPath`v1/groups/${group}/offsets`)
   const nextOffset =
     answer?.offsets.find((one) => one.topic === topic && one.partition === partition)?.nextOffset ?? null
+  const hasPassed = (nextOffset ?? 0) > offset
+  const listed = usePolledResource<ChangePage>(
+    hasPassed && isAllowedOnCluster('operate') ? withQueryParams('v1/changes', { group }) : null,
+  )
   return (
     <div class="reader">
       <p class="wraps">
@@ -83,12 +89,17 @@ function GroupProgress({ group, place: { topic, partition, offset } }: { group: 
       <ErrorNotice error={problem} />
       {answer !== null && (
         <p>
-          <strong>{(nextOffset ?? 0) > offset ? 'Passed' : 'Not passed'}</strong>{' '}
+          <strong>{hasPassed ? 'Passed' : 'Not passed'}</strong>{' '}
           <span class="muted">
             {nextOffset === null
               ? 'no committed offset in this partition'
               : `committed offset ${formatCount(nextOffset)}`}
           </span>
+        </p>
+      )}
+      {listed.answer?.changes.some((change) => movesPastRecord(change, topic, partition, offset)) === true && (
+        <p class="hint">
+          Its offset was set past this record, so it may not have read it. The group's page lists that change.
         </p>
       )}
     </div>
