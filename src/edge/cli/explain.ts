@@ -83,7 +83,7 @@ async function explain(name: string, options: ExplainOptions): Promise<void> {
   const records = await findRecords(topic, options)
   if (records.length === 0)
     throw new CommandError(
-      'no such record was found. It may be delayed or behind an open transaction. ' +
+      `no such record was found. ${describeDeletion(topic)}It may be delayed or behind an open transaction. ` +
         'Without the alter permission, a search omits expired records. ' +
         'Retention, keep=unfinished, deleteDone or a trim may also have deleted it. ' +
         `See naru topic describe ${name} and naru cluster changes --topic ${name}`,
@@ -98,6 +98,15 @@ async function explain(name: string, options: ExplainOptions): Promise<void> {
       groups: life.groups,
     })),
   )
+}
+
+/** Names the likeliest cause of a missing record, which applies to every SQS queue. */
+function describeDeletion({ queues }: Topic): string {
+  const deleting = queues.find(({ deleteDone }) => deleteDone)
+  if (deleting === undefined) return ''
+  const { queue, deadLetter } = deleting
+  const elsewhere = typeof deadLetter === 'string' ? `Also search its dead-letter topic, ${deadLetter}. ` : ''
+  return `Queue ${queue} has deleteDone, so a record is deleted soon after its job is completed, purged or moved. ${elsewhere}`
 }
 
 async function findRecords(
@@ -221,6 +230,8 @@ function findNote(
 ): string | undefined {
   if (job?.ending?.cause === 'purged')
     return `To see who purged it: naru cluster changes --topic ${topic} --queue ${queue}`
+  if (job?.ending?.cause === 'skipped')
+    return `To see whether it was deleted before: naru cluster changes --topic ${topic} --queue ${queue}`
   if (job?.ending?.cause === 'filtered') return `The queue's tags: ${escapeControlChars(tags.join(', '))}`
   return job?.state === 'waiting' ? limitDetail : undefined
 }

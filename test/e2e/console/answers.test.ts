@@ -146,6 +146,12 @@ test('tells that a missing record may be aborted, and does not count it', async 
   expect(await cli('explain', 'seats', '--record=0:9')).not.toContain('aborted transaction')
 })
 
+test('tells where else to look for a job whose queue deletes finished records', async () => {
+  for (const topic of ['vouchers', 'failed']) await call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+  await call('PUT', '/v1/topics/vouchers/queues/send', { deleteDone: true, deadLetter: 'failed' })
+  expect(await cli('explain', 'vouchers', '--contains=2021')).toMatch(/send has deleteDone.*dead-letter topic, failed/s)
+})
+
 test('tells that an open transaction hides a job', async () => {
   await call('PUT', '/v1/topics/refunds', { partitions: 1 })
   await call('PUT', '/v1/topics/refunds/queues/pay', {})

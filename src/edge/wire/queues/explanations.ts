@@ -14,7 +14,8 @@ const ENDINGS: Readonly<Record<Exclude<JobEnding['cause'], 'unknown'>, string>> 
   moved: 'An SQS move task has moved the message to another queue.',
   purged: 'The queue was purged before a worker finished the job.',
   expired: 'The TTL of the job ended before a worker finished it.',
-  skipped: 'The queue was created to start after this record, so it never delivered the record.',
+  skipped:
+    'The queue was created to start after this record, so it never delivered the record. If it has replaced a deleted queue, that one may have.',
   filtered: 'The record has none of the tags of the queue, so the queue does not deliver it.',
 }
 
@@ -87,7 +88,9 @@ export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
       queue.receivers.active.length === 0
         ? 'No worker is asking for jobs: start a worker.'
         : 'No worker has asked for a job in the last few seconds: start a worker, or let the workers wait for jobs instead of sleeping.',
-    'in-flight': `The queue has reached its limit of ${inFlightMax} in flight: raise inFlightMax.`,
+    'in-flight':
+      `The queue has reached its limit of ${inFlightMax} in flight: ` +
+      `raise inFlightMax, or check that the workers with those jobs are still running.`,
     rate: `The queue has reached its rate limit of ${ratePerS} per second: raise ratePerS.`,
     memory: 'The queue cannot track more jobs that are in flight, retrying or dead: finish, retry or discard them.',
     'key-order':
