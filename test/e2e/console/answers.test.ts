@@ -152,6 +152,13 @@ test('tells where else to look for a job whose queue deletes finished records', 
   expect(await cli('explain', 'vouchers', '--contains=2021')).toMatch(/send has deleteDone.*dead-letter topic, failed/s)
 })
 
+test('shows the timeline that another broker has seen', async () => {
+  expect(JSON.parse(await cli('cluster', 'events', '--broker=1', '--json')).broker).toBe(1)
+  await expectView('cluster/timeline', 'since it started')
+  await Promise.all([page.waitForResponse(/events\?broker=1/), page.getByText('Ask broker 1').click()])
+  await expectAccessibleLayout(page, 'timeline')
+})
+
 test('tells that an open transaction hides a job', async () => {
   await call('PUT', '/v1/topics/refunds', { partitions: 1 })
   await call('PUT', '/v1/topics/refunds/queues/pay', {})

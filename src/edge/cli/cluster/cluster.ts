@@ -10,7 +10,7 @@ import type {
   FeatureLevelUpgradeView,
   VotersView,
 } from '../../wire/index.ts'
-import { print, printJson, printTable, warn } from '../output.ts'
+import { isTerminal, print, printJson, printTable, warn } from '../output.ts'
 import { ApiClient } from '../api-client.ts'
 import { CLUSTER_SERVER_OPTION_HELP, createRemoteSubcommandFactory } from '../remote-command.ts'
 import { addHealthCommand } from '../operate/health.ts'
@@ -55,7 +55,9 @@ tolerates the failure of one broker.`,
     .argument('<broker>', 'broker ID', parseBrokerId)
     .action((broker: number, options: ClusterOptions) => changeVoter('DELETE', broker, options))
 
-  sub('events', 'show which brokers were recently fenced, impaired or elected, and why').action(listEvents)
+  sub('events', 'show which brokers were recently fenced, impaired or elected, and why')
+    .option('--broker <id>', 'show what this broker has seen since it started', parseBrokerId)
+    .action(listEvents)
 
   addChangesCommand(sub)
   addHealthCommand(sub)
@@ -103,13 +105,15 @@ async function status(options: ClusterOptions): Promise<void> {
   )
 }
 
-async function listEvents(options: ClusterOptions): Promise<void> {
-  const list = await new ApiClient(options).call<EventListView>('GET', '/v1/events?timeline=true&limit=1000')
+async function listEvents(options: ClusterOptions & { broker?: number }): Promise<void> {
+  const only = options.broker === undefined ? '' : `&broker=${options.broker}`
+  const list = await new ApiClient(options).call<EventListView>('GET', `/v1/events?timeline=true&limit=1000${only}`)
   if (options.json === true) return printJson(list)
   await printTable(
     ['TIME', 'EVENT', 'BROKER', 'PARTITIONS', 'WHY'],
     list.events.map(({ time, event, fields }) => [time, event, fields['nodeId'], fields['partitions'], fields['why']]),
   )
+  if (isTerminal) await print(`\nBroker ${list.broker} has seen these since it started. --broker asks another one.\n`)
 }
 
 /** Formats the first line of the status output: the overall health, the number of findings and any reassignments. */

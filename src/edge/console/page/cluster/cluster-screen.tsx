@@ -13,7 +13,7 @@ import { HealthFindings } from './findings.tsx'
 import { ArchiveStatusTable } from './archive.tsx'
 import { BrokerTable } from './brokers.tsx'
 import { RebalanceButton, FeatureLevelUpgradeNotice } from './cluster-actions.tsx'
-import { LogEventTable } from './events.tsx'
+import { ClusterTimeline } from './events.tsx'
 import { LimitsTable } from './limits.tsx'
 import { ReassignmentTable } from './reassignments.tsx'
 import { BrokerSettingsView } from './settings.tsx'
@@ -43,7 +43,7 @@ export function ClusterScreen({ part }: { part: string | undefined }) {
 
 function ClusterSection({ part }: { part: string | undefined }) {
   if (part === 'changes') return <ChangeTable />
-  if (part === 'timeline') return <LogEventTable broker={null} limit={200} timeline />
+  if (part === 'timeline') return <ClusterTimeline />
   return part === 'limits' ? <LimitsTable /> : part === 'settings' ? <BrokerSettingsView /> : <ClusterStatus />
 }
 

@@ -1,8 +1,9 @@
 // Lists a broker's recent log events, newest first.
 
-import type { EventList } from '../../../../../openapi/client/types.gen.ts'
+import type { BrokerList, EventList } from '../../../../../openapi/client/types.gen.ts'
 import { withQueryParams } from '../api/urls.ts'
 import { usePolledResource } from '../api/polling.ts'
+import { currentRoute, linkWithQuery } from '../router.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { RelativeTime } from '../parts/time.tsx'
@@ -47,6 +48,26 @@ export function LogEventTable({ broker, level, limit, timeline }: LogEventTableP
       rows={answer.events.toReversed()}
       keyOf={({ id }) => id}
     />
+  )
+}
+
+export function ClusterTimeline() {
+  const brokers = usePolledResource<BrokerList>('v1/brokers').answer?.brokers ?? []
+  const chosen = Number(currentRoute.value.query.get('broker')) || null
+  return (
+    <>
+      <LogEventTable broker={chosen} limit={200} timeline />
+      <p class="hint">
+        {chosen === null ? 'The responding broker' : `Broker ${chosen}`} lists only what it has seen since it started.
+        {brokers.length > 1 &&
+          brokers.map(({ id }) => (
+            <span key={id}>
+              {' '}
+              <a href={linkWithQuery({ broker: id })}>Ask broker {id}</a>.
+            </span>
+          ))}
+      </p>
+    </>
   )
 }
 
