@@ -27,3 +27,4 @@ export {
   type PartitionProgress,
   type ReaderProgress,
 } from './reader-progress.ts'
+export type { WriteScheduler } from './latest-record-state-log.ts'

@@ -13,7 +13,6 @@ import {
   totalRecordBytes,
 } from '../../foundation/machine/index.ts'
 import type { Clock } from '../../foundation/ports/index.ts'
-import type { GroupCommit } from '../../storage/volume/index.ts'
 import type { Replica } from '../../data/replicas/index.ts'
 import { PartitionStateLog } from './partition-state-log.ts'
 import type { StateBatchEncoder } from './state-batch-encoder.ts'
@@ -24,12 +23,17 @@ const OPEN_BYTES_MAX = 64 * 1024
 /** Delay before the open batch is appended again, if the leader's lease ran out in the tick in which it was built. */
 const APPEND_RETRY_MS = 50
 
+/** The part of the group commit that ends an open batch. */
+export interface WriteScheduler {
+  beforeNextWrite(append: () => void): void
+}
+
 export interface LatestRecordStateLogOptions {
   readonly replica: Replica
   readonly batchEncoder: StateBatchEncoder
   readonly hasLease: () => boolean
   readonly clock: Clock
-  readonly commits: Pick<GroupCommit, 'beforeNextWrite'>
+  readonly commits: WriteScheduler
 }
 
 export class LatestRecordStateLog extends PartitionStateLog {

@@ -18,8 +18,8 @@ import {
   type ReaderProgress,
   type MinRequiredOffsets,
   type StateBatchEncoder,
+  type WriteScheduler,
 } from '../coordinator/index.ts'
-import type { GroupCommit } from '../../storage/volume/index.ts'
 import type { Replica } from '../../data/replicas/index.ts'
 import type { QueueCoordinatorReply, QueueDelivery, QueueServiceRefusal, QueueReceiveRequest } from './requests.ts'
 import { AcknowledgementRetrier } from './results/acknowledgement-retrier.ts'
@@ -55,7 +55,7 @@ export interface QueueCoordinatorContext
   readonly fetchPath: QueueDispatcherContext['fetchPath']
   readonly schedules: JobFinderContext['schedules']
   readonly events: EventLogger
-  readonly commits: Pick<GroupCommit, 'beforeNextWrite'>
+  readonly commits: WriteScheduler
   readonly pen: StateBatchEncoder
   readonly push: QueuePushService
   readonly trimmer: AcknowledgedRecordTrimmer
