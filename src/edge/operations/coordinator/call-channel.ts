@@ -130,7 +130,7 @@ export class CoordinatorCallChannel implements PeerListener {
     if (message.length < HEADER_BYTES || message[0] > MessageType.reserved)
       throw new InvalidPeerMessageError('a message to or from a coordinator has an invalid header')
     const type = message[0]
-    const id = new DataView(message.buffer, message.byteOffset).getUint32(1, true)
+    const id = readU32(message, 1)
     const body = message.subarray(HEADER_BYTES)
     this.#silent.delete(nodeId)
     if (type === MessageType.reserve) return this.#answerReserve(nodeId, id, body)
@@ -180,7 +180,7 @@ export class CoordinatorCallChannel implements PeerListener {
         const sent = this.#channel.send(from, {
           type,
           id,
-          body: reply.subarray(at, end),
+          body: reply.length <= REPLY_PART_BYTES_MAX ? reply : reply.subarray(at, end),
           reply: at === 0 ? reply : undefined,
         })
         // The caller takes an empty reply for an unknown outcome.
@@ -274,7 +274,7 @@ export class CoordinatorCallChannel implements PeerListener {
 function encodeMessage({ type, id, body }: CallMessage): Uint8Array[] {
   const header = new Uint8Array(HEADER_BYTES)
   header[0] = type
-  new DataView(header.buffer).setUint32(1, id, true)
+  writeU32(header, 1, id)
   return [header, body]
 }
 

@@ -2,7 +2,7 @@
 // A call is a JSON object.
 // A reply consists of the length of a JSON object (u32, little-endian), that object, and the batches of a queue delivery.
 
-import { type InferByKind, limits, schema, type Validator } from '../../../core/foundation/base/index.ts'
+import { type InferByKind, limits, readU32, schema, type Validator } from '../../../core/foundation/base/index.ts'
 import type { GroupService, Membership } from '../../../core/services/groups/index.ts'
 import { InvalidPeerMessageError } from '../../../core/foundation/ports/index.ts'
 import { type QueueDelivery, type QueueService, RECEIVER_TRANSPORTS } from '../../../core/services/queues/index.ts'
@@ -248,7 +248,7 @@ export function encodeCoordinatorCallReply(reply: object): Uint8Array {
 /** Decodes a reply. Returns null if it is malformed. */
 export function decodeCoordinatorCallReply(body: Uint8Array): object | null {
   if (body.length < LENGTH_BYTES) return null
-  let at = LENGTH_BYTES + new DataView(body.buffer, body.byteOffset).getUint32(0, true)
+  let at = LENGTH_BYTES + readU32(body, 0)
   const reply = parseJson(body.subarray(LENGTH_BYTES, at))
   if (!isObject(reply)) return null
   if (reply['kind'] !== 'delivery') return REPLY_VALIDATORS.get(reply['kind'])?.(reply) === false ? null : reply
