@@ -25,7 +25,11 @@ export function EmptyRecordList({ topic, query }: { topic: Topic; query: RecordQ
   const to = apiPath`v1/topics/${topic.topic}/records`
   const text = buildCurlCommand(to, { method: 'POST', contentType: 'text/plain', body: 'hello' })
   return (
-    <EmptyState title="No records yet">
+    <EmptyState
+      title={
+        topic.partitions.some(({ highWatermark }) => (highWatermark ?? 0) > 0) ? 'No records remain' : 'No records yet'
+      }
+    >
       <p>{query.isLive ? 'New records appear here as they arrive. ' : ''}Publish a record from a terminal:</p>
       <CodeSnippet text={text} label="Publish with curl" />
       {isAllowedOnTopic('write', topic.topic) && (
