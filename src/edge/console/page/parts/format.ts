@@ -56,7 +56,9 @@ export function formatTimeAgo(then: number, now = liveNow()): string {
 }
 
 export function formatTimeUntil(then: number, now = liveNow()): string {
-  return then - now < 1_000 ? 'now' : `in ${formatDuration(then - now)}`
+  const ms = then - now
+  const [, unitMs = 1] = DURATION_UNITS.find(([, length]) => ms >= length) ?? []
+  return ms < 1_000 ? 'now' : `in ${formatDuration(Math.round(ms / unitMs) * unitMs)}`
 }
 
 /** Formats the time of day with millisecond precision in the selected time zone. */
