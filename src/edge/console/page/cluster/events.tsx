@@ -4,6 +4,7 @@ import type { BrokerList, EventList } from '../../../../../openapi/client/types.
 import { withQueryParams } from '../api/urls.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { currentRoute, linkWithQuery } from '../router.ts'
+import { formatDateTime } from '../parts/format.ts'
 import { LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { RelativeTime } from '../parts/time.tsx'
@@ -19,7 +20,8 @@ const COLUMNS: readonly TableColumn<Event>[] = [
 ]
 
 const TIMELINE_COLUMNS: readonly TableColumn<Event>[] = [
-  ...COLUMNS.slice(0, 2),
+  { title: 'Time', cell: ({ time }) => formatDateTime(Date.parse(time)).slice(0, -4) },
+  COLUMNS[1],
   { title: 'Broker', cell: ({ fields }) => fields['nodeId'] },
   { title: 'Partitions', cell: ({ fields }) => fields['partitions'] },
   { title: 'Why', kind: 'rest', cell: ({ fields }) => fields['why'] },
