@@ -225,13 +225,15 @@ async function readLife(topic: Topic, groups: readonly Group[], record: string):
 
 /** Answers the question that the state of a job raises next. */
 function findNote(
-  { topic, queue, tags, limitDetail }: Topic['queues'][number],
+  { topic, queue, tags, limitDetail, deadLetter }: Topic['queues'][number],
   { job }: JobSearch,
 ): string | undefined {
   if (job?.ending?.cause === 'purged')
     return `To see who purged it: naru cluster changes --topic ${topic} --queue ${queue}`
   if (job?.ending?.cause === 'skipped')
     return `To see whether it was deleted before: naru cluster changes --topic ${topic} --queue ${queue}`
+  if (job?.ending?.cause === 'dead-lettered' && typeof deadLetter === 'string')
+    return `The dead-letter topic: ${deadLetter}`
   if (job?.ending?.cause === 'filtered') return `The queue's tags: ${escapeControlChars(tags.join(', '))}`
   return job?.state === 'waiting' ? limitDetail : undefined
 }

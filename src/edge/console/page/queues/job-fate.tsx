@@ -4,6 +4,7 @@ import type { JobEnding, JobSearch, Queue } from '../../../../../openapi/client/
 import { type PolledResource, usePolledResource } from '../api/polling.ts'
 import { ApiError } from '../api/request.ts'
 import { withQueryParams } from '../api/urls.ts'
+import { buildRouteLink } from '../router.ts'
 import {
   escapeBidiControls,
   formatDateTime,
@@ -82,6 +83,9 @@ function JobEndingLine({ queue, job: { ending, attempts, outcome, until } }: { q
       </p>
       {(cause !== 'completed' || at === undefined) && <p class="hint">{detail}</p>}
       {cause === 'filtered' && <p class="hint">The queue's tags: {escapeBidiControls(queue.tags.join(', '))}</p>}
+      {cause === 'dead-lettered' && typeof queue.deadLetter === 'string' && (
+        <a href={buildRouteLink(['topics', queue.deadLetter])}>Open {queue.deadLetter}</a>
+      )}
       {cause === 'purged' && <a href={linkToQueue(queue, 'changes')}>See who purged it</a>}
     </div>
   )
