@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from faulty_proxy import FaultyProxy
-from naru_client import Producer
+from naru_client import Producer, _leaders
 from naru_client._leaders import LeaderRoutes
 from naru_client._runtime import call
 from stage import in_thread, until
@@ -48,6 +48,33 @@ def test_only_an_allowed_address_is_probed_and_followed(policy, listed, named, i
         return routes.url_for("/v1/topics/t/queues/q/ack")
 
     assert (call(follow()), probed) == ((named, [named]) if is_followed else (None, []))
+
+
+def test_a_route_follows_the_latest_verdict_on_its_address(monkeypatch):
+    now, works, probed = 0, False, []
+    monkeypatch.setattr(_leaders, "monotonic", lambda: now)
+    monkeypatch.setattr(_leaders, "ROUTES_MAX", 2)
+
+    async def probe(url):
+        probed.append(url)
+        return works
+
+    routes = LeaderRoutes("listed", ["http://b"], probe)
+
+    async def hint(path, named="http://b"):
+        """Returns the groups that have a route, and the number of probes."""
+        routes.note_hint(f"/v1/{path}", named)
+        await asyncio.sleep(0)
+        return "".join(group for group in "xyz" if routes.url_for(f"/v1/groups/{group}")), len(probed)
+
+    assert call(hint("groups/x")) == call(hint("groups/x")) == ("", 1)
+    now, works = 30, True
+    assert call(hint("groups/x")) == call(hint("groups/x", None)) == call(hint("whoami")) == ("x", 2)
+    assert routes.url_for("/v1/whoami") is None
+    assert [call(hint("groups/y")), call(hint("groups/z"))] == [("xy", 2), ("yz", 2)]
+    assert call(hint("groups/y", "http://unlisted")) == ("z", 2)
+    routes.note_failure("http://b")
+    assert call(hint("groups/x")) == ("", 2)
 
 
 def test_an_unknown_policy_is_rejected():

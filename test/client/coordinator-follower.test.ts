@@ -54,3 +54,11 @@ test.each([
   }
   expect([brokers.url, counts]).toEqual(['http://a', [1, 1, 2]])
 })
+
+test('a client with any https address ignores a hint to an unlisted http address, and a missing hint', () => {
+  const brokers = new BrokerSelector(['https://a', 'http://b'])
+  expect([brokers.usableLeaderUrl('http://c'), new BrokerSelector('http://a').usableLeaderUrl(undefined)]).toEqual([
+    null,
+    null,
+  ])
+})

@@ -118,7 +118,12 @@ test('a lost link drops the chunks that hold its credit, and the next one has al
   link.client.onDown(2)
   expect(await stalled[5].bytes()).toHaveLength(MIB)
   await link.forward(MIB, undefined, 'other')
+  using received = spyOn(link.server, 'onMessage')
+  await new Promise(setImmediate)
+  received.mockClear()
   for (const side of [link.client, link.server]) side.onDown(1)
+  await new Promise(setImmediate)
+  expect(received).not.toHaveBeenCalled()
   expect(await stalled[0].bytes()).toHaveLength(MIB)
   expect(await stalled[4].bytes().catch(String)).toContain('too slowly')
   expect(await link.countChunks(2 * MIB + 1, 'other')).toBe(2)
@@ -173,6 +178,7 @@ test.each([
   const clock = new SimClock()
   const windows = new ResponseWindows(new MemoryPool(48 * MIB, clock, STALL_MS))
   if (wasFast) windows.noteSpeed('/g', MIB, 0)
+  clock.pass(60_000)
   const window = new ResponseWindow(windows, '/g', 'g', () => {})
   for (let piece = 0; piece < 4; piece++) {
     if (piece % 2 === 0) {
@@ -190,4 +196,18 @@ test('a broker remembers the 4,096 most recent fast readers', () => {
   const windows = new ResponseWindows(new MemoryPool(MIB, new SimClock()))
   for (const n of [...Array(4_096).keys(), 0, 4_096]) windows.noteSpeed(`/${n}`, MIB, 0)
   expect(['/0', '/1', '/2', '/4096'].map((path) => windows.isFast(path))).toEqual([true, false, true, true])
+})
+
+test('a stalled client stays connected while every response gets its window', async () => {
+  const { clock, forward, countChunks } = connect()
+  const stalled = await forward(MIB)
+  clock.pass(STALL_MS + 1)
+  expect(await countChunks(3 * MIB)).toBe(3)
+  expect(await stalled.bytes()).toHaveLength(MIB)
+})
+
+test('ignores a request for the next chunk of a response that has ended', () => {
+  const { server, chunks } = connect()
+  server.onMessage({ nodeId: 1 }, { kind: 'next', id: 7 })
+  expect(chunks).toEqual([])
 })
