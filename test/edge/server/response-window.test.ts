@@ -167,9 +167,11 @@ test('a crowd of new readers that stall leaves a fast reader one round trip', as
 })
 
 test.each([
-  [false, MIB, 1_000, true],
+  [false, MIB, 900, true],
+  [false, MIB / 4, 500, false],
+  [true, MIB / 4, 1_000, true],
   [true, MIB, 1_100, false],
-  [false, 3 * MIB, 3_000, true],
+  [false, 3 * MIB, 2_800, true],
   [true, 3 * MIB, 3_100, false],
   [false, 128 * 1024, 0, false],
   [true, 100, 0, true],

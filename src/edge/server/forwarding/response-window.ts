@@ -42,7 +42,7 @@ export class ResponseWindows {
   readonly #pool: MemoryPool
   /** Oldest first. */
   readonly #chunks = new Set<UnreadChunk>()
-  /** The request paths whose latest large response was read quickly, least recent first. A poll's path names its member. */
+  /** The request paths whose readers are fast, least recent first. A poll's path names its member. */
   readonly #fastPaths = new Set<string>()
 
   constructor(pool: MemoryPool) {
@@ -57,9 +57,10 @@ export class ResponseWindows {
   /** Records that a response has waited for `unreadMs` while its client took `bytes`. */
   noteSpeed(path: string, bytes: number, unreadMs: number): void {
     const isSlow = unreadMs > FAST_READ_MS_MAX * Math.ceil(bytes / WINDOW_BYTES)
-    if (!isSlow && bytes <= UNREAD_BYTES_MAX) return
-    this.#fastPaths.delete(path)
-    if (!isSlow) this.#fastPaths.add(path)
+    // Buffers hide much of a short response, so a result between the two limits changes nothing.
+    const isFast = bytes > UNREAD_BYTES_MAX && unreadMs <= (FAST_READ_MS_MAX * bytes) / WINDOW_BYTES
+    if (isSlow || isFast) this.#fastPaths.delete(path)
+    if (isFast) this.#fastPaths.add(path)
     if (this.#fastPaths.size > FAST_READERS_MAX) this.#fastPaths.delete(this.#fastPaths.values().next().value!)
   }
 
