@@ -25,6 +25,9 @@ async function onStage(options: StageOptions, use: (stage: CrowdStage, rows: Row
       ROWS.filter((row) => stage.carries(row)),
     )
     await stage.waitUntilReturned()
+  } catch (error) {
+    for (const id of cluster.up) console.error(`The log of broker ${id}:\n${cluster.broker(id).output}`)
+    throw error
   } finally {
     await cluster.end()
   }
