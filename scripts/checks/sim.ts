@@ -21,6 +21,7 @@
 //   … --resizes                    resizes a topic under its producers and readers, also in `backup`
 //   … --impairments                begins with a slow, hung or full disk, a stalling process or a clock step
 //   … --cuts                       begins with a partial, one-way or large-packet cut, and checks that writes resume
+//   … --cpu-seconds 60             starts no further seed of the range after this much CPU time
 //   … --bug ack-before-sync        injects a bug and stops at the first seed that detects it
 //   … --search                     injects each bug in turn and prints how many seeds it takes to detect it
 //
@@ -209,6 +210,7 @@ const { values } = parseArgs({
     world: { type: 'string', default: 'raft' },
     seed: { type: 'string' },
     seeds: { type: 'string' },
+    'cpu-seconds': { type: 'string' },
     transactions: { type: 'boolean', default: false },
     schedules: { type: 'boolean', default: false },
     queues: { type: 'boolean', default: false },
@@ -266,10 +268,17 @@ async function runSingleSeed<Of extends SimulationOutcome>(world: World<Of>, see
   process.exit(outcome.failure === null ? 0 : 1)
 }
 
+function measureCpuSeconds(): number {
+  const { user, system } = process.cpuUsage()
+  return (user + system) / 1e6
+}
+
 async function runSeedRange<Of extends SimulationOutcome>(world: World<Of>, from: number, to: number): Promise<never> {
   const started = performance.now()
   const outcomes: Of[] = []
-  for (let seed = from; seed <= to; seed++) {
+  const cpuSecondsMax = Number(values['cpu-seconds'] ?? Infinity)
+  if (!(cpuSecondsMax > 0)) exitWithUsageError('--cpu-seconds must be a positive number')
+  for (let seed = from; seed <= to && (seed === from || measureCpuSeconds() < cpuSecondsMax); seed++) {
     const outcome = await runWorld(world, seed, values.bug)
     outcomes.push(outcome)
     if (outcome.failure === null) continue
@@ -279,10 +288,9 @@ async function runSeedRange<Of extends SimulationOutcome>(world: World<Of>, from
   const failures = outcomes.filter(({ failure }) => failure !== null).length
   const seconds = (performance.now() - started) / 1000
   const events = outcomes.reduce((sum, outcome) => sum + outcome.events, 0)
-  const { user, system } = process.cpuUsage()
   console.log(formatTotals(world, outcomes))
   console.log(
-    `${outcomes.length} seeds, ${failures} failed, ${seconds.toFixed(1)} s, ${((user + system) / 1e6).toFixed(1)} s of CPU time, ` +
+    `${outcomes.length} seeds, ${failures} failed, ${seconds.toFixed(1)} s, ${measureCpuSeconds().toFixed(1)} s of CPU time, ` +
       `${Math.round(events / seconds)} events per second`,
   )
   process.exit(failures === 0 ? 0 : 1)
