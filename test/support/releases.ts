@@ -25,5 +25,10 @@ export const RELEASES: readonly Release[] = [
 /** The release that predates feature levels, replication and queues. */
 export const FIRST_RELEASE = RELEASES[0]
 export const LATER_RELEASES = RELEASES.slice(1)
-/** The releases from which whole clusters are upgraded. The nightly suite `upgrades` selects all of them. */
-export const CLUSTER_RELEASES = process.env['NARU_RELEASES'] === 'all' ? LATER_RELEASES : RELEASES.slice(-1)
+const SELECTIONS: Record<string, readonly Release[]> = {
+  latest: RELEASES.slice(-1),
+  'oldest-and-latest': [LATER_RELEASES[0], RELEASES.at(-1)!],
+  all: LATER_RELEASES,
+}
+/** The releases from which whole clusters are upgraded. The nightly suite `upgrades` selects earlier ones too. */
+export const CLUSTER_RELEASES = SELECTIONS[process.env['NARU_RELEASES'] ?? 'latest']
