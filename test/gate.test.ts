@@ -115,14 +115,15 @@ test('ends the processes that a unit leaves behind', async () => {
   await waitUntil(async () => !/\) [RS]/.test(await status()))
 })
 
-test('runs simulations beside brokers, and crowds alone', async () => {
+test('runs simulations and then packages beside brokers, and crowds alone', async () => {
   const meet = (other: string) => `until grep -q ${other} ran; do sleep 0.01; done; printf . >>ran`
   const { ran } = await run([
     unit('c', 'true', { lane: 'alone' }),
-    unit('a', meet('b')),
+    unit('p', 'true', { lane: 'packages' }),
+    unit('a', meet('p')),
     unit('b', meet('a'), { lane: 'simulations' }),
   ])
-  expect(ran).toBeOneOf(['ab..c', 'ba..c'])
+  expect(ran).toBeOneOf(['ab.p.c', 'ba.p.c'])
 })
 
 test('the table names existing inputs, and gives every nightly suite either a unit or a reason', () => {

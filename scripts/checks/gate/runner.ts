@@ -55,7 +55,10 @@ export class Gate {
     const pending = units.filter((unit) => this.verdictOf(unit) !== 'passed')
     const retried = pending.filter((unit) => this.#read(unit).retrySeed !== null)
     for (const round of [retried, pending.filter((unit) => !retried.includes(unit))]) {
-      await Promise.all([this.#runLane(round, 'brokers'), this.#runLane(round, 'simulations')])
+      await Promise.all([
+        this.#runLane(round, 'brokers'),
+        this.#runLane(round, 'simulations').then(() => this.#runLane(round, 'packages')),
+      ])
       await this.#runLane(round, 'alone')
     }
     const final = new InputSnapshot(this.#options.root)

@@ -4,8 +4,8 @@ export interface GateUnit {
   readonly name: string
   /** The nightly suite of which the unit runs all or a part. */
   readonly suite: string
-  /** The lanes `brokers` and `simulations` run beside each other. Nothing runs beside the lane `alone`. */
-  readonly lane: 'brokers' | 'simulations' | 'alone'
+  /** The lane `brokers` runs beside `simulations`, and then beside `packages`. Nothing runs beside the lane `alone`. */
+  readonly lane: 'brokers' | 'simulations' | 'packages' | 'alone'
   /** A Bash command. `NARU_SEED` selects its random choices, and `NARU_FAILED_SEEDS` lists the seeds that once failed. */
   readonly command: string
   /** Files and folders in addition to `COMMON_INPUTS`. The files that they import are inputs too. */
@@ -33,23 +33,29 @@ function shortSuite(suite: string, budgetMinutes: number, ...inputs: string[]): 
   return { ...wholeSuite(suite, budgetMinutes, ...inputs), command: `scripts/nightly --short ${suite}` }
 }
 
+function packageSuite(suite: string, budgetMinutes: number, ...inputs: string[]): GateUnit {
+  return { ...wholeSuite(suite, budgetMinutes, ...inputs), lane: 'packages' }
+}
+
 function kafka(file: string, budgetMinutes: number): GateUnit {
   const command = `test/nightly/kafka/run --clients-only ./test/nightly/kafka/${file}.test.ts`
   return { ...wholeSuite('kafka', budgetMinutes, 'test/nightly/kafka'), name: `kafka_${file}`, command }
 }
 
-/** Runs the seeds that once failed, and then `count` new ones. */
+/** The rest of a simulation's budget is for its earlier failures, its last seed, and the real brokers beside it. */
+const NEW_SEEDS_CPU_SHARE = 0.75
+
+/** Runs the seeds that once failed, and then new ones for a fixed CPU time, so that a busy machine tests no fewer. */
 function simulation(
   name: string,
   suite: string,
   budgetMinutes: number,
   flags: string,
-  count: number,
   failedSeeds: number[] = [],
 ): GateUnit {
   const run = `bun scripts/checks/sim.ts ${flags} --seeds`
   const command = `for seed in ${failedSeeds.join(' ')} $NARU_FAILED_SEEDS; do ${run} $seed..$seed; done
-    ${run} $((NARU_SEED + 1))..$((NARU_SEED + ${count}))`
+    ${run} $((NARU_SEED + 1))..$((NARU_SEED + 1000000)) --cpu-seconds ${budgetMinutes * 60 * NEW_SEEDS_CPU_SHARE}`
   return { name: `sim_${name}`, suite, lane: 'simulations', command, inputs: ['test/sim'], budgetMinutes }
 }
 
@@ -60,42 +66,36 @@ function crowd(name: string, budgetMinutes: number, selection: string): GateUnit
 }
 
 export const GATE_UNITS: readonly GateUnit[] = [
-  wholeSuite('previous_release', 10, 'test/nightly/previous-release.test.ts'),
-  wholeSuite('upgrades', 7, 'test/compat'),
-  shortSuite('maintenance', 6, 'test/nightly/maintenance', 'test/nightly/kafka/requirements.txt'),
-  wholeSuite('bounds', 2, 'test/nightly/bounds'),
-  shortSuite('cluster', 2, 'test/e2e/soak.ts'),
-  shortSuite('kept_jobs', 3, 'test/nightly/kept-jobs.test.ts'),
-  wholeSuite('recoveries', 3, 'test/nightly/recoveries.test.ts', 'docs'),
-  wholeSuite('install', 3, 'test/nightly/install.test.ts', 'docs'),
-  wholeSuite('python_hosts', 3, 'test/nightly/python', 'test/client-python'),
-  wholeSuite(
-    'javascript_hosts',
-    3,
-    'test/nightly/javascript-hosts.test.ts',
-    'test/client/hosts',
-    'docs/guides/functions.md',
-  ),
-  kafka('clients', 3),
+  // The units that need the most CPU time come first, because a simulation takes less of it from them than a build does.
+  shortSuite('maintenance', 7, 'test/nightly/maintenance', 'test/nightly/kafka/requirements.txt'),
+  wholeSuite('previous_release', 13, 'test/nightly/previous-release.test.ts'),
   kafka('failover', 3),
+  kafka('clients', 4),
+  shortSuite('cluster', 2, 'test/e2e/soak.ts'),
+  shortSuite('upgrades', 3, 'test/compat'),
+  shortSuite('kept_jobs', 3, 'test/nightly/kept-jobs.test.ts'),
+  wholeSuite('bounds', 2, 'test/nightly/bounds'),
+  wholeSuite('recoveries', 2, 'test/nightly/recoveries.test.ts', 'docs'),
+  wholeSuite('roles', 2, 'test/nightly/cloud/roles.test.ts'),
+  wholeSuite('single_sign_on', 3, 'test/nightly/cloud/single-sign-on.test.ts', 'docs'),
 
-  simulation('raft', 'sim', 1, '--world raft', 200),
-  simulation('quorum', 'sim', 1, '--world quorum', 50),
-  simulation('group', 'sim', 1, '--world group', 100),
-  simulation('queue', 'sim', 2, '--world queue', 100),
-  simulation('cluster', 'sim', 8, '--world cluster', 100),
-  simulation('services', 'sim', 4, '--world cluster --queues --schedules --push --relays --key-index', 20),
-  simulation('maintenance', 'maintenance', 4, '--world maintenance', 20),
-  simulation('kafka', 'kafka_sim', 3, '--world cluster --kafka-only', 30),
-  simulation('ledger', 'keep', 2, '--world ledger', 15),
-  simulation('keep', 'keep', 2, '--world cluster --keep', 15, [11421250]),
-  simulation('backup', 'restores', 3, '--world backup --keep', 15, [11421095, 11421182, 28403235, 28403244]),
-  simulation('disaster', 'disasters', 2, '--world disaster', 20),
-  simulation('filters', 'filters', 2, '--world cluster --filters --transactions', 10),
-  simulation('resizes', 'resize', 2, '--world cluster --resizes', 10),
-  simulation('large_records', 'large_records', 2, '--world cluster --large-records --queues', 10),
-  simulation('cuts', 'cuts', 1, '--world cluster --cuts', 10),
-  simulation('impairments', 'impairments', 1, '--world cluster --impairments', 10),
+  simulation('raft', 'sim', 1, '--world raft'),
+  simulation('quorum', 'sim', 1, '--world quorum'),
+  simulation('group', 'sim', 1, '--world group'),
+  simulation('queue', 'sim', 1, '--world queue'),
+  simulation('cluster', 'sim', 4, '--world cluster'),
+  simulation('services', 'sim', 3, '--world cluster --queues --schedules --push --relays --key-index'),
+  simulation('maintenance', 'maintenance', 3, '--world maintenance'),
+  simulation('kafka', 'kafka_sim', 2, '--world cluster --kafka-only'),
+  simulation('ledger', 'keep', 2, '--world ledger'),
+  simulation('keep', 'keep', 1, '--world cluster --keep', [11421250]),
+  simulation('backup', 'restores', 2, '--world backup --keep', [11421095, 11421182, 28403235, 28403244]),
+  simulation('disaster', 'disasters', 1, '--world disaster'),
+  simulation('filters', 'filters', 1, '--world cluster --filters --transactions'),
+  simulation('resizes', 'resize', 1, '--world cluster --resizes'),
+  simulation('large_records', 'large_records', 1, '--world cluster --large-records --queues'),
+  simulation('cuts', 'cuts', 1, '--world cluster --cuts'),
+  simulation('impairments', 'impairments', 1, '--world cluster --impairments'),
   {
     name: 'sim_fault_pairs',
     suite: 'impairments',
@@ -105,9 +105,19 @@ export const GATE_UNITS: readonly GateUnit[] = [
     budgetMinutes: 2,
   },
 
-  crowd('all_rows', 5, `crowds.test.ts -t 'all rows'`),
+  packageSuite('install', 6, 'test/nightly/install.test.ts', 'docs'),
+  packageSuite(
+    'javascript_hosts',
+    5,
+    'test/nightly/javascript-hosts.test.ts',
+    'test/client/hosts',
+    'docs/guides/functions.md',
+  ),
+  packageSuite('python_hosts', 3, 'test/nightly/python', 'test/client-python', 'docs'),
+
+  crowd('all_rows', 6, `crowds.test.ts -t 'all rows'`),
   crowd('floods', 2, 'floods.test.ts'),
-  crowd('frames', 2, 'frames.test.ts'),
+  crowd('frames', 3, 'frames.test.ts'),
   crowd('each_row', 8, `crowds.test.ts -t 'each row'`),
 ]
 
@@ -141,8 +151,6 @@ export const OMITTED_SUITES: Readonly<Record<string, readonly string[]>> = {
     'sqs',
     'console',
     'shop',
-    'roles',
-    'single_sign_on',
   ],
   'It builds for every platform, or installs a deployment platform': [
     'release',
