@@ -190,15 +190,13 @@ interface MeteredCaller {
 export class QuotaRegistry {
   readonly #rates: QuotaLimits
   readonly #hasDefaultRateLimit: boolean
-  readonly #hasSocketRateLimit: boolean
   readonly #nowMs: () => number
   readonly #allowances = new Map<string, PrincipalQuota>()
 
   constructor(rates: QuotaLimits, nowMs: () => number) {
-    const { waiting: _, socketOperationsPerS = 0, ...perS } = rates
+    const { waiting: _, ...perS } = rates
     this.#rates = rates
     this.#hasDefaultRateLimit = Object.values(perS).some((most) => most > 0)
-    this.#hasSocketRateLimit = socketOperationsPerS > 0
     this.#nowMs = nowMs
   }
 
@@ -207,16 +205,16 @@ export class QuotaRegistry {
    * limits are configured or the API key has its own quota. Without tracking, only the broker-wide limits apply to
    * long-lived requests.
    */
-  needsTracking(own: Quota | undefined, isFree: boolean, mayBeSocket = true): boolean {
-    return !isFree || own !== undefined || this.#hasDefaultRateLimit || (mayBeSocket && this.#hasSocketRateLimit)
+  needsTracking(own: Quota | undefined, isFree: boolean): boolean {
+    return !isFree || own !== undefined || this.#hasDefaultRateLimit
   }
 
   /** Returns null if no quota applies. The admin key is exempt, so that an operator can always regain access. */
-  ofCaller(caller: MeteredCaller, addressOf: () => string, mayBeSocket = true): PrincipalQuota | null {
+  ofCaller(caller: MeteredCaller, addressOf: () => string): PrincipalQuota | null {
     if (caller.principal === ADMIN_PRINCIPAL) return null
     const { quota, isQuotaWaived, isFree, ended } = caller.permissions
     // Check whether any quota applies before looking up the client address, because the lookup requires a system call.
-    if (!this.needsTracking(quota, isFree, mayBeSocket)) return null
+    if (!this.needsTracking(quota, isFree)) return null
     if (caller.isAnonymous) return this.of(`${caller.principal} ${addressOf()}`)
     // A credential that has ended does not know the key's quota, which the key's other secrets still use.
     if (ended !== null) return this.#allowances.get(caller.principal) ?? null

@@ -64,14 +64,3 @@ test('throttles an address that tries many different credentials but not one tha
   strangers.recordFailure('10.0.0.2', 'again')
   expect(strangers.waitMs('10.0.0.2')).toBe(0)
 })
-
-test('applies the rate of WebSocket operations to no other request of an open broker', () => {
-  const rates = { requestsPerS: 0, produceBytesPerS: 0, fetchBytesPerS: 0, waiting: 10 }
-  const tracks = (limits) =>
-    [true, false].map((isSocket) =>
-      new QuotaRegistry({ ...rates, ...limits }, () => 0).needsTracking(undefined, true, isSocket),
-    )
-  expect(tracks({ socketOperationsPerS: 1 })).toEqual([true, false])
-  expect(tracks({ socketOperationsPerS: 0 })).toEqual([false, false])
-  expect(tracks({ requestsPerS: 1 })).toEqual([true, true])
-})

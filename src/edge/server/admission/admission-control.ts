@@ -211,7 +211,7 @@ export class AdmissionController {
    */
   #applyQuotas(admission: AdmissionResult, found: RouteMatch | null, requestInfo: AuthRequestInfo): AdmissionResult {
     if (requestInfo.headers[FORWARDED_HEADER] !== undefined) {
-      const allowance = this.#allowanceOf(admission.caller, requestInfo, false)
+      const allowance = this.#allowanceOf(admission.caller, requestInfo)
       return allowance === null ? admission : { ...admission, caller: admission.caller.withByteQuota(allowance) }
     }
     return this.#charge(
@@ -228,17 +228,17 @@ export class AdmissionController {
     rule: OperationRule,
     mayWait: boolean,
   ): AdmissionResult {
-    const allowance = this.#allowanceOf(caller, client, 'isStream' in rule)
+    const allowance = this.#allowanceOf(caller, client)
     if (allowance === null) return { caller, denied }
     const over = denied ?? charge(allowance, rule, 'requests', mayWait && !caller.permissions.isFree)
     return { caller: caller.withQuota(allowance), denied: over }
   }
 
   /** Returns null if no quota applies. */
-  #allowanceOf(caller: AuthenticatedCaller, client: ClientConnection, mayBeSocket: boolean): PrincipalQuota | null {
+  #allowanceOf(caller: AuthenticatedCaller, client: ClientConnection): PrincipalQuota | null {
     const { quotas, gate } = this.#deps
     if (quotas === null || caller === gate.unauthorizedCaller) return null
-    return quotas.ofCaller(caller, () => this.#clientAddressOf(client), mayBeSocket)
+    return quotas.ofCaller(caller, () => this.#clientAddressOf(client))
   }
 
   #clientAddressOf({ request, connection }: ClientConnection): string {
