@@ -150,7 +150,7 @@ async function findExpired(topic: Topic, { partition, offset }: RecordLocation):
   const { job, hint } = parseJsonLossless(
     await searchJob(topic, topic.queues[0].queue, { record: `${partition}:${offset}` }),
   ) as JobSearch
-  if (hint !== undefined) throw new CommandError(`no such record was found. ${hint}`)
+  if (job === null && hint !== undefined) throw new CommandError(`no such record was found. ${hint}`)
   return job === null ? [] : [JSON.stringify(job)]
 }
 
@@ -159,6 +159,7 @@ async function locateJob(topic: Topic, id: string): Promise<RecordLocation & { r
   for (const { queue } of topic.queues) {
     const search = await searchJob(topic, queue, { id })
     const { job, delayed, result, hint } = JSON.parse(search) as JobSearch
+    if (job !== null && hint !== undefined) warn(hint)
     if (job !== null) return { ...job, text: JSON.stringify((parseJsonLossless(search) as JobSearch).job) }
     if (delayed !== undefined)
       throw new CommandError(

@@ -262,6 +262,10 @@ export interface JobSearchResult {
   /** The position of the job, which its result still names after its record is deleted. */
   readonly position: RecordLocation | null
   readonly result: { readonly topic: string; readonly text: string } | null
+  /** Set if a job was found, but a newer one with its id may be in a part of the topic that was not searched. */
+  readonly mayBeOlder?: boolean
+  /** Set if the result belongs to another job with the same id. */
+  readonly hasOtherResult?: boolean
   /** Set if the position is within the log, but has no readable record. */
   readonly isGap?: boolean
   /** False if the job may be in a part of the topic that was not searched. */

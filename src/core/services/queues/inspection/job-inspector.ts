@@ -89,6 +89,7 @@ export class JobInspector {
     return {
       ...found,
       ...(pending && { delayed: { deliverAt: pending.deliverAt, isCancelled: pending.isCancelled } }),
+      mayBeOlder: record !== null && !finder.isComplete,
       isComplete:
         (record ?? pending) !== undefined || (finder.isComplete && delayed !== null && finder.hidden.length === 0),
     }
@@ -140,7 +141,8 @@ export class JobInspector {
       hasResult && !stored.isFailure && status.ending?.cause === 'unknown' && status.outcome === undefined
     const attempts = status.attempts || (hasResult && status.state !== 'waiting' ? stored.run.attempts : 0)
     const job = { ...record, ...status, attempts }
-    if (!isProven && status.ending?.cause !== 'completed') return { ...found, job }
+    if (!isProven && status.ending?.cause !== 'completed')
+      return { ...found, job, hasOtherResult: (stored?.run ?? null) !== null && !hasResult }
     const details = await findCompletion(this.#context, view, record)
     return { ...found, job: { ...job, outcome: 'completed', ending: { cause: 'completed' }, ...details } }
   }

@@ -66,7 +66,12 @@ function QueueStory({ queue, place }: { queue: Queue; place: RecordPlace }) {
       <ErrorNotice error={problem} />
       {(answer ?? problem) === null && <LoadingIndicator />}
       {job !== null && <JobStatusLine queue={queue} job={job} />}
-      {hint !== undefined && <p class="hint">The job was not found. {hint}</p>}
+      {hint !== undefined && (
+        <p class="hint">
+          {job === null && 'The job was not found. '}
+          {hint}
+        </p>
+      )}
       {history.length > 0 && <AttemptTimeline attempts={history} isTruncated={false} />}
       {historyUnavailable === true && <p class="hint">The attempts cannot be read at the moment.</p>}
     </div>

@@ -100,7 +100,10 @@ export const JobSearchSchema = z
     hint: z
       .string()
       .optional()
-      .describe('If the record was not found, what may have deleted it and which setting would keep it.'),
+      .describe(
+        'If the record was not found, what may have deleted it and which setting would keep it. ' +
+          'Otherwise, a warning that the id may belong to another job too.',
+      ),
   })
   .openapi('JobSearch')
 

@@ -231,6 +231,10 @@ async function findJob(
     searchTruncated: !found.isComplete,
     delayed,
     ...('kind' in attempts && { historyUnavailable: true }),
+    ...(showsResult && found.hasOtherResult === true && { hint: 'The result is that of another job with this id.' }),
+    ...(found.mayBeOlder === true && {
+      hint: 'A part of the topic was not searched, and may have a newer job with this id.',
+    }),
     ...(isMissing && { hint: found.isGap === true ? explainGap(keep) : explainMissingJob(keep, settings, isById) }),
     ...(!isById && !found.isComplete && { hint: 'An open transaction hides the record until it commits or aborts.' }),
   })

@@ -192,7 +192,11 @@ test.each<[string, (rig: QueueRig) => unknown]>([
   sendWithId(rig)
   end(rig)
   const found = rig.run(rig.broker.queues.jobs.find({ ...JOBS_QUEUE, id: 'j' }))
-  expect(found).toMatchObject({ job: { offset: 1, attempts: 0, ending: { cause } } })
+  expect(found).toMatchObject({
+    job: { offset: 1, attempts: 0, ending: { cause } },
+    hasOtherResult: true,
+    mayBeOlder: false,
+  })
 })
 
 test('a result proves the completion of its own job, but not of one in a new topic with the same name', () => {
