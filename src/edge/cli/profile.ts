@@ -139,6 +139,12 @@ export function loadActiveProfile(): ConnectionProfile | CommandError | null {
   }
 }
 
+/** Returns the key file of the selected profile, even if an option overrides it. */
+export function profileKeyFile(): string | null {
+  const profile = loadActiveProfile()
+  return profile instanceof CommandError ? null : (profile?.keyFile ?? null)
+}
+
 function readActiveProfile(): ConnectionProfile | null {
   const { used, profiles } = readProfiles()
   const name = process.env['NARU_PROFILE'] || used

@@ -75,9 +75,9 @@ export function formatStoreCommand(command: string, path: string): string {
   return isVariablePath(path) ? `export ${path.slice(PREFIX.length)}=$(${command})` : `${command} > ${path}`
 }
 
-/** Returns the environment for a child process, without the secrets that were read or that a setting's variable names. */
-export function childEnvironment(): Record<string, string | undefined> {
+/** Returns the environment for a child process, without the secrets that were read or that a setting or `unread` names. */
+export function childEnvironment(unread?: string | null): Record<string, string | undefined> {
   const variables = Object.entries(process.env)
-  const settings = new Set(CREDENTIAL_VARIABLES.map((name) => process.env[name]))
+  const settings = new Set([unread, ...CREDENTIAL_VARIABLES.map((name) => process.env[name])])
   return Object.fromEntries(variables.filter(([name]) => !secretNames.has(name) && !settings.has(PREFIX + name)))
 }

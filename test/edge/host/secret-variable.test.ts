@@ -27,6 +27,7 @@ test('a secret is read from a variable, which child processes do not inherit', (
   expect(readFileOrVariable('env:TEST_SECRET')).toBe(' value\n')
   expect(isWorldAccessible('env:TEST_SECRET')).toBe(false)
   expect(childEnvironment()).not.toHaveProperty('TEST_SECRET')
+  expect(childEnvironment('env:PATH')).not.toHaveProperty('PATH')
   expect(childEnvironment().PATH).toBe(process.env.PATH)
   expect(['env:A', 'a'].map((path) => formatStoreCommand('new', path))).toEqual(['export A=$(new)', 'new > a'])
 })

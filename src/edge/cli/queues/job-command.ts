@@ -10,6 +10,7 @@ import { limits } from '../../../core/foundation/base/index.ts'
 import { inspectOutputPipe } from '../../host/index.ts'
 import { exitCodeForSignal } from '../output.ts'
 import { childEnvironment } from '../../host/index.ts'
+import { profileKeyFile } from '../profile.ts'
 import { failureReasonOf } from './failure-reason.ts'
 import { JobOutput } from './job-output.ts'
 
@@ -120,7 +121,7 @@ function spawnJobProcess(argv: readonly string[], job: Job, cleanup: DisposableS
       // it can finish its job.
       detached: true,
       env: {
-        ...childEnvironment(),
+        ...childEnvironment(profileKeyFile()),
         NARU_TOPIC: topic,
         NARU_QUEUE: queue,
         NARU_PARTITION: String(partition),
