@@ -108,6 +108,9 @@ interface FetchOptions extends ApiRequestOptions {
   readonly aborted?: AbortSignal
 }
 
+/** Whether a redirect has led to the API, so that the redirects of this proxy do not mean a login. */
+let isApiRedirected = false
+
 async function fetchResponse(to: string, options: FetchOptions): Promise<Response> {
   const { method = 'GET', contentType, body, accept, aborted } = options
   const headers = {
@@ -121,7 +124,7 @@ async function fetchResponse(to: string, options: FetchOptions): Promise<Respons
     method,
     headers,
     // Following a redirect to a login page would fail like a lost connection.
-    redirect: hasProxyLogin.peek() ? 'manual' : 'follow',
+    redirect: hasProxyLogin.peek() && !isApiRedirected ? 'manual' : 'follow',
     ...(body !== undefined && { body }),
     ...(aborted !== undefined && { signal: aborted }),
   }).catch((error: unknown) => {
@@ -130,6 +133,7 @@ async function fetchResponse(to: string, options: FetchOptions): Promise<Respons
     throw new Error('Cannot connect to the broker')
   })
   brokerUnreachableSince.value = null
+  isApiRedirected ||= response.redirected && response.headers.get('content-type')?.includes('json') === true
   hasLoginEnded.value = isLoginRequest(response)
   if (hasLoginEnded.value) throw new Error('Your session has ended')
   // A 401 response means that the current key is invalid only if the request was sent with that key.
