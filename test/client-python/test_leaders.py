@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from faulty_proxy import FaultyProxy
 from naru_client import Producer, _leaders
+from naru_client._brokers import Brokers
 from naru_client._leaders import LeaderRoutes
 from naru_client._runtime import call
 from stage import in_thread, until
@@ -108,3 +109,7 @@ def test_an_address_that_fails_its_probe_gets_no_request(stage, proxy, leader, f
     for value in range(5):
         producer.send(stage.topic, value)
     assert leader.paths == ["/v1/whoami"]
+
+
+def test_a_broker_that_refuses_the_key_fails_its_probe(proxy):
+    assert [call(Brokers(proxy.url, key, None)._probe(proxy.url)) for key in (None, "wrong")] == [True, False]

@@ -2,6 +2,8 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { RemoteFetch } from '../../../src/core/data/forwarding/remote-fetch.ts'
+import { leaveAssignedPositions } from '../../../src/core/services/groups/fetch-positions.ts'
+import { GroupService } from '../../../src/core/services/groups/groups.ts'
 import { GroupCoordinator } from '../../../src/core/services/groups/group-coordinator.ts'
 import { CountingCluster } from './counting-cluster.ts'
 
@@ -41,4 +43,18 @@ test('a poll whose commit fails returns no records, and ends its fetches', async
   expect(await poll().catch(String)).toContain('disk')
   cluster.pass(100)
   expect([opened.mock.calls.length, left.mock.calls.length]).toEqual([4, 4])
+})
+
+test('a poll whose coordinator has moved since its commit is refused', async () => {
+  const refusal = { kind: 'coordinator-loading' }
+  using polls = spyOn(GroupService.prototype, 'poll')
+  await startPolling()
+  const groups = polls.mock.contexts.at(-1)
+  spyOn(groups, 'submitPoll').mockImplementation(async (_, onApplied) => {
+    onApplied({ kind: 'fenced' }) // Any other reply must open nothing.
+    return { kind: 'polled' }
+  })
+  Object.assign(groups.coordinators, { localCoordinator: () => null, refusalOf: () => refusal })
+  expect(await groups.poll({ group: 'g' })).toBe(refusal)
+  expect(() => leaveAssignedPositions(refusal)).not.toThrow()
 })
