@@ -370,7 +370,7 @@ export class SocketGroupMember implements ActiveSubscription {
     if (this.#owesPosition) this.beat()
     // Check for available records before waiting, so that only records that arrive afterwards end the wait.
     session.ready()
-    const wake = await session.wait(this.#nextPollAtMs)
+    const wake = await session.wait(this.#nextPollAtMs, !this.#canSend)
     this.#isIdle = false
     if (wake === 'closing') this.close()
   }

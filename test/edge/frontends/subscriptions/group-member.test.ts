@@ -1,6 +1,8 @@
 // Tests WebSockets as group members: partition assignment, handover and offset commits.
 
 import { expect, mock, spyOn, test } from 'bun:test'
+import { FetchSession } from '../../../../src/core/data/fetch/index.ts'
+import { ReadableReplica } from '../../../../src/core/data/replicas/read-replica.ts'
 import { ANONYMOUS_CALLER, type FakeSocket, SubscriptionRig } from './subscription-rig.ts'
 
 interface JoinOptions {
@@ -453,6 +455,31 @@ test('a group member stops receiving records when its credit is exhausted and re
   expect(ann.values('s').sort(compareAsStrings)).toEqual(['a', 'b', 'x', 'y'])
   ann.ask({ op: 'credit', sub: 's', records: 10, bytes: 10_000 })
   expect(ann.values('s').at(-1)).toBe('c')
+})
+
+// A leader on another broker reports an error although the member does not read.
+test.each(['credit', 'room'])('a member without %s waits if its partition has an error, and then continues', (lack) => {
+  const rig = new SubscriptionRig()
+  rig.createTopic('t')
+  const ann = joinGroup(rig, 'ann', { credit: { records: lack === 'credit' ? 1 : 10, bytes: 10_000_000 } })
+  if (lack === 'room') ann.roomBytes = 0
+  rig.produce('t', ['a'.repeat(900_000)])
+  const trimmed = { kind: 'below-start', topic: 't', partition: 0, offset: 1, logStartOffset: 2 }
+  using _problems = spyOn(ReadableReplica.prototype, 'problemAt').mockImplementation((at) =>
+    at === 1 ? trimmed : null,
+  )
+  const wait = Reflect.get(FetchSession.prototype, 'wait')
+  using waits = spyOn(FetchSession.prototype, 'wait').mockImplementation(function (...given) {
+    return waits.mock.calls.length > 100 ? new Promise(() => {}) : wait.apply(this, given)
+  })
+  rig.produce('t', ['b', 'c'])
+  rig.pass(1_000)
+  expect(waits.mock.calls.length).toBeLessThan(10)
+  expect(ann.values('s')).toHaveLength(1)
+  ann.read(10_000_000)
+  ann.ask({ op: 'credit', sub: 's', records: 10, bytes: 10_000 })
+  rig.pass(1_000)
+  expect(ann.values('s').slice(1)).toEqual(['c'])
 })
 
 test('buffers only one chunk for a slow group member and delivers all records after its socket drains', () => {
