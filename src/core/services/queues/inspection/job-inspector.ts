@@ -141,10 +141,14 @@ export class JobInspector {
       hasResult && !stored.isFailure && status.ending?.cause === 'unknown' && status.outcome === undefined
     const attempts = status.attempts || (hasResult && status.state !== 'waiting' ? stored.run.attempts : 0)
     const job = { ...record, ...status, attempts }
-    if (!isProven && status.ending?.cause !== 'completed')
-      return { ...found, job, hasOtherResult: (stored?.run ?? null) !== null && !hasResult }
+    const hasOtherResult = (stored?.run ?? null) !== null && !hasResult
+    if (!isProven && status.ending?.cause !== 'completed') return { ...found, job, hasOtherResult }
     const details = await findCompletion(this.#context, view, record)
-    return { ...found, job: { ...job, outcome: 'completed', ending: { cause: 'completed' }, ...details } }
+    return {
+      ...found,
+      hasOtherResult,
+      job: { ...job, outcome: 'completed', ending: { cause: 'completed' }, ...details },
+    }
   }
 
   /** Reads the state of a job, and waits until that state is committed. */

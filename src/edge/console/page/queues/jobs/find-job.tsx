@@ -25,6 +25,7 @@ export function FindJobForm({ queue }: { queue: Queue }) {
               ? 'completed'
               : 'attempts'
       navigateTo(linkToQueue(queue, tab, { at: formatRecordPosition(job) }))
+      if (hint !== '') throw new Error(hint)
     } else if (result !== null) navigateTo(linkToQueue(queue, 'results', { id }))
     else if (delayed?.isCancelled === true) throw new Error('The job was cancelled before it was due.')
     else if (delayed !== undefined) navigateTo(linkToQueue(queue, 'delayed'))

@@ -98,6 +98,7 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
       <p role="status" class="good">
         {attemptAt === attempts[0]?.at && outcome}
       </p>
+      {record && search.answer?.hint !== undefined && <p class="hint">{search.answer.hint}</p>}
       {record && mayReadResults(queue) && <JobResultSection queue={queue} job={record} />}
       {attempts.length > 0 ? (
         <AttemptTimeline attempts={attempts} isTruncated={history.answer!.after !== null} />
