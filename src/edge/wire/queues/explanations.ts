@@ -15,7 +15,8 @@ const ENDINGS: Readonly<Record<Exclude<JobEnding['cause'], 'unknown'>, string>> 
   purged: 'The queue was purged before a worker finished the job.',
   expired: 'The TTL of the job ended before a worker finished it.',
   skipped:
-    'The queue was created to start after this record, so it never delivered the record. If it has replaced a deleted queue, that one may have.',
+    'The queue was created to start after this record, so it never delivered the record. ' +
+    'If it has replaced a deleted queue, that one may have.',
   filtered: 'The record has none of the tags of the queue, so the queue does not deliver it.',
 }
 
