@@ -27,6 +27,7 @@ test('sends a batch that is committed just before the remote fetch starts waitin
     partition: 0,
     startOffsetLoad: null,
     waitList,
+    trimListeners: new Set(),
     startOffset: 0,
     highWatermark: 0,
     visibleEnd: 0,
@@ -84,6 +85,9 @@ test('sends a batch that is committed just before the remote fetch starts waitin
   )
   read.start()
   await new Promise((resolve) => setImmediate(resolve))
+  // An earlier version could not decode the notice of a trim.
+  read.onTrimmed()
   expect(sent).toEqual(['placed', 'batches'])
   read.end()
+  expect(replica.trimListeners.size).toBe(0)
 })
