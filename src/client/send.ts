@@ -77,9 +77,10 @@ export async function send(
   if (rule.name.read(topic) === undefined) throw new TypeError(`The topic must be ${rule.name.expected}`)
   if (record?.value === undefined && record?.tombstone !== true)
     throw invalidRecordError('put your data in the "value" field')
-  // `NaN` would be sent as text, and different records would share that name.
-  for (const name of ['idempotencyKey', 'scheduleId', 'debounce'] as const)
-    if (typeof record[name] === 'number') throw invalidRecordError(`${name} must be a string`)
+  // The broker would get `NaN` or an invalid date as null, or as a name that different records share.
+  for (const name of ['key', 'idempotencyKey', 'scheduleId', 'debounce'] as const)
+    if (typeof (record[name] ?? '') !== 'string' && (name !== 'key' || bytesOf(record.key) === null))
+      throw invalidRecordError(`${name} must be a string`)
   const traced = { ...record, value: record.value, headers: addCurrentTrace(record, options).headers }
   if (!isScheduled(record)) {
     const { records } = await post(options, topic, {

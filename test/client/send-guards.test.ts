@@ -273,16 +273,22 @@ describe('in a request-scoped host', () => {
   })
 })
 
-test.each(['idempotencyKey', 'scheduleId', 'debounce'])('send() rejects a number as its %s', async (name) => {
-  const sent = [NaN, Infinity, 1].map((number) => track(send({ brokers }, 't', { value: 1, [name]: number })))
+const NOT_TEXT = [NaN, Infinity, new Date(NaN)]
+
+test.each(['key', 'idempotencyKey', 'scheduleId', 'debounce'])('send() rejects a %s that is not text', async (name) => {
+  const sent = [...NOT_TEXT, 1, {}].map((given) => track(send({ brokers }, 't', { value: 1, [name]: given })))
   await pass()
-  expect(sent).toMatchObject(Array(3).fill({ result: { code: 'invalid-record', outcome: 'none' } }))
+  expect(sent).toMatchObject(Array(5).fill({ result: { code: 'invalid-record', outcome: 'none' } }))
 })
 
-test.each(['scheduleId', 'debounce'])('schedule() does not turn NaN into a %s', async (name) => {
-  track(new Producer({ brokers }).schedule('t', { value: 1, delayMs: 5, [name]: NaN }))
+test.each([...NOT_TEXT, null])('schedule() with the name %p has its own id, and no debounce name', async (name) => {
+  const scheduled = track(
+    new Producer({ brokers }).schedule('t', { value: 1, delayMs: 5, scheduleId: name, debounce: name }),
+  )
   await pass()
-  expect(await bodyOf(0)).toMatchObject({ delayMs: 5, [name]: null })
+  const { scheduleId, debounce } = await bodyOf(0)
+  expect([scheduleId, debounce]).toEqual([expect.stringMatching(/^[\w-]{16,}$/), null])
   calls[0].respond()
   await pass()
+  expect(scheduled.result).toMatchObject({ id: scheduleId })
 })

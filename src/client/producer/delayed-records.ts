@@ -52,7 +52,9 @@ export async function scheduleDelayedRecord(
   context: DelayedWriteContext & { readonly encoder: RecordEncoder; readonly values: ProducedValueCheck },
 ): Promise<ScheduledRecord> {
   context.values.check(record)
-  const { delayMs, deliverAt, debounce, delayMaxMs, scheduleId: id = generateRandomId() } = record
+  const { delayMs, deliverAt, debounce, delayMaxMs, scheduleId = null } = record
+  // JSON also turns `NaN` into null, and a retry without an id would schedule the record again.
+  const id = JSON.stringify(scheduleId) === 'null' ? generateRandomId() : scheduleId!
   const timing = JSON.parse(stringifyRequest({ delayMs, deliverAt, delayMaxMs })) as object
   // `stringifyRequest` would turn `NaN` into a name that different records share.
   const time = JSON.stringify({ scheduleId: id, debounce, ...timing }).slice(0, -1)
