@@ -13,9 +13,10 @@ export function formatJob(
   const formatTime = (ms: number | undefined): string | undefined =>
     ms === undefined ? undefined : new Date(ms).toISOString()
   const { cause, detail, at, waitMs, runMs, receiver } = job?.ending ?? {}
-  // New lines go last, and version 0.8.0 knew the attempts of a completed job only from its result.
+  // New lines go last, and version 0.8.0 knew the attempts of a job that had left its queue only from its result.
   const attempts = { attempts: job?.attempts }
-  const areAttemptsNew = cause === 'completed' && result === null
+  const areAttemptsNew =
+    (cause === 'completed' || cause === 'discarded' || cause === 'dead-lettered') && result === null
   const facts = {
     state: job?.state ?? (delayed === undefined ? 'unknown, because its record was not found' : 'delayed'),
     record: job && `${job.partition}:${job.offset}`,
