@@ -171,8 +171,8 @@ function parseProfiles(text: string): ProfilesFile | null {
 
 function resolveSource(path: string): string {
   try {
-    // No key or certificate is hexadecimal, but a file that is created later may be named by a hash.
-    if (!/^[a-f\d]+$/i.test(path)) rejectLiteralSecret(path)
+    // Keys and certificates have letters of both cases. Any other name is that of a file that is created later.
+    if (/[a-z]/.test(path) && /[A-Z]/.test(path)) rejectLiteralSecret(path)
   } catch (error) {
     throw new CommandError((error as Error).message)
   }

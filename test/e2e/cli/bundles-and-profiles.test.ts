@@ -52,6 +52,16 @@ test('access check reports whether an API key may perform an action', async () =
   expect(await check('write')).toMatchObject({ code: 4, out: expect.stringMatching(/^no: /) })
 })
 
+test('a profile accepts the name of a key file that does not exist yet, but not a key', async () => {
+  const add = (path) =>
+    naru(['profile', 'add', 'later', '--server', broker.url, '--key-file', path], {
+      XDG_CONFIG_HOME: join(folder, 'later'),
+    })
+  for (const path of ['naru_production_eu_west_1_deployer_key_file', 'ab'.repeat(16), 'AB'.repeat(16)])
+    expect((await add(path)).code).toBe(0)
+  expect(await add(key)).toMatchObject({ code: 1, err: expect.not.stringContaining(key) })
+})
+
 test('the active profile supplies the default server, and its API key is not sent to other servers', async () => {
   expect((await naru(['topic', 'list', '--server', broker.url])).code).toBe(4)
   await naru(['profile', 'add', 'shop', '--server', broker.url, '--key-file', keyFile])
