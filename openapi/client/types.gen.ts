@@ -11173,7 +11173,7 @@ export type GetQueueHistoryError = GetQueueHistoryErrors[keyof GetQueueHistoryEr
 
 export type GetQueueHistoryResponses = {
     /**
-     * The series `completedPerS`, `failedPerS`, `waitMs` and `runMs` of each broker.
+     * The series `completedPerS`, `failedPerS`, `uncountedFailuresPerS`, `waitMs` and `runMs` of each broker.
      */
     200: Stats;
 };

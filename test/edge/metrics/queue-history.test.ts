@@ -15,7 +15,7 @@ function run(history: QueueHistory, fromS: number, untilS: number, keys = ['q'])
   for (let s = fromS; s <= untilS; s += 10)
     history.sample(
       START + 1_000 * s,
-      keys.map((key) => [key, [2 * s, 0, 200 * s, 2 * s, 14 * s, 2 * s], false]),
+      keys.map((key) => [key, [2 * s, 0, 0, 200 * s, 2 * s, 14 * s, 2 * s], false]),
     )
   return history
 }

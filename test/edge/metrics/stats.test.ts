@@ -110,12 +110,12 @@ test("the first request for a queue's series returns the completed jobs and fail
   }
   const history = new StatsHistory(new MetricsRegistry(), broker as unknown as Broker)
   history.tick(10_000_000)
-  queue.totals = { completed: 530, failed: 45 }
+  queue.totals = { completed: 530, failed: 45, uncountedFailures: 20 }
   history.tick(10_010_000)
   history.tick(10_020_000)
   expect(history.since({ of: { kind: 'queue', name: '7/send' }, sinceMs: 9_000_000 }, 10_020_000)).toMatchObject({
     fromMs: 10_010_000,
     stepMs: 10_000,
-    series: { completedPerS: [3, 0], failedPerS: [0.5, 0] },
+    series: { completedPerS: [3, 0], failedPerS: [0.5, 0], uncountedFailuresPerS: [2, 0] },
   })
 })

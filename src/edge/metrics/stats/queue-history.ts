@@ -7,6 +7,7 @@ import type { TimeSeriesRange } from './time-series-ring.ts'
 export type QueueTotals = readonly [
   completed: number,
   failed: number,
+  uncountedFailures: number,
   waitMs: number,
   waits: number,
   runMs: number,
@@ -27,8 +28,10 @@ interface LocalQueue {
 
 const HOUR = { stepMs: 10_000, steps: 361, firstSlot: 0 }
 const DAY = { stepMs: 300_000, steps: 289, firstSlot: HOUR.steps }
-const ZERO_TOTALS: QueueTotals = [0, 0, 0, 0, 0, 0]
+const ZERO_TOTALS: QueueTotals = [0, 0, 0, 0, 0, 0, 0]
 const WIDTH = ZERO_TOTALS.length
+/** The number of leading totals that a coordinator stores. */
+const STORED_WIDTH = 3
 export const SUMS_LENGTH = WIDTH * (HOUR.steps + DAY.steps)
 const QUEUES_MAX = 200
 /** Its first column has the seconds for which the broker has sampled. An interval without any is a gap. */
@@ -67,7 +70,7 @@ export class QueueHistory {
       add(
         this.#use(key),
         nowMs,
-        totals.slice(0, hasReloaded ? 2 : WIDTH).map((total, i) => Math.max(0, total - before[i])),
+        totals.slice(0, hasReloaded ? STORED_WIDTH : WIDTH).map((total, i) => Math.max(0, total - before[i])),
       )
       this.changedAtMs = nowMs
     }
@@ -91,14 +94,16 @@ export class QueueHistory {
     const series = {
       completedPerS: [] as number[],
       failedPerS: [] as number[],
+      uncountedFailuresPerS: [] as number[],
       waitMs: [] as number[],
       runMs: [] as number[],
     }
     for (let step = first; step <= last; step++) {
       const [seconds] = read(uptime, resolution, step)
-      const [completed, failed, waitMs, waits, runMs, runs] = read(this.sums.get(key), resolution, step)
+      const [completed, failed, uncounted, waitMs, waits, runMs, runs] = read(this.sums.get(key), resolution, step)
       series.completedPerS.push(completed / seconds)
       series.failedPerS.push(failed / seconds)
+      series.uncountedFailuresPerS.push(uncounted / seconds)
       series.waitMs.push(waitMs / waits)
       series.runMs.push(runMs / runs)
     }

@@ -105,7 +105,7 @@ export class StatsHistory {
       const { completed = 0, failed = 0, uncountedFailures = 0 } = view.totals ?? {}
       yield [
         `${view.topicId}/${view.queue}`,
-        [completed, failed + uncountedFailures, waits.sumMs, waits.count, runs.sumMs, runs.count],
+        [completed, failed, uncountedFailures, waits.sumMs, waits.count, runs.sumMs, runs.count],
         view.createdAt > this.#queues.sampledAtMs,
       ]
     }

@@ -34,6 +34,9 @@ export function QueueCharts({ queue }: { queue: Queue }) {
       range: [Math.min(times[first] ?? Infinity, range[1] - RANGE_S_MIN), range[1]],
     }
   }
+  const rates = linesOf(['completedPerS', 'failedPerS', 'uncountedFailuresPerS'], 'sum')
+  const [completed, failed, uncounted] = rates.values
+  const allFailed = failed.map((rate, i) => (rate === null ? null : rate + (uncounted[i] ?? 0)))
   const isStarting = answer !== null && liveNow() - Date.parse(queue.createdAt) < FIRST_SAMPLE_MS
   const shared = { placeholder: isStarting ? 'No samples yet' : placeholder }
   return (
@@ -43,7 +46,7 @@ export function QueueCharts({ queue }: { queue: Queue }) {
         title="Jobs/s"
         names={['completed', 'failed']}
         unit="jobs"
-        lines={linesOf(['completedPerS', 'failedPerS'], 'sum')}
+        lines={{ ...rates, values: [completed, allFailed] }}
       />
       <TimeSeriesChart
         {...shared}

@@ -39,7 +39,7 @@ export const queueHistoryOperation: ControlOperation = {
   summary: 'Get the rates and times of a queue for up to a day',
   responses: {
     200: {
-      about: 'The series `completedPerS`, `failedPerS`, `waitMs` and `runMs` of each broker.',
+      about: 'The series `completedPerS`, `failedPerS`, `uncountedFailuresPerS`, `waitMs` and `runMs` of each broker.',
       shape: StatsSchema,
     },
   },
