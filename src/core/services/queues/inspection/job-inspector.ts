@@ -89,7 +89,7 @@ export class JobInspector {
     return {
       ...found,
       ...(pending && { delayed: { deliverAt: pending.deliverAt, isCancelled: pending.isCancelled } }),
-      mayBeOlder: record !== null && !finder.isComplete,
+      mayBeOlder: record !== null && (!finder.isComplete || (await finder.isHidden())),
       isComplete:
         (record ?? pending) !== undefined || (finder.isComplete && delayed !== null && finder.hidden.length === 0),
     }

@@ -232,8 +232,12 @@ async function findJob(
     delayed,
     ...('kind' in attempts && { historyUnavailable: true }),
     ...(showsResult && found.hasOtherResult === true && { hint: 'The result is that of another job with this id.' }),
+    ...(job !== null &&
+      delayed !== undefined && {
+        hint: `Another job with this id ${delayed.isCancelled ? 'was cancelled before it was due' : 'is still delayed'}.`,
+      }),
     ...(found.mayBeOlder === true && {
-      hint: 'A part of the topic was not searched, and may have a newer job with this id.',
+      hint: 'A part of the topic was not searched or is behind an open transaction, and may have a newer job with this id.',
     }),
     ...(isMissing && { hint: found.isGap === true ? explainGap(keep) : explainMissingJob(keep, settings, isById) }),
     ...(!isById && !found.isComplete && { hint: 'An open transaction hides the record until it commits or aborts.' }),
