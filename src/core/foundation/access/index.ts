@@ -20,5 +20,6 @@ export {
   TOPIC_ACTIONS,
   type TopicAction,
 } from './grant.ts'
+export { formatGrants } from './grant-text.ts'
 export { isQuota, type Quota, QUOTA_MAX } from './quota.ts'
 export { KEY_ROLES, type KeyRoleName, type RoleResources } from './key-roles.ts'

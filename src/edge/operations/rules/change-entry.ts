@@ -1,6 +1,7 @@
 // Turns an audit entry into an entry of the cluster's list of changes. It copies only known fields, because the
 // parameters and the result of a request can name a job or contain a failure reason.
 
+import { formatGrants, isGrantList } from '../../../core/foundation/access/index.ts'
 import { type Infer, schema } from '../../../core/foundation/base/index.ts'
 import type { AuditEntry } from '../../auth/index.ts'
 import type { ChangeView } from '../../wire/index.ts'
@@ -117,6 +118,7 @@ export function summarizeChange({ action, changes = {}, count, outcome }: Omit<C
 }
 
 function formatValue(name: string, value: unknown): string {
+  if (name === 'grants' && isGrantList(value)) return formatGrants(value)
   if (typeof value === 'number' && name === 'pausedUntil') return new Date(value).toJSON()
   if (typeof value === 'number' && value > 0 && name.endsWith('Ms'))
     for (const [unit, ms] of DURATION_UNITS) if (value % ms === 0) return `${value} (${value / ms} ${unit})`

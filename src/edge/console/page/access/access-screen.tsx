@@ -3,6 +3,7 @@
 
 import { useState } from 'preact/hooks'
 import type { Access, Key, KeyList, KeyResources, NewKey } from '../../../../../openapi/client/types.gen.ts'
+import { formatGrants } from '../../../../core/foundation/access/index.ts'
 import { toAbsoluteUrl, apiPath } from '../api/urls.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { sendJson } from '../api/request.ts'
@@ -14,7 +15,6 @@ import { EmptyState, LoadingIndicator, ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 import { RelativeTime } from '../parts/time.tsx'
 import { PermissionCheckDialog } from './check-dialog.tsx'
-import { formatGrants } from './grants.ts'
 import { NewKeyDialog } from './new-key-dialog.tsx'
 
 const PAGE_ROWS = 500

@@ -1,6 +1,6 @@
 // Formats grants for display, such as `read, write on topics orders, logs.*; monitor on the cluster`.
 
-import type { Grant } from '../../../../../openapi/client/types.gen.ts'
+import type { Grant } from './grant.ts'
 
 export function formatGrants(grants: readonly Grant[]): string {
   return grants.map(formatGrant).join('; ') || 'none'
