@@ -8,7 +8,8 @@ const KEEP_OUTCOMES = "To keep each job's outcome, set results on the queue."
 const ENDINGS: Readonly<Record<Exclude<JobEnding['cause'], 'unknown'>, string>> = {
   completed: 'A worker acknowledged the job.',
   delivered: 'A worker received the job with ack=now, so the queue does not know whether the worker finished it.',
-  cancelled: 'The job was cancelled before a worker finished it.',
+  cancelled:
+    'The job was cancelled before a worker finished it. Only the audit log (--audit-file) records who did that.',
   discarded: 'The job was dead, and was then discarded.',
   'dead-lettered': 'The job failed for the last time, and was moved to the dead-letter topic.',
   moved: 'An SQS move task has moved the message to another queue.',
