@@ -12,7 +12,7 @@ import { FormDialog } from '../parts/form-dialog.tsx'
 type Role = 'produce' | 'consume' | 'both' | 'sqs' | 'monitor' | 'everything'
 
 const ROLE_LABELS: Readonly<Record<Role, string>> = {
-  consume: 'Read topics in any consumer group or queue',
+  consume: 'Read topics in any group or queue',
   produce: 'Create topics and write to them',
   both: 'Create, write and read topics, in any group',
   sqs: 'SQS client: create queues, and send and receive messages',

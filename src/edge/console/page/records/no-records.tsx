@@ -24,12 +24,12 @@ export function EmptyRecordList({ topic, query }: { topic: Topic; query: RecordQ
   }
   const to = apiPath`v1/topics/${topic.topic}/records`
   const text = buildCurlCommand(to, { method: 'POST', contentType: 'text/plain', body: 'hello' })
+  const hasHadRecords = topic.partitions.some(({ highWatermark }) => (highWatermark ?? 0) > 0)
   return (
-    <EmptyState
-      title={
-        topic.partitions.some(({ highWatermark }) => (highWatermark ?? 0) > 0) ? 'No records remain' : 'No records yet'
-      }
-    >
+    <EmptyState title={hasHadRecords ? 'No records remain' : 'No records yet'}>
+      {hasHadRecords && isAllowedOnTopic('alter', topic.topic) && (
+        <p>A search also finds the expired records that have not been deleted yet.</p>
+      )}
       <p>{query.isLive ? 'New records appear here as they arrive. ' : ''}Publish a record from a terminal:</p>
       <CodeSnippet text={text} label="Publish with curl" />
       {isAllowedOnTopic('write', topic.topic) && (
