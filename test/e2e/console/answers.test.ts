@@ -170,6 +170,26 @@ test('tells that an open transaction hides a job', async () => {
   await call('POST', `/v1/transactions/${transaction}/abort`)
 })
 
+test('warns that a completed job is not the newest with its id', async () => {
+  const job = { value: 1, headers: { 'job-id': 'r' } }
+  const topic = '/v1/topics/reminders'
+  await call('PUT', topic, { partitions: 1 })
+  await call('PUT', `${topic}/queues/send`, {})
+  await call('POST', `${topic}/records`, [job])
+  const { records } = await call('POST', `${topic}/queues/send/receive?wait=30s`)
+  await call('POST', `${topic}/queues/send/ack`, { receipts: [records[0].receipt] })
+  const { transaction } = await call('POST', '/v1/transactions', { timeoutMs: 300_000 })
+  await call('POST', `${topic}/records?transaction=${transaction}`, { value: 2 })
+  expect((await call('GET', `${topic}/queues/send/job?id=r`)).hint).toBeUndefined()
+  await call('POST', `${topic}/records?transaction=${transaction}`, [job])
+  expect(await cli('explain', 'reminders', '--id=r')).toContain('may have a newer job with this id')
+  await call('POST', `/v1/transactions/${transaction}/abort`)
+  await call('POST', `${topic}/records?delay=1h`, [job])
+  await pollUntilTrue(Date.now() + 60_000, async () =>
+    (await cli('explain', 'reminders', '--id=r')).includes('Another job with this id is still delayed'),
+  )
+})
+
 test('finds an expired order by every selection, but a reader only by its job id', async () => {
   await call('PUT', '/v1/topics/offers', { partitions: 1 })
   await call('POST', '/v1/topics/offers/records', [{ key: 'o-7', value: 77, ttlMs: 1, headers: { 'job-id': 'j-7' } }])
@@ -198,6 +218,7 @@ test('finds an expired order by every selection, but a reader only by its job id
   for (const selection of ['--key=o-7', '--id=j-7', '--contains=77', '--record=0:0'])
     expect(await cli('explain', 'offers', selection)).toMatch(/ending +expired/)
   await expectView('topics/offers?find=key:o-7&at=0.0', '1 result', 'Expired')
+  await expectView('topics/offers', 'A search also finds the expired records')
   await expectView('topics/offers?find=key:o-8', 'it may have been deleted')
 })
 
@@ -221,7 +242,10 @@ test('tells who has changed what, and omits requests that change nothing or conc
   await expectView('topics/invoices', 'deleted the topic')
   await expectView('queues/orders/mail/changes', 'purged the queue')
   await expectView('groups/billing', 'reset offsets: orders')
-  await expectView('cluster/changes', 'created the API key')
+  await expectView('topics?q=invoices')
+  await page.getByRole('link', { name: 'See whether it was deleted' }).click()
+  await page.getByText('deleted the topic').waitFor()
+  await expectView('cluster/changes', 'created the API key: grants → read on topics *')
   await expectAccessibleLayout(page, 'changes')
   await page.getByLabel('Filter changes').pressSequentially('Operator purged')
   await page.getByText('deleted the topic').waitFor({ state: 'detached' })

@@ -14,7 +14,7 @@ import {
 } from '../../wire/index.ts'
 import { formatBytes, isTerminal, print, printJson, printTable, type TableData } from '../output.ts'
 import { formatCount } from '../estimated-count.ts'
-import { ApiClient } from '../api-client.ts'
+import { ApiClient, BrokerResponseError } from '../api-client.ts'
 import { createRemoteSubcommandFactory } from '../remote-command.ts'
 import { addChangeOptions, type ChangeOptions, runChange } from '../changes.ts'
 import { verifyTopic } from './topic-verify.ts'
@@ -189,7 +189,11 @@ async function describeTopic(name: string, options: ChangeOptions): Promise<void
   const [topic, usage] = await Promise.all([
     api.call<TopicView>('GET', path(name)),
     api.call<Usage>('GET', `${path(name)}/uses`).catch(() => null),
-  ])
+  ]).catch((error: unknown) => {
+    if (isTerminal && error instanceof BrokerResponseError && error.code === 'unknown-topic')
+      error.message += `. To see whether it was deleted: naru cluster changes --topic ${name}`
+    throw error
+  })
   if (options.json === true) return printJson({ ...topic, ...(usage && { usage }) })
   await printTopic(options, topic)
   const uses = usage?.uses.filter(({ kind }) => kind !== 'records') ?? []

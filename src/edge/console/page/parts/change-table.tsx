@@ -5,7 +5,7 @@ import { isAllowedOnCluster } from '../api/access.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { ApiError } from '../api/request.ts'
 import { withQueryParams } from '../api/urls.ts'
-import { currentRoute, linkWithQuery, replaceRouteQuery } from '../router.ts'
+import { buildRouteLink, currentRoute, linkWithQuery, replaceRouteQuery } from '../router.ts'
 import { escapeBidiControls, formatDateTime } from './format.ts'
 import { ErrorNotice, LoadingIndicator } from './notice.tsx'
 import { DataTable, type TableColumn } from './table.tsx'
@@ -86,4 +86,13 @@ function ChangeRows({ of, q }: { of: ChangeScope; q: string | undefined }) {
 export function ChangesOfMissing({ of, problem }: { of: ChangeScope; problem: Error | null }) {
   const isMissing = problem instanceof ApiError && problem.problem.code.startsWith('unknown-')
   return isMissing ? <ChangeTable of={of} /> : null
+}
+
+/** Leads from a search that has found no resource to the changes that mention the name. */
+export function DeletionSearchLink({ name, onClick }: { name: string; onClick?: () => void }) {
+  return isAllowedOnCluster('operate') ? (
+    <a href={buildRouteLink(['cluster', 'changes'], { changed: name })} onClick={onClick}>
+      See whether it was deleted
+    </a>
+  ) : null
 }

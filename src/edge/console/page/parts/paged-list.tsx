@@ -5,6 +5,7 @@ import { useRef } from 'preact/hooks'
 import { SORTED_LIST_POLL_INTERVAL_MS, usePolledResource } from '../api/polling.ts'
 import { withQueryParams } from '../api/urls.ts'
 import { replaceRouteQuery, linkWithQuery, currentRoute } from '../router.ts'
+import { DeletionSearchLink } from './change-table.tsx'
 import { HiddenByKey, type RestrictedList } from './hidden-by-key.tsx'
 import { LoadingIndicator, ErrorNotice } from './notice.tsx'
 import { type TableColumn, DataTable } from './table.tsx'
@@ -109,7 +110,12 @@ function SortHeader<Row>({ column: { title, by }, sort }: { column: SortableColu
 }
 
 export function PagingFooter({ after, q }: { after: string | null; q: string }) {
-  if (q !== '') return <p class="foot">No names contain “{q}”.</p>
+  if (q !== '')
+    return (
+      <p class="foot">
+        No names contain “{q}”. <DeletionSearchLink name={q} />
+      </p>
+    )
   if (after === null) return null
   return (
     <p class="foot">

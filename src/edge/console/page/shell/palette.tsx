@@ -6,6 +6,7 @@ import type { GroupList, QueuePage, TopicList } from '../../../../../openapi/cli
 import { isAllowedOnCluster } from '../api/access.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { withQueryParams } from '../api/urls.ts'
+import { DeletionSearchLink } from '../parts/change-table.tsx'
 import { Dialog } from '../parts/dialog.tsx'
 import { linkToQueue } from '../queues/queue-paths.ts'
 import { navigateTo, buildRouteLink } from '../router.ts'
@@ -81,7 +82,11 @@ export function SearchPalette({ onClose }: { onClose: () => void }) {
           </li>
         ))}
       </ul>
-      {found.length === 0 && <p class="hint">No matching topics, queues, groups or pages.</p>}
+      {found.length === 0 && (
+        <p class="hint">
+          No matching topics, queues, groups or pages. <DeletionSearchLink name={text.trim()} onClick={onClose} />
+        </p>
+      )}
     </Dialog>
   )
 }
