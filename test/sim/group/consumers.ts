@@ -32,7 +32,10 @@ export interface SimGroupConsumerOptions {
   tellsGeneration: boolean
   /** True if an earlier consumer used the same member name. */
   isHeir: boolean
-  /** If true, as group leader the consumer sometimes submits no assignment plan or omits partitions from it. */
+  /**
+   * If true, the consumer can miss `rebalanceMs` between two heartbeats. As group leader, it sometimes submits no
+   * assignment plan or omits partitions from it.
+   */
   isSloppy: boolean
 }
 
@@ -281,7 +284,8 @@ export class SimGroupConsumer implements ConsumerSelfView {
     while (!this.#isLeaving) {
       if (this.#clock.monotonic() >= beatAt) {
         const isDone = await this.#beat()
-        beatAt = this.#clock.monotonic() + (isDone ? this.#random.between(800, 2_000) : 0)
+        const intervalMsMax = this.options.isSloppy ? Infinity : this.options.join.rebalanceMs! / 2
+        beatAt = this.#clock.monotonic() + (isDone ? Math.min(this.#random.between(800, 2_000), intervalMsMax) : 0)
         continue
       }
       await this.#workSome()

@@ -33,6 +33,13 @@ const EXPECTED_FAULT_KINDS = [
 ].concat(['lost request', 'lost response', 'repeated request'])
 
 describe('consumer group simulation', () => {
+  test.each([28684981, 28685519])(
+    'a large group with a short rebalanceMs settles once its members keep it (seed %d)',
+    (seed) => {
+      expect(runGroupSim(seed).failure).toBeNull()
+    },
+  )
+
   test('the consumer group simulation produces the same trace for the same seed, with or without printing, and a different trace for another seed', () => {
     // The first of these seeds uses transactions.
     for (const seed of [8, 17]) {
