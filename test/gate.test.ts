@@ -70,7 +70,8 @@ test('resumes at the unit that was interrupted', async () => {
 test('voids exactly the passes whose inputs, command or toolchain have changed', async () => {
   write('test/a.ts', "import './rig/a.ts'")
   write('test/rig/a.ts')
-  const units = [unit('a', 'true', { inputs: ['test/a.ts'] }), unit('b')]
+  write('scripts/other.ts', "import '../test/rig/a.ts'")
+  const units = [unit('a', 'true', { inputs: ['test/a.ts'] }), unit('b', 'true', { inputs: ['scripts'] })]
   await run(units)
   const voided = { 'README.md': '', 'test/rig/a.ts': 'a', 'test/a.ts': 'a', 'src/main.ts': 'ab', 'src/new.ts': 'ab' }
   for (const [path, ran] of Object.entries(voided)) {

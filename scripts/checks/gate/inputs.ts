@@ -15,13 +15,13 @@ export class InputSnapshot {
     for (const path of execFileSync('git', list, { cwd: root, encoding: 'utf8' }).split('\0')) {
       if (statSync(join(root, path), { throwIfNoEntry: false })?.isFile() !== true) continue
       const content = readFileSync(join(root, path))
-      const matches = /^(test|scripts)\/.*\.ts$/.test(path) ? [...content.toString().matchAll(RELATIVE_PATH)] : []
+      const matches = /^test\/.*\.ts$/.test(path) ? [...content.toString().matchAll(RELATIVE_PATH)] : []
       const references = matches.map(([, to]) => join(dirname(path), to))
       this.#files.set(path, { digest: Bun.SHA256.hash(content, 'hex'), references })
     }
   }
 
-  /** Hashes `facts`, the files at or below `inputs`, and the files that their tests and scripts name by a relative path. */
+  /** Hashes `facts`, the files at or below `inputs`, and the files that their tests name by a relative path. */
   hash(inputs: readonly string[], facts: readonly string[]): string {
     const paths = new Set(inputs.flatMap((input) => this.#expand(input)))
     for (const path of paths)

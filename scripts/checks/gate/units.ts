@@ -8,7 +8,7 @@ export interface GateUnit {
   readonly lane: 'brokers' | 'simulations' | 'packages' | 'alone'
   /** A Bash command. `NARU_SEED` selects its random choices, and `NARU_FAILED_SEEDS` lists the seeds that once failed. */
   readonly command: string
-  /** Files and folders in addition to `COMMON_INPUTS`. The files that they import are inputs too. */
+  /** Files and folders in addition to `COMMON_INPUTS`. The files that tests import are inputs too, unlike those of scripts. */
   readonly inputs: readonly string[]
   /** The unit's share of the gate's time on two idle cores. */
   readonly budgetMinutes: number
