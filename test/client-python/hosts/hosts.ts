@@ -83,7 +83,13 @@ export async function checkHost(python: string, { command, readyFile, asker, end
         : $`${python} ${asker.split(' ')} ${action}`.cwd(folder).env(env).text()
     expect(await answering.catch((error) => `${error} ${error.stderr}`), await log.text()).toBe(action)
   }
-  await waitUntil(() => hasExited() || existsSync(join(folder, readyFile)))
+  // The file of a socket exists before its server listens.
+  const isListening = async (): Promise<boolean> => {
+    const socket = await Bun.connect({ unix: join(folder, SOCKET), socket: { data() {} } })
+    socket.end()
+    return true
+  }
+  await waitUntil(() => hasExited() || (asker === undefined ? isListening() : existsSync(join(folder, readyFile))))
   for (const action of ['before', 'plain']) await ask(action)
 
   const flags = ['--port', String(broker.port)]
