@@ -292,3 +292,16 @@ test.each([...NOT_TEXT, null])('schedule() with the name %p has its own id, and 
   await pass()
   expect(scheduled.result).toMatchObject({ id: scheduleId })
 })
+
+test('send() takes bytes only as a key, and schedule() keeps the id of its caller', async () => {
+  const bytes = Uint8Array.of(1)
+  const refused = track(send({ brokers }, 't', { value: 1, key: bytes, idempotencyKey: bytes }))
+  track(send({ brokers }, 't', { value: 1, key: bytes }))
+  await pass()
+  track(new Producer({ brokers }).schedule('t', { value: 1, delayMs: 5, scheduleId: 'mine' }))
+  await pass()
+  expect(refused.result).toMatchObject({ code: 'invalid-record' })
+  expect([await bodyOf(0), await bodyOf(1)]).toMatchObject([{ keyBase64: 'AQ==' }, { scheduleId: 'mine' }])
+  for (const call of calls) call.respond()
+  await pass()
+})
