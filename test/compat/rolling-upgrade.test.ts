@@ -21,6 +21,13 @@ const KAFKA_LEVEL = 9
 
 /** Requests that an upgraded broker must reject until the cluster is at their feature level. */
 const GATED_REQUESTS = [
+  { level: 14, method: 'PATCH', path: '/v1/topics/jobs', body: { config: { protected: 'data' } } },
+  { level: 14, method: 'PUT', path: '/v1/topics/levels', body: { config: { priorities: 3 } } },
+  { level: 14, method: 'PUT', path: '/v1/topics/jobs/queues/merging', body: { order: 'key', merge: true } },
+  { level: 14, method: 'PUT', path: '/v1/topics/jobs/queues/reporting', body: { progress: 'progress' } },
+  { level: 14, method: 'POST', path: '/v1/topics/jobs/records', body: { value: 1, attemptsMax: 1 } },
+  { level: 14, method: 'POST', path: '/v1/topics/jobs/records', body: { value: 1, backoffMs: [1] } },
+  { level: 14, method: 'POST', path: '/v1/topics/jobs/erasures', body: { keys: ['ann'] } },
   { level: 11, method: 'PATCH', path: '/v1/topics/jobs', body: { config: { protected: 'on' } } },
   { level: 8, method: 'PUT', path: '/v1/topics/jobs/queues/work', body: { fair: true } },
   { level: 7, method: 'POST', path: '/v1/topics/jobs/queues/work/purge' },
@@ -126,7 +133,7 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
       if (level <= featureLevel) continue
       const call = (): Promise<unknown> => cluster.broker(1).call(method, path, body)
       await pollUntilTrue(Date.now() + WITHIN_MS, async () =>
-        String(await call().catch(String)).includes(`requires feature level ${level}`),
+        new RegExp(`requires? feature level ${level}.*naru cluster upgrade`).test(await call().then(String, String)),
       )
     }
 
