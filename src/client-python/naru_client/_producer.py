@@ -147,8 +147,10 @@ class _Producer:
     ) -> Operation[None] | None:
         """Buffers a record, and waits only while the buffer is full. The next `flush` raises its error, if any."""
         self._check_open()
-        record = ProducerRecord(
-            value,
+        # The constructor of a frozen dataclass sets each field through a call, which would take a fifth of the time.
+        record = object.__new__(ProducerRecord)
+        record.__dict__.update(
+            value=value,
             key=key,
             headers=headers,
             tags=tags,
@@ -362,7 +364,8 @@ def _encode(record: ProducerRecord) -> EncodedRecord:
     if not isinstance(record, ProducerRecord):
         raise TypeError(f"send_batch takes ProducerRecord objects, got {type(record).__name__}")
     key = record.idempotency_key
-    return EncodedRecord(encode_record(record, {"idempotencyKey": key}), record.key is not None, key is not None)
+    text = encode_record(record, {} if key is None else {"idempotencyKey": key})
+    return EncodedRecord(text, record.key is not None, key is not None)
 
 
 class Producer(_Producer):

@@ -145,8 +145,11 @@ def encode_record(record: ProducerRecord, extra_fields: Mapping[str, Any]) -> by
     try:
         if record.tombstone and record.value is not None:
             raise ValueError("a tombstone cannot have a value")
-        content = {"tombstone": True} if record.tombstone else _encode_field("value", record.value)
-        return encode_json(_encode_settings(record) | without_none(extra_fields) | content)
+        wire = _encode_settings(record)
+        if extra_fields:
+            wire |= without_none(extra_fields)
+        wire |= {"tombstone": True} if record.tombstone else _encode_field("value", record.value)
+        return encode_json(wire)
     except (TypeError, ValueError, RecursionError) as cause:
         raise NaruError("invalid-record", f"The record cannot be sent: {cause}") from cause
 

@@ -13,10 +13,11 @@ import asyncio
 import copy
 import math
 import secrets
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import islice, repeat, takewhile
+from itertools import accumulate, islice, repeat, takewhile
 from time import monotonic
 from typing import Any, NamedTuple
 
@@ -83,7 +84,8 @@ def count_fitting(groups: Iterable[list[bytes]]) -> int:
 def _split(records: list[EncodedRecord]) -> Iterator[list[EncodedRecord]]:
     start = 0
     while rest := records[start : start + REQUEST_RECORDS_MAX]:
-        count = count_fitting([one.text] for one in rest)
+        ends = list(accumulate([len(one.text) for one in rest]))
+        count = max(1, bisect_right(ends, REQUEST_BYTES_MAX))
         yield rest[:count]
         start += count
 
