@@ -5,7 +5,8 @@ import { jobResultKey } from '../../../foundation/base/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
 import { readRecordsFrom } from '../../redelivery/index.ts'
-import { cancellationTest, type DelayedJob } from '../../schedules/index.ts'
+import { type DelayedJob } from '../../schedules/index.ts'
+import { withdrawalTest } from '../erasure-tombstones.ts'
 import { hashJobId, recallDeletedJob } from '../cancelled-ids.ts'
 import { hasRun, JobFinder, type JobFinderContext, type JobRecord } from '../inspection/job-finder.ts'
 import { checkCancellable } from '../machine/decisions/cancelling.ts'
@@ -274,7 +275,7 @@ export class JobCanceller {
       offsets: new Set([offset]),
       isKeyed: true,
       takesExpired: true,
-      isCancelled: cancellationTest(queue.name),
+      isCancelled: withdrawalTest(queue.name),
     }
     const slice = await readRecordsFrom(fetchPath, route, partition, offset, wanted, offset)
     if (slice === null) return UNREADABLE

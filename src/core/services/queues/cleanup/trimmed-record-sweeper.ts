@@ -18,7 +18,7 @@ import { findReusedOffset, type RewindingQueueOperations } from '../delivery/tru
 import { listMissed } from '../delivery/absence.ts'
 import { GapClassifier, type StatusSource } from '../delivery/gap-classifier.ts'
 import { findStart, listUnknownStarts } from '../delivery/unknown-starts.ts'
-import { cancellationTest } from '../../schedules/index.ts'
+import { withdrawalTest } from '../erasure-tombstones.ts'
 import type { Random } from '../../../foundation/ports/index.ts'
 import { generateLeaseId } from '../lease-name.ts'
 import { guaranteedRecords } from '../machine/state/capacity.ts'
@@ -277,7 +277,7 @@ export class TrimmedRecordSweeper implements TimerListener {
       offsets: null,
       isKeyed: queue.needsKeys(partition),
       takesExpired,
-      isCancelled: cancellationTest(queue.name),
+      isCancelled: withdrawalTest(queue.name),
     }
     const slice = await readRecordsFrom(fetchPath, route, partition, from, {
       ...wanted,

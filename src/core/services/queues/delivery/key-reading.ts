@@ -4,7 +4,7 @@
 import { isBugInjected, limits } from '../../../foundation/base/index.ts'
 import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import { readRecordsFrom } from '../../redelivery/index.ts'
-import { cancellationTest } from '../../schedules/index.ts'
+import { withdrawalTest } from '../erasure-tombstones.ts'
 import type { ResumeKeysCommand, SetKeysCommand } from '../machine/commands.ts'
 import type { QueuePartition } from '../machine/state/queue-partition.ts'
 import type { QueueState } from '../machine/state/queue.ts'
@@ -53,7 +53,7 @@ async function readDeferredKeys(
   const route = host.route(name.topicId)
   if (route?.has(partition) !== true) return null
   const { tags, deadLetterExpired: takesExpired } = record!.settings
-  const bounds = { recordsMax: SCAN_RECORDS_MAX, bytesMax: Infinity, takesExpired, isCancelled: cancellationTest(name) }
+  const bounds = { recordsMax: SCAN_RECORDS_MAX, bytesMax: Infinity, takesExpired, isCancelled: withdrawalTest(name) }
   const wanted = { ...bounds, tags: tags.length === 0 ? null : new Set(tags), offsets: null, isKeyed: true }
   const slice = await readRecordsFrom(host, route, partition, from, wanted)
   const absence = await fetchAbsence(host, name.topicId, partition)

@@ -24,7 +24,7 @@ import {
   readIntoRecordSlicer,
   fetchRequestAtOffset,
 } from '../../redelivery/index.ts'
-import { cancellationTest } from '../../schedules/index.ts'
+import { withdrawalTest } from '../erasure-tombstones.ts'
 import { haveSameTags } from '../machine/decisions/endings.ts'
 import { listMissed } from './absence.ts'
 import { GapClassifier, type StatusSource } from './gap-classifier.ts'
@@ -321,7 +321,7 @@ export class QueueRecordPrefetcher {
       const slice = await slicer.take({
         ...wanted,
         isKeyed: queue.needsKeys(partition),
-        isCancelled: cancellationTest(queue.name),
+        isCancelled: withdrawalTest(queue.name),
       })
       session.advance(position, slicer)
       if (slicer.isExhausted || this.#readAhead.isFull) this.#releaseBuffer(position)

@@ -6,6 +6,7 @@ import type { Codec } from '../../../foundation/ports/index.ts'
 import { isExactCause, type RangeCause } from '../machine/stored/ending-ranges.ts'
 import { endingsOf, findEndingRange, mayBeDiscarded } from '../machine/decisions/endings.ts'
 import { jobStateOf, skipReasonOf } from '../machine/state/job-state.ts'
+import { isErasureTombstone } from '../erasure-tombstones.ts'
 import type { JobEnding, JobFate } from '../explanations.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 
@@ -15,7 +16,7 @@ interface StoredJob {
   readonly keyHash: number | null
   readonly batch: Uint8Array
   readonly isExpired: boolean
-  /** Whether the job was cancelled before it was due. */
+  /** Whether the job was cancelled before it was due, or is the tombstone of an erasure. */
   readonly isCancelled: boolean
 }
 
@@ -58,7 +59,7 @@ function findEnding(codec: Codec, queue: QueueState, job: StoredJob): JobEnding 
   const { retaggedUntil } = endingsOf(queue, partition)
   const [, , cause, at = 0] = findEndingRange(queue, partition, offset) ?? []
   const stored = cause === undefined ? null : describeRange(cause, at, job)
-  if (job.isCancelled) return { cause: 'cancelled' }
+  if (job.isCancelled) return { cause: isErasure(codec, queue, job) ? 'erased' : 'cancelled' }
   if (JOB_ONLY_CAUSES.has(cause)) return stored!
   if (queue.partitions.get(partition)?.cancelled.has(offset) === true)
     return mayBeDiscarded(cause) ? stored! : { cause: 'cancelled' }
@@ -80,6 +81,13 @@ function describeRange(cause: RangeCause, at: number, job: StoredJob): JobEnding
   // A queue takes a tracked job for expired if it cannot find its record.
   if (cause === 'expired' && !isExpired) return { cause: 'unknown', why: 'unreadable' }
   return at === 0 ? { cause } : { cause, at }
+}
+
+function isErasure(codec: Codec, { name }: QueueState, { batch, offset }: StoredJob): boolean {
+  const reader = new RecordReader()
+  let record = reader.open(batch, 0, codec) ? reader.next() : null
+  while (record !== null && record.offset < offset) record = reader.next()
+  return record !== null && isErasureTombstone(record, name.topicId)
 }
 
 /** Whether the queue's present tags select a record. */

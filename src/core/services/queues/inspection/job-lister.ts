@@ -8,7 +8,7 @@ import { appendedAtOf, RecordReader } from '../../../storage/record/index.ts'
 import { readRecordsAtOffsets, readRecordsFrom, type RecordSlice } from '../../redelivery/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { identifyJob } from '../job-identity.ts'
-import { cancellationTest } from '../../schedules/index.ts'
+import { withdrawalTest } from '../erasure-tombstones.ts'
 import { jobStateOf, TRACKED_STATES } from '../machine/state/job-state.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 import type { UnacknowledgedRecord } from '../machine/stored/records.ts'
@@ -158,7 +158,7 @@ export class JobLister {
       offsets: null,
       isKeyed: true,
       takesExpired: settings.deadLetterExpired,
-      isCancelled: cancellationTest(this.#queue.name),
+      isCancelled: withdrawalTest(this.#queue.name),
     }
     return (recordsMax) => readRecordsFrom(this.#host, this.#route, partition, start, { ...wanted, recordsMax })
   }

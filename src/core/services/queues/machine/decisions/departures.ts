@@ -27,7 +27,7 @@ const RULES = {
   'dead-lettered': { total: 'deadMoved', ending: 'dead-lettered' },
   /** The bitmap of cancelled jobs has the ending. */
   cancelled: { total: 'cancelled', ending: null },
-  /** The job was cancelled before it was due, and says so in a header. */
+  /** A header says that the job was cancelled before it was due, or is the tombstone of an erasure. */
   withdrawn: { total: 'cancelled', ending: null, removal: 'purge' },
   erased: { total: 'cancelled', ending: 'erased' },
   discarded: { total: 'cancelled', ending: 'discarded' },
