@@ -1152,9 +1152,9 @@ export type Erasure = {
      */
     topic: string;
     /**
-     * It is `complete` once no file of a broker or of the archive has an erased record.
+     * It is `complete` once no file of a broker or of the archive has an erased record. It ends as `incomplete` if a topic may still have a copy, which `remaining` names.
      */
-    state: 'pending' | 'complete';
+    state: 'pending' | 'complete' | 'incomplete';
     /**
      * The principal that requested the erasure.
      */

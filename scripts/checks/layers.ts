@@ -474,6 +474,7 @@ const LAYERS: readonly Layer[] = [
         'core/services/coordinator',
         'core/services/schedules',
         'core/services/queues',
+        'core/services/redelivery',
         'core/services/groups',
         'core/services/changes',
         'core/services/erasure',

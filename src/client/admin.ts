@@ -132,7 +132,7 @@ export class Admin {
 
   /**
    * Permanently erases the records of up to 1,000 keys, with their jobs, results and copies. The erasure continues in
-   * the background, so read its receipt with {@link Admin.listErasures} until it is complete.
+   * the background, so read its receipt with {@link Admin.listErasures} until it is no longer pending.
    */
   eraseKeys(topic: string, erasure: api.ErasureRequest): Promise<api.Erasure> {
     // A repeat would also erase the records that have been written since the first attempt.

@@ -230,6 +230,7 @@ forEachTarget((target) => {
         'naru-retry-partition': '0',
         'naru-retry-offset': '0',
         'naru-retry-reason': 'no',
+        'naru-copy-trail': expect.any(String),
         'naru-retry-attempts': '2',
       },
     ])

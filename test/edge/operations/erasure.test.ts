@@ -13,6 +13,8 @@ import {
   prepareRestore,
   readStoredTopic,
 } from '../../../src/core/services/backup/index.ts'
+import { ErasureService } from '../../../src/core/services/erasure/index.ts'
+import * as copyOrigins from '../../../src/core/services/redelivery/copy-origins.ts'
 import { connectTool, createToolContext, MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
 import { SimRandom } from '../../sim/random.ts'
 import { buildIdempotencyKey } from '../../support/broker-rig.ts'
@@ -69,12 +71,33 @@ class ErasureRig extends FrontEndRig {
     return receipt
   }
 
+  /** Returns once the first round has given its orders. No log obeys them until the returned function is called. */
+  eraseWithoutRewrites(topic: string, ...keys: string[]): () => void {
+    const plans = spyOn(ErasureService.prototype, 'planFor').mockReturnValue(null)
+    this.call('POST', `topics/${topic}/erasures`, { keys })
+    this.pass(10_000)
+    return () => plans.mockRestore()
+  }
+
+  trim(topic: string): void {
+    for (const [partition, records] of this.records(topic).entries())
+      this.call('POST', `topics/${topic}/trim`, { partition, beforeOffset: (records.at(-1)?.offset ?? -1) + 1 })
+  }
+
+  replace(topic: string): this {
+    this.call('DELETE', `topics/${topic}`)
+    this.pass(10)
+    this.call('PUT', `topics/${topic}`, { partitions: 1 })
+    return this
+  }
+
   get stored(): string[] {
     const archived = Array.from(this.archive.objects.values(), (bytes) => textOfBytes(bytes, true))
     return markersIn([...archived, ...Array.from(textOfFiles(this.disk), ([, text]) => text)])
   }
 
   raiseLevelTo(level: number): void {
+    this.pass(10)
     this.call('POST', 'cluster/upgrade', { level })
   }
 
@@ -258,15 +281,86 @@ test('erases the dead letter of a dead letter whose topic is deleted, and spares
   expect([rig.stored, markersIn(rig.values('given-up'))]).toEqual([['<ann2>'], ['<ann2>']])
 })
 
-test('names the results of a dead letter whose topic is deleted', () => {
-  const rig = start()
-  rig.call('PUT', 'topics/t/queues/q', { attemptsMax: 1 })
-  rig.add('t', 'ann1').work('t/q', 'nack')
-  rig.call('PUT', 'topics/t.q.dead/queues/q', { results: 'r', from: 'earliest' })
-  rig.work('t.q.dead/q', 'ack')
-  rig.call('DELETE', 'topics/t.q.dead')
-  expect(rig.erase('t', 'ann').remaining).toEqual([expect.stringContaining('Topic "r"')])
-  expect(rig.erase('t', 'bob').remaining).toEqual([])
+/** Gives `t` and `invoices` the dead-letter topic `d`, whose own jobs have their results in `r`. */
+function startWithHandledDeaths(settings?: Parameters<typeof start>[1]): ErasureRig {
+  const rig = start({}, settings)
+  if (settings !== undefined) rig.raiseLevelTo(FEATURE_LEVELS.erasure - 1)
+  for (const topic of ['t', 'invoices'])
+    rig.call('PUT', `topics/${topic}/queues/q`, { attemptsMax: 1, deadLetter: 'd' })
+  rig.add('t', 'ann1 bob1').work('t/q', 'nack')
+  rig.add('invoices', 'ann2').work('invoices/q', 'nack')
+  rig.call('PUT', 'topics/d/queues/q', { results: 'r', attemptsMax: 1, deadLetter: 'given-up', from: 'earliest' })
+  return rig
+}
+
+test.each<[string, (rig: ErasureRig) => unknown]>([
+  ['is trimmed', (rig) => rig.trim('d')],
+  ['is deleted with its topic', (rig) => rig.call('DELETE', 'topics/d')],
+])('erases the result and the progress of a dead letter that %s, but not those of another source', (_, change) => {
+  const rig = startWithHandledDeaths()
+  rig.call('PUT', 'topics/d/queues/q', { progress: 'p' })
+  for (const { receipt, value } of rig.call('POST', 'topics/d/queues/q/receive?limit=9&wait=1s').records) {
+    rig.call('POST', 'topics/d/queues/q/extend', { receipts: [receipt], progress: [value] })
+    rig.call('POST', 'topics/d/queues/q/ack', { receipts: [receipt], values: [value] })
+  }
+  change(rig)
+  expect(rig.erase('t', 'ann')).toMatchObject({ counts: { results: 2 }, remaining: [] })
+  expect(rig.stored).toEqual(['<ann2>', '<bob1>'])
+  for (const topic of ['r', 'p']) expect(markersIn(rig.values(topic))).toEqual(['<ann2>', '<bob1>'])
+})
+
+const handleResults = (settings: object) => (rig: ErasureRig) =>
+  rig.call('PUT', 'topics/r/queues/q', { attemptsMax: 1, from: 'earliest', ...settings })
+const joinGroup = (rig: ErasureRig, topic: string): void => {
+  rig.call('PUT', 'groups/g/members/m', { topics: [topic, 'g.retry'], from: 'earliest' })
+  rig.call('POST', 'groups/g/members/m/poll?wait=5s')
+}
+/** Retries every record that a topic has. */
+const retryAll = (rig: ErasureRig, topic: string, options: object): void => {
+  const records = rig
+    .records(topic)
+    .flatMap((own, partition) => own.map(({ offset }) => ({ topic, partition, offset })))
+  joinGroup(rig, topic)
+  rig.call('POST', 'groups/g/members/m/retry', { records, ...options })
+}
+
+test.each<[string, string | null, (rig: ErasureRig) => unknown]>([
+  ['dead-letters', 'r.q.dead', (rig) => handleResults({})(rig) && rig.work('r/q', 'nack')],
+  ['stores a result of', 'r2', (rig) => handleResults({ results: 'r2' })(rig) && rig.work('r/q', 'ack')],
+  ['delays a retry of', null, (rig) => retryAll(rig, 'r', { delayMs: DAY_MS })],
+])('erases the copy if a reader %s a result during the erasure', (_, topic, copy) => {
+  for (const isReplaced of [false, true]) {
+    const rig = start()
+    rig.call('PUT', 'topics/t/queues/q', { results: 'r' })
+    rig.add('t', 'ann1 bob1').work('t/q', 'ack')
+    if (isReplaced) rig.replace('t')
+    const resume = rig.eraseWithoutRewrites('t', 'ann')
+    copy(rig)
+    resume()
+    expect([rig.settled('t').state, rig.stored]).toEqual(['complete', ['<bob1>']])
+    if (topic !== null) expect(markersIn(rig.values(topic))).toEqual(['<bob1>'])
+  }
+})
+
+test('erases the result of a queue that is created during the erasure', () => {
+  const rig = start().add('t', 'ann1 bob1')
+  const resume = rig.eraseWithoutRewrites('t', 'ann')
+  rig.call('PUT', 'topics/t/queues/q', { results: 'r', from: 'earliest' })
+  expect(rig.work('t/q', 'ack')).toContain('<ann1>')
+  resume()
+  expect([rig.settled('t').state, rig.stored]).toEqual(['complete', ['<bob1>']])
+})
+
+test('erases a new retry of a record of an earlier topic, but not that of a later record at the same offset', () => {
+  const rig = start().add('t', 'ann1 bob1')
+  retryAll(rig, 't', { delayMs: 0 })
+  rig.replace('t')
+  const resume = rig.eraseWithoutRewrites('t', 'ann')
+  retryAll(rig.add('t', 'ann2'), 't', { delayMs: 0 })
+  for (const options of [{ delayMs: 0 }, { attemptsMax: 1 }]) retryAll(rig, 'g.retry', options)
+  resume()
+  expect([rig.settled('t').state, rig.stored]).toEqual(['complete', ['<ann2>', '<bob1>']])
+  for (const topic of ['g.retry', 'g.dead']) expect(markersIn(rig.values(topic))).toEqual(['<ann2>', '<bob1>'])
 })
 
 test('erases the dead letter of a result', () => {
@@ -310,22 +404,75 @@ test('searches a topic that has more sources than the metadata names', () => {
   expect(rig.stored).toEqual([])
 })
 
-test('finds the copies from before feature level 14, and names the results that it cannot trace', () => {
-  const rig = start({}, { raisePolicy: 'hold' })
+/** Returns a broker below feature level 14, whose queue has completed some jobs and given up on others. */
+function startBeforeUpgrade(config: object = {}): ErasureRig {
+  const rig = start(config, { raisePolicy: 'hold' })
   rig.raiseLevelTo(FEATURE_LEVELS.erasure - 1)
-  rig.call('PUT', 'topics/t/queues/q', { attemptsMax: 1, results: 'r' })
+  rig.call('PUT', 'topics/t/queues/q', { attemptsMax: 1, results: 'r', deadLetter: 'd' })
   rig.add('t', 'cat1').add('t', 'ann1 bob1').work('t/q', 'ack')
   rig.add('t', 'ann2 bob2').work('t/q', 'nack')
+  return rig
+}
+
+test.each<[string, (rig: ErasureRig) => unknown]>([
+  ['still exists', () => {}],
+  ['was deleted before the upgrade', (rig) => rig.call('DELETE', 'topics/t/queues/q')],
+])('completes with the copies from before feature level 14, if their queue %s', (_, change) => {
+  const rig = startBeforeUpgrade()
+  change(rig)
   rig.raiseLevelTo(FEATURE_LEVELS.erasure)
-  for (const how of ['ack', 'nack'] as const) {
-    rig.call('PUT', 'topics/other/queues/q', { attemptsMax: 1, results: 'r', deadLetter: 't.q.dead' })
-    rig.add('other', 'ann3').work('other/q', how)
-  }
-  rig.call('DELETE', 'topics/t/queues/q')
+  expect(rig.call('POST', 'topics/t/erasures?dryRun=true', { keys: ['ann'] }).topics.sort()).toEqual(['d', 'r', 't'])
   expect(rig.erase('t', 'ann').remaining).toEqual([])
-  expect(rig.stored).toEqual(['<ann3>', '<bob1>', '<bob2>', '<cat1>'])
-  rig.call('POST', 'topics/t/trim', { partition: 0, beforeOffset: 1 })
-  expect(rig.erase('t', 'cat').remaining).toEqual([expect.stringContaining('Topic "r" has results')])
+  expect(rig.stored).toEqual(['<bob1>', '<bob2>', '<cat1>'])
+  // Later results need no record, even if it had no key.
+  rig.call('PUT', 'topics/other/queues/q', { attemptsMax: 1, results: 'r', deadLetter: 'd' })
+  rig.call('POST', 'topics/other/records', [{ value: 'keyless' }])
+  rig.add('other', 'bob3').work('other/q', 'ack')
+  rig.add('other', 'bob4').work('other/q', 'nack')
+  rig.call('DELETE', 'topics/other')
+  rig.erase('t', 'bob')
+  expect(rig.stored).toEqual(['<bob3>', '<bob4>', '<cat1>'])
+})
+
+test.each<[string, (rig: ErasureRig) => unknown]>([
+  ['is trimmed', (rig) => rig.call('POST', 'topics/t/trim', { partition: 0, beforeOffset: 1 })],
+  ['and queue are gone', (rig) => rig.call('DELETE', 'topics/t/queues/q') && rig.trim('t')],
+  ['has lost its offset to another', (rig) => rig.replace('t').add('t', 'dan1 dan2 dan3 dan4 dan5')],
+])('is incomplete if a result is from before feature level 14 and its record %s', (_, change) => {
+  const rig = startBeforeUpgrade()
+  change(rig)
+  rig.raiseLevelTo(FEATURE_LEVELS.erasure)
+  rig.call('POST', 'topics/t/erasures', { keys: ['cat'] })
+  const remaining = [expect.stringMatching(/^Topic "r" has results .* repeat this erasure/)]
+  expect(rig.settled('t')).toMatchObject({ state: 'incomplete', completedAt: expect.any(Number), remaining })
+  expect(markersIn(rig.values('r'))).toEqual(['<ann1>', '<bob1>', '<cat1>'])
+  rig.erase('r', ...rig.records('r').flatMap((own) => own.map(({ key }) => key!)))
+  rig.erase('t', 'cat')
+  expect(rig.stored).not.toContain('<cat1>')
+})
+
+test.each<[string, string, (rig: ErasureRig) => unknown]>([
+  ['exists', 'complete', () => {}],
+  ['is trimmed', 'incomplete', (rig) => rig.trim('d')],
+  ['is deleted with its topic', 'incomplete', (rig) => rig.call('DELETE', 'topics/d')],
+])('if a dead letter from before feature level 14 %s, the erasure of its copies is %s', (_, state, change) => {
+  for (const [how, topic] of [
+    ['ack', 'r'],
+    ['nack', 'given-up'],
+  ] as const) {
+    const rig = startWithHandledDeaths({ raisePolicy: 'hold' })
+    if (how === 'nack') rig.call('PUT', 'topics/d/queues/q', { results: null })
+    // Versions before 0.10 do not keep the earlier deaths.
+    using _earlier = spyOn(copyOrigins, 'withEarlierOrigins').mockImplementation((_record, changes) => changes)
+    rig.work('d/q', how)
+    change(rig)
+    rig.raiseLevelTo(FEATURE_LEVELS.erasure)
+    rig.call('POST', 'topics/t/erasures', { keys: ['ann'] })
+    const remaining = state === 'complete' ? [] : [expect.stringContaining(`Topic "${topic}" has`)]
+    expect(rig.settled('t')).toMatchObject({ state, remaining })
+    expect(markersIn(rig.values(topic))).toEqual([...(state === 'complete' ? [] : ['<ann1>']), '<ann2>', '<bob1>'])
+    if (how === 'nack') rig.erase('t', 'dan')
+  }
 })
 
 test('erases the stored and delayed retries of a group', () => {
@@ -370,6 +517,34 @@ test('deletes the key from the key index, and says that its tombstone remains', 
   expect(rig.stored).toEqual(['<bob1>'])
   rig.restart()
   expect(['ann', 'bob'].map((key) => rig.http('GET', `topics/t/keys/${key}`).ok)).toEqual([false, true])
+})
+
+test.each([
+  [{ cleanup: 'compact' }, {}],
+  [{ keyIndex: 'on' }, { order: 'key' }],
+  [{ keyIndex: 'on' }, { fair: true }],
+])('with %j, a queue with %j gets no job for the tombstone of an erasure', (config, settings) => {
+  const rig = start(config)
+  rig.call('PUT', 'topics/t/queues/q', { results: 'r', ...settings })
+  rig.add('t', 'ann1').work('t/q', 'ack')
+  rig.call('POST', 'topics/t/erasures', { keys: ['ann'] })
+  rig.call('POST', 'topics/t/records', [{ key: 'bob', tombstone: true }])
+  const { records } = rig.call('POST', 'topics/t/queues/q/receive?limit=9&wait=1s')
+  expect(records).toMatchObject([{ key: 'bob', tombstone: true }])
+  expect(rig.settled('t').state).toBe('complete')
+  expect(rig.call('GET', 'topics/t/queues/q')).toMatchObject({ backlog: 0, cancelled: 1, completed: 1, lost: 0 })
+  expect(rig.call('GET', 'topics/t/queues/q/job?record=0:1').job.ending).toMatchObject({ cause: 'erased' })
+  expect(rig.read('t').records).toMatchObject(['ann', 'bob'].map((key) => ({ key, value: null })))
+})
+
+test('a queue on the results gets no job for an erased result or its tombstone', () => {
+  const rig = start()
+  rig.call('PUT', 'topics/t/queues/q', { results: 'r' })
+  rig.add('t', 'ann1 bob1').work('t/q', 'ack')
+  handleResults({})(rig)
+  rig.erase('t', 'ann')
+  expect(rig.work('r/q', 'hold')).toHaveLength(1)
+  expect(rig.call('GET', 'topics/r/queues/q')).toMatchObject({ backlog: 0, cancelled: 2, lost: 0 })
 })
 
 test('keeps the result of another key that has reused the job id', () => {

@@ -61,7 +61,7 @@ function decideCopySources(
   const added = given.filter((source) => !known.has(source))
   const sources = added.slice(0, Math.max(0, COPY_SOURCES_MAX - known.size))
   const isIncomplete = sources.length < added.length || (hadRecords && known.size === 0)
-  if (isIncomplete && !known.has(UNKNOWN_SOURCE)) sources.push(UNKNOWN_SOURCE)
+  if (isIncomplete && !known.has(UNKNOWN_SOURCE) && !sources.includes(UNKNOWN_SOURCE)) sources.push(UNKNOWN_SOURCE)
   return stored(sources.length === 0 ? [] : [{ kind: 'copy-sources-added', topicId, copies, sources }])
 }
 

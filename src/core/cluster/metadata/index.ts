@@ -154,6 +154,7 @@ export type { ErasureCommand } from './command-schemas.ts'
 export type { ErasureReply } from './reply-schemas.ts'
 export { checkErasureLimits, ERASURE_FINGERPRINTS_MS, type RegisterSources } from './erasures.ts'
 export { type Erasure, ErasureImage, type OrderInForce, recordsOfErasure } from './erasures/erasure-image.ts'
+export type { CopySourcesRecord } from './erasures/erasure-records.ts'
 export { type CopyKind, CopySources, UNKNOWN_SOURCE } from './erasures/copy-sources.ts'
 export {
   COPY_SOURCES_MAX,

@@ -138,6 +138,10 @@ export const LOG_EVENT_CATALOGUE = {
     'topic why',
   ),
   'erasure-requested': info('The cluster has accepted the erasure of some keys of a topic.', 'topic id keyCount'),
+  'erasure-incomplete': warn(
+    'An erasure has ended, but a topic has copies that it cannot trace. Its receipt names the topic and the remedy.',
+    'topic id',
+  ),
   'erasure-completed': info('No file of the cluster has the records of an erasure any more.', 'topic id'),
   'erasure-failed': error(
     'A step of an erasure has failed unexpectedly, and is repeated. Please report this.',

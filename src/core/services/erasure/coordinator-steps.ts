@@ -71,7 +71,7 @@ export async function cancelLocalDelayed(
   const reply = await schedules.cancelSelected({
     topicId,
     isDryRun,
-    selects: (record) => (areCopies ? selector.isCopy(record) : selector.hasKey(record)),
+    selects: (record) => (areCopies ? selector.isDelayedCopy(record) : selector.hasKey(record)),
   })
   return reply.kind === 'scheduled-count' ? { kind: 'erasure-count', count: reply.count } : LOADING
 }

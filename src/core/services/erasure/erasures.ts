@@ -153,7 +153,9 @@ export class ErasureService implements CoordinatorServiceLifecycle {
       const brokers = confirmations.map(({ nodeId, at }) => ({ nodeId, at }))
       const outside = await this.#listOutsideCopies(archived)
       const { kind } = await submit({ kind: 'complete-erasure', id, round, brokers, outside })
-      if (kind === 'erasure-stored') events.info('erasure-completed', { topic, id })
+      if (kind !== 'erasure-stored') return []
+      if (erasure.untraced.length > 0) events.warn('erasure-incomplete', { topic, id })
+      else events.info('erasure-completed', { topic, id })
     } else if (timers.nowMs() >= progress.confirmed.sinceMs + COPY_SETTLING_MS)
       await new ErasureRound(this.#context, erasure).run()
     return []

@@ -3,6 +3,8 @@
 
 import {
   checkErasureLimits,
+  type CopySources,
+  type CopySourcesRecord,
   EARLIER_ENDS_MAX,
   type Erasure,
   type ErasureCounts,
@@ -14,9 +16,11 @@ import {
 } from '../../cluster/metadata/index.ts'
 import { ProduceSession } from '../../data/produce/index.ts'
 import { isInternalName } from '../../foundation/base/index.ts'
-import { RecordAttribute, RecordFieldSpans } from '../../storage/record/index.ts'
-import { hashJobKey, readResultOrigin } from '../queues/index.ts'
+import type { RecordFieldSpans } from '../../storage/record/index.ts'
+import { createErasureTombstone } from '../queues/index.ts'
+import { hashJobKey, listResultLinks } from '../redelivery/index.ts'
 import { catchUp, type ErasureContext, Obstacle } from './context.ts'
+import { probeOlderTopics } from './older-copies.ts'
 import { createSalt, ErasureSelector, Fingerprinter, withAllPositions } from './selection.ts'
 import {
   cancelDelayed,
@@ -118,6 +122,8 @@ interface FoundCopies extends Pick<ErasureCounts, 'copies' | 'delayed'> {
   readonly withDelayed: readonly TopicImage[]
   /** The further topics that have had copies from the source. Their files may have some that no read returns. */
   readonly others: readonly TopicImage[]
+  /** The entries that the metadata lacks for copies from before feature level 14. */
+  readonly probed: readonly CopySourcesRecord[]
 }
 
 /** Every copy that exists now is older than the request, also if an earlier topic of the same name had its record. */
@@ -129,9 +135,11 @@ async function searchCopies(
   const selection = withAllPositions(given)
   const selector = new ErasureSelector(context.codec, selection)
   const sourceQueues = await listQueues(context, source)
-  const changed = await findResultTopics(context, { topic: source, queues: sourceQueues })
+  const probed = await probeOlderTopics(context, source.name)
+  const copySources = probed.reduce((all, entry) => all.apply(entry), context.image().copySources)
+  const changed = await findResultTopics(context, { topic: source, queues: sourceQueues }, copySources)
   const found = { copies: 0, delayed: 0, withDelayed: [] as TopicImage[], others: [] as TopicImage[] }
-  for (const searched of await listCopyTopics(context, source.name, sourceQueues)) {
+  for (const searched of await listCopyTopics(context, source.name, sourceQueues, copySources)) {
     const { topic } = searched
     const delayed = await cancelDelayed(context, topic, selection, true)
     let copies = 0
@@ -142,25 +150,26 @@ async function searchCopies(
       for (const { partition, offset } of page)
         selector.origins.add(selector.fingerprints.ofPosition(topic.name, partition, offset))
     }
-    if (copies + delayed > 0) changed.push(topic, ...(await findResultTopics(context, searched)))
+    if (copies + delayed > 0) changed.push(topic, ...(await findResultTopics(context, searched, copySources)))
     else if (context.image().copySources.of(topic.id, 'records').has(source.name)) found.others.push(topic)
     if (delayed > 0) found.withDelayed.push(topic)
     found.copies += copies
     found.delayed += delayed
   }
   const topics = [...new Map(changed.map((topic) => [topic.id, topic])).values()].filter(({ id }) => id !== source.id)
-  return { ...found, topics }
+  return { ...found, topics, probed }
 }
 
 /** Finds the topics that have had results of a topic's jobs, or are meant to. */
 async function findResultTopics(
   context: ErasureContext,
   { topic: { name }, queues }: SearchedTopic,
+  copySources: CopySources,
 ): Promise<TopicImage[]> {
   const found: TopicImage[] = []
-  for (const topic of listResultTopics(context, name, queues)) {
+  for (const topic of listResultTopics(context, name, queues, copySources)) {
     const isKnown =
-      context.image().copySources.of(topic.id, 'results').has(name) ||
+      copySources.of(topic.id, 'results').has(name) ||
       queues.some(({ results, progress }) => [results, progress].includes(topic.name))
     if (isKnown || (await hasResultsOf(context, topic, name))) found.push(topic)
   }
@@ -169,8 +178,8 @@ async function findResultTopics(
 
 async function hasResultsOf(context: ErasureContext, topic: TopicImage, source: string): Promise<boolean> {
   const ends = await confirmEnds(context, topic)
-  for await (const _ of findRecords(context, topic, ends, (record) => readResultOrigin(record)?.topic === source))
-    return true
+  const selects = (record: RecordFieldSpans): boolean => listResultLinks(record).some((link) => link.topic === source)
+  for await (const _ of findRecords(context, topic, ends, selects)) return true
   return false
 }
 
@@ -195,10 +204,14 @@ async function accept(
   context: ErasureContext,
   topic: TopicImage,
   previewed: ErasureSelection,
-  { topics, withDelayed, others }: FoundCopies,
+  { topics, withDelayed, others, probed }: FoundCopies,
   requestedBy: string,
 ): Promise<ErasureRequestResult<never>> {
   const { random, image, topicDefaults } = context
+  for (const entry of probed) {
+    const { kind } = await context.submit({ ...entry, kind: 'add-copy-sources', hadRecords: true })
+    if (kind !== 'erasure-stored') throw new Obstacle(`The controller has not confirmed a step (${kind}).`)
+  }
   // The ends come after this step, so that they cover a delayed record that was being delivered.
   let delayed = await cancelDelayed(context, topic, previewed, false)
   for (const one of withDelayed) delayed += await cancelDelayed(context, one, withAllPositions(previewed), false)
@@ -263,8 +276,7 @@ async function writeTombstones(
     const session = await context.producePath.open({ ...options, topic: topic.name, partition, mayCreate: () => false })
     if (session instanceof ProduceSession) {
       for (const key of keys.values()) {
-        const record = Object.assign(new RecordFieldSpans(), {
-          attributes: RecordAttribute.tombstone,
+        const record = Object.assign(createErasureTombstone(topic.id), {
           key,
           keyStart: 0,
           keyEnd: key.length,

@@ -2,72 +2,64 @@
 // what has become of their queues.
 
 import {
-  type ClusterImage,
-  UNKNOWN_SOURCE,
   type Erasure,
   type ErasureEnd,
   type ErasureOrderDraft,
   ORDER_FINGERPRINTS_MAX,
   type TopicImage,
 } from '../../cluster/metadata/index.ts'
-import {
-  baseOffsetOf,
-  leaderEpochOf,
-  RecordAttribute,
-  RecordFieldSpans,
-  RecordReader,
-} from '../../storage/record/index.ts'
-import { decodeJobResult, type ResultOrigin, readResultOrigin } from '../queues/index.ts'
+import { baseOffsetOf, leaderEpochOf, type RecordFieldSpans, RecordReader } from '../../storage/record/index.ts'
+import { createErasureTombstone, decodeJobResult } from '../queues/index.ts'
+import { readResultOrigin, type RecordPlace } from '../redelivery/index.ts'
 import { type ErasureContext, Obstacle } from './context.ts'
-import type { ErasureSelector, RecordPlace } from './selection.ts'
-import { confirmEnds, findRecords } from './topic-search.ts'
+import type { ErasureSelector } from './selection.ts'
+import { confirmEnds, findRecords, type FoundRecord } from './topic-search.ts'
 
 const CONCURRENT_KEY_REQUESTS_MAX = 16
 const encoder = new TextEncoder()
 
 export interface ResultSearch {
-  /** The topic whose jobs had the results. It is the source of the erasure, or has its copies. */
-  readonly jobTopic: string
   readonly selector: ErasureSelector
-  /** The fingerprints of erased jobs whose results only their records can identify. */
+  /** The fingerprints of the erased jobs that this round has found, if their results may be from before level 14. */
   readonly jobs: ReadonlySet<string>
-  /** Whether the record of a job may have been deleted before the request. */
-  mayLackRecord(origin: ResultOrigin): boolean
+  /** The same, together with those of earlier rounds. Their results may have been copied since. */
+  readonly allJobs: ReadonlySet<string>
+  /** Ends the jobs that the queues of the results topic have for these results. */
+  stopJobs(results: readonly FoundRecord[]): Promise<void>
 }
 
 export interface ErasedResults {
   readonly orders: ErasureOrderDraft[]
   /** The number of results that were current. The erasure's own cancellations do not count. */
   readonly count: number
-  /** Whether the topic has a result that may belong to an erased key, but cannot be traced to it. */
-  readonly hasUntraced: boolean
+  readonly hasFound: boolean
 }
 
 /** Deletes the results from the key index, and returns the orders that erase their values. Their jobs have all ended. */
 export async function eraseResults(
   context: ErasureContext,
-  erasure: Erasure,
+  { topic: source }: Erasure,
   topic: TopicImage,
   search: ResultSearch,
 ): Promise<ErasedResults> {
-  const { jobTopic, selector, jobs } = search
+  const { selector, allJobs } = search
   const { codec, image } = context
   const ends = await confirmEnds(context, topic)
-  const isLegacy = mayHaveOlderResults(image(), topic)
-  let hasAny = image().copySources.of(topic.id, 'results').has(jobTopic)
-  let hasUntraced = false
+  const jobs = new Set(search.jobs)
+  // The files of such a topic can also have results that no read returns.
+  let hasAny = image().copySources.of(topic.id, 'results').has(source)
   const selects = (record: RecordFieldSpans, place: RecordPlace): boolean => {
-    const origin = readResultOrigin(record)
-    if (origin?.topic !== jobTopic) return false
-    hasAny = true
-    if (selector.isResult(origin, jobs, place)) return true
-    // A result states the hash of its job's key, but not from where a dead letter came.
-    const maySuit = origin.keyHash === null ? isLegacy : jobTopic !== erasure.topic && selector.hasKeyHash(origin)
-    hasUntraced ||= maySuit && search.mayLackRecord(origin)
-    return false
+    hasAny ||= readResultOrigin(record)?.topic === source
+    if (!selector.isResult(record, allJobs, place)) return false
+    const origin = readResultOrigin(record)!
+    if (origin.keyHash === null) jobs.add(selector.fingerprints.ofJob(origin))
+    return true
   }
   let count = 0
+  let hasFound = false
   for await (const page of findRecords(context, topic, ends, selects)) {
+    hasFound = true
+    await search.stopJobs(page)
     const keys = [...new Map(page.map(({ key }) => [key.toBase64(), key])).values()]
     for (let at = 0; at < keys.length; at += CONCURRENT_KEY_REQUESTS_MAX) {
       const some = keys.slice(at, at + CONCURRENT_KEY_REQUESTS_MAX)
@@ -79,9 +71,7 @@ export async function eraseResults(
     }
   }
   const all = [...jobs]
-  const pageCount = !hasAny
-    ? 0
-    : Math.max(Number(jobTopic === erasure.topic), Math.ceil(all.length / ORDER_FINGERPRINTS_MAX))
+  const pageCount = hasAny || hasFound ? Math.max(1, Math.ceil(all.length / ORDER_FINGERPRINTS_MAX)) : 0
   const orders = Array.from({ length: pageCount }, (_, page): ErasureOrderDraft => {
     const keys = all.slice(page * ORDER_FINGERPRINTS_MAX, (page + 1) * ORDER_FINGERPRINTS_MAX)
     // A repeated round gives the same order again.
@@ -95,13 +85,7 @@ export async function eraseResults(
       keys,
     }
   })
-  return { orders, count, hasUntraced }
-}
-
-/** Whether a topic may have results from before feature level 14, which lack the hash of their job's key. */
-export function mayHaveOlderResults({ copySources }: ClusterImage, { id }: TopicImage): boolean {
-  const sources = copySources.of(id, 'results')
-  return sources.size === 0 || sources.has(UNKNOWN_SOURCE)
+  return { orders, count, hasFound }
 }
 
 /** Deletes a key if its current value is selected. Resolves to the number to count, or to the reason for a failure. */
@@ -123,7 +107,7 @@ async function deleteResult(
   if (!selects(current, { topicId, partition, offset: current.offset, epoch: leaderEpochOf(batch, 0) })) return 0
   if (baseOffsetOf(batch, 0) >= (ends.find((end) => end.partition === partition)?.offset ?? 0)) return 'just stored'
   const { run, tags } = decodeJobResult(batch, codec)!
-  const record = Object.assign(new RecordFieldSpans(), { attributes: RecordAttribute.tombstone, tags })
+  const record = Object.assign(createErasureTombstone(topicId), { tags })
   const condition = { ifMatch: [read.etag], ifNoneMatch: null }
   const { kind } = await keys.put({ topic, key, record, condition, isCopy: true })
   return kind === 'written' ? Number(run?.isCancelled !== true) : kind

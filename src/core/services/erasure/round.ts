@@ -4,21 +4,20 @@
 // A job or consumer can copy a record until it is rewritten. Rounds therefore continue until one finds nothing.
 
 import {
+  type CopyKind,
   type Erasure,
   type ErasureCounts,
   type ErasureOrderDraft,
   OBSTACLES_MAX,
   ORDER_FINGERPRINTS_MAX,
-  resolveTopicConfig,
   SCHEDULES_TOPIC,
   type TopicImage,
-  UNKNOWN_SOURCE,
 } from '../../cluster/metadata/index.ts'
-import { firstReusedOffset, limits } from '../../foundation/base/index.ts'
+import { firstReusedOffset, limits, type TopicId } from '../../foundation/base/index.ts'
 import type { RecordFieldSpans } from '../../storage/record/index.ts'
-import { readResultOrigin, type ResultOrigin } from '../queues/index.ts'
 import { catchUp, type ErasureContext, Obstacle } from './context.ts'
-import { eraseResults, mayHaveOlderResults } from './results.ts'
+import { hasOrphans, mayHaveOlderResults } from './older-copies.ts'
+import { eraseResults } from './results.ts'
 import { ErasureSelector } from './selection.ts'
 import {
   cancelDelayed,
@@ -38,7 +37,9 @@ export class ErasureRound {
   readonly #reused: NonNullable<ErasureOrderDraft['reused']>
   readonly #selector: ErasureSelector
   readonly #counts: { -readonly [Name in keyof ErasureCounts]: number }
-  readonly #untraced: Set<string>
+  /** The topics with results from before level 14, each with the fingerprints of the erased jobs that may have one. */
+  readonly #olderJobs = new Map<TopicId, Set<string>>()
+  #hasFoundResults = false
 
   constructor(context: ErasureContext, erasure: Erasure) {
     const image = context.image()
@@ -52,7 +53,6 @@ export class ErasureRound {
     })
     this.#selector = new ErasureSelector(context.codec, erasure, this.#reused)
     this.#counts = { ...erasure.counts }
-    this.#untraced = new Set(erasure.untraced)
   }
 
   async run(): Promise<void> {
@@ -63,9 +63,7 @@ export class ErasureRound {
     const queues = source === null ? [] : await listQueues(context, source)
     const orders: ErasureOrderDraft[] = []
     if (round === 0) {
-      const jobs = source === null ? new Set<string>() : await this.#searchSource({ topic: source, queues })
-      await this.#eraseResults(name, source, queues, jobs)
-      await this.#findResultsOfDeletedTopics()
+      if (source !== null) await this.#searchSource({ topic: source, queues })
       orders.push({ name: 'source', topicId, topic: name, erases: 'source', ends })
     }
     const copyTopics = await listCopyTopics(context, name, queues)
@@ -76,68 +74,66 @@ export class ErasureRound {
       throw new Obstacle(
         `More than ${ORDER_FINGERPRINTS_MAX} dead letters have dead letters of their own. Trim the latter topics.`,
       )
+    // A job that has just ended may have stored the first result.
+    await catchUp(context)
+    const resultTopics = this.#listResultTopics(queues)
+    const untraced = round === 0 ? await this.#findOrphans(copyTopics, resultTopics) : this.#erasure.untraced
+    const lateOrders = await this.#searchResults(resultTopics)
     const isNew = (order: ErasureOrderDraft): boolean =>
       origins.length > this.#erasure.origins.length ||
       JSON.stringify(order.ends) !== JSON.stringify(this.#erasure.orders.find((one) => one.name === order.name)?.ends)
-    orders.push(...copyOrders.filter(isNew))
+    orders.push(...[...copyOrders, ...lateOrders].filter(isNew))
     const counts = this.#counts
-    const isLastRound = round > 0 && counts.copies === before.copies && counts.delayed === before.delayed
+    const isLastRound =
+      round > 0 && counts.copies === before.copies && counts.delayed === before.delayed && !this.#hasFoundResults
     if (isLastRound)
-      orders.push(...(await this.#orderCompaction([topicId, ...copyTopics.map(({ topic }) => topic.id)])))
-    await this.#submit(orders, { counts, origins, isLastRound, untraced: [...this.#untraced].slice(0, OBSTACLES_MAX) })
+      orders.push(
+        ...(await this.#orderCompaction([
+          topicId,
+          ...[...copyTopics.map(({ topic }) => topic), ...resultTopics].map(({ id }) => id),
+        ])),
+      )
+    await this.#submit(orders, { counts, origins, isLastRound, untraced })
   }
 
-  /** Returns the jobs whose results may lack the hash of their key. */
-  async #searchSource(searched: SearchedTopic): Promise<Set<string>> {
-    const [context, selector] = [this.#context, this.#selector]
-    const { topic, queues } = searched
-    const jobs = new Set<string>()
-    const needsJobs = listResultTopics(context, topic.name, queues).some((one) =>
-      mayHaveOlderResults(context.image(), one),
-    )
-    for await (const page of findRecords(context, topic, this.#erasure.ends, (record) => selector.hasKey(record))) {
+  async #searchSource(searched: SearchedTopic): Promise<void> {
+    const selects = (record: RecordFieldSpans): boolean => this.#selector.hasKey(record)
+    for await (const page of findRecords(this.#context, searched.topic, this.#erasure.ends, selects)) {
       this.#counts.records += page.length
       await this.#stopJobs(searched, page)
-      if (needsJobs) this.#addJobs(jobs, topic, page)
+      this.#noteOlderJobs(searched, page)
     }
-    return jobs
   }
 
   /** Returns the order for a topic that may have copies. Its files can also have some that no read returns. */
   async #searchCopies(searched: SearchedTopic): Promise<ErasureOrderDraft[]> {
-    const [context, selector, reused] = [this.#context, this.#selector, this.#reused]
+    const [context, selector] = [this.#context, this.#selector]
     const { topic, queues } = searched
-    const sourceEnds = this.#erasure.ends.map((end) => ({
-      ...end,
-      ...reused.find(({ partition }) => partition === end.partition),
-    }))
-    const delayed = await cancelDelayed(
-      context,
-      topic,
-      { ...this.#erasure, ends: sourceEnds, origins: [...selector.origins].slice(0, ORDER_FINGERPRINTS_MAX) },
-      false,
-    )
+    await this.#cancelDelayedCopies(topic)
     const ends = await confirmEnds(context, topic)
     const hasDeadLetters =
       queues.length > 0 || [...context.image().topics()].some(({ name }) => name.startsWith(`${topic.name}.`))
-    const hasResults = listResultTopics(context, topic.name, queues).length > 0
-    const jobs = new Set<string>()
-    let copies = 0
     for await (const page of findRecords(context, topic, ends, (record, place) => selector.isCopy(record, place))) {
-      copies += page.length
+      this.#counts.copies += page.length
       for (const { partition, offset } of hasDeadLetters ? page : [])
         selector.origins.add(selector.fingerprints.ofPosition(topic.name, partition, offset))
       await this.#stopJobs(searched, page)
-      if (hasResults) this.#addJobs(jobs, topic, page)
+      this.#noteOlderJobs(searched, page)
     }
-    const isLinked = context.image().copySources.of(topic.id, 'records').has(this.#erasure.topic)
-    if (copies > 0 || (isLinked && this.#erasure.round === 0)) await this.#eraseResults(topic.name, topic, queues, jobs)
-    this.#counts.delayed += delayed
-    this.#counts.copies += copies
     if (ends.every(({ offset }) => offset === 0)) return []
     return [
       this.#withReused({ name: `copies/${topic.id}`, topicId: topic.id, topic: topic.name, erases: 'copies', ends }),
     ]
+  }
+
+  async #cancelDelayedCopies(topic: TopicImage): Promise<void> {
+    const ends = this.#erasure.ends.map((end) => ({
+      ...end,
+      ...this.#reused.find(({ partition }) => partition === end.partition),
+    }))
+    const origins = [...this.#selector.origins].slice(0, ORDER_FINGERPRINTS_MAX)
+    const count = await cancelDelayed(this.#context, topic, { ...this.#erasure, ends, origins }, false)
+    this.#counts.delayed += count
   }
 
   /** After a data loss an order covers less, so it must not replace an earlier one. */
@@ -160,63 +156,66 @@ export class ErasureRound {
     }
   }
 
-  #addJobs(jobs: Set<string>, { name }: TopicImage, records: readonly FoundRecord[]): void {
-    for (const { partition, offset, job } of records)
-      jobs.add(this.#selector.fingerprints.ofJob({ topic: name, job, partition, offset }))
-    if (jobs.size > 2 * limits.ERASURE_FINGERPRINTS_MAX)
-      throw new Obstacle(
-        `More than ${2 * limits.ERASURE_FINGERPRINTS_MAX} erased jobs of topic "${name}" may have results. Delete its results topic.`,
-      )
+  #noteOlderJobs({ topic: { name }, queues }: SearchedTopic, records: readonly FoundRecord[]): void {
+    for (const results of listResultTopics(this.#context, name, queues)) {
+      if (!mayHaveOlderResults(this.#context.image(), results)) continue
+      const jobs = this.#olderJobs.getOrInsert(results.id, new Set())
+      for (const { partition, offset, job } of records)
+        jobs.add(this.#selector.fingerprints.ofJob({ topic: name, job, partition, offset }))
+      if (jobs.size > 2 * limits.ERASURE_FINGERPRINTS_MAX)
+        throw new Obstacle(
+          `More than ${2 * limits.ERASURE_FINGERPRINTS_MAX} erased jobs of topic "${name}" may have results. Delete its results topic.`,
+        )
+    }
   }
 
-  /** `topic` is null if the topic of the jobs has been deleted. */
-  async #eraseResults(
-    jobTopic: string,
-    topic: TopicImage | null,
-    queues: SearchedTopic['queues'],
-    jobs: ReadonlySet<string>,
-  ): Promise<void> {
-    const context = this.#context
-    // A job that has just ended may have stored the first result.
-    await catchUp(context)
-    const topics = listResultTopics(context, jobTopic, queues)
-    if (topics.length === 0) return
-    const search = { jobTopic, selector: this.#selector, jobs, mayLackRecord: await this.#createGapTest(topic) }
-    for (const results of topics) {
-      const { orders, count, hasUntraced } = await eraseResults(context, this.#erasure, results, search)
+  #listResultTopics(queues: SearchedTopic['queues']): TopicImage[] {
+    const own = new Set(listResultTopics(this.#context, this.#erasure.topic, queues))
+    return [...this.#context.image().topics()].filter((topic) => own.has(topic) || this.#olderJobs.has(topic.id))
+  }
+
+  async #findOrphans(
+    copyTopics: readonly SearchedTopic[],
+    resultTopics: readonly TopicImage[],
+  ): Promise<Erasure['untraced']> {
+    const names = new Set(copyTopics.map(({ topic }) => topic.name))
+    const search = { source: this.#erasure.topic, selector: this.#selector, copyTopics: names }
+    const searched: [TopicImage, CopyKind][] = [
+      ...copyTopics.map(({ topic }): [TopicImage, CopyKind] => [topic, 'records']),
+      ...resultTopics.map((topic): [TopicImage, CopyKind] => [topic, 'results']),
+    ]
+    const untraced: Erasure['untraced'][number][] = []
+    for (const [topic, copies] of searched)
+      if (await hasOrphans(this.#context, topic, copies, search)) untraced.push({ topic: topic.name, copies })
+    return untraced.slice(0, OBSTACLES_MAX)
+  }
+
+  /** Gives the orders for the results that it finds. Returns those that concern only what no read returns. */
+  async #searchResults(topics: readonly TopicImage[]): Promise<ErasureOrderDraft[]> {
+    const [context, selector] = [this.#context, this.#selector]
+    const allJobs = new Set([
+      ...this.#erasure.orders.flatMap(({ keys = [] }) => keys),
+      ...this.#olderJobs.values().flatMap((jobs) => jobs),
+    ])
+    const lateOrders: ErasureOrderDraft[] = []
+    for (const topic of topics) {
+      if (topic.name !== this.#erasure.topic && context.image().copySources.of(topic.id, 'records').size > 0)
+        await this.#cancelDelayedCopies(topic)
+      const queues = await listQueues(context, topic)
+      const { orders, count, hasFound } = await eraseResults(context, this.#erasure, topic, {
+        selector,
+        jobs: this.#olderJobs.get(topic.id) ?? new Set(),
+        allJobs,
+        stopJobs: (results) => this.#stopJobs({ topic, queues }, results),
+      })
       this.#counts.results += count
-      if (hasUntraced) this.#untraced.add(results.name)
-      for (const order of orders) await this.#submit([this.#withReused(order)])
+      this.#hasFoundResults ||= hasFound
+      // Each order can fill a command.
+      for (const order of orders.map((one) => this.#withReused(one)))
+        if (hasFound || order.keys!.length > 0) await this.#submit([order])
+        else lateOrders.push(order)
     }
-  }
-
-  /** A deleted topic may have had dead letters of the keys, and nothing links the results of their jobs to the source. */
-  async #findResultsOfDeletedTopics(): Promise<void> {
-    const context = this.#context
-    const image = context.image()
-    const isDeleted = (name: string): boolean =>
-      name !== this.#erasure.topic && name !== UNKNOWN_SOURCE && image.topicNamed(name) === null
-    const selects = (record: RecordFieldSpans): boolean => {
-      const origin = readResultOrigin(record)
-      return origin !== null && isDeleted(origin.topic) && this.#selector.hasKeyHash(origin)
-    }
-    for (const topic of [...image.topics()]) {
-      if (!image.copySources.of(topic.id, 'results').values().some(isDeleted)) continue
-      for await (const _ of findRecords(context, topic, await confirmEnds(context, topic), selects))
-        this.#untraced.add(topic.name)
-    }
-  }
-
-  /** Returns the test for whether a topic may have deleted the record of a job. */
-  async #createGapTest(topic: TopicImage | null): Promise<(origin: ResultOrigin) => boolean> {
-    if (topic === null) return () => true
-    const statuses = await this.#context.fetchPath.statuses(topic)
-    const { keep, cleanup } = resolveTopicConfig(topic.config, this.#context.topicDefaults).config
-    return ({ partition, offset }) => {
-      const { startOffset = Infinity, endOffset = 0, compactedEnd = 0 } = statuses.get(partition) ?? {}
-      const gapsEnd = keep === 'recent' && cleanup === 'delete' ? 0 : compactedEnd
-      return offset < Math.max(startOffset, gapsEnd) || offset >= endOffset
-    }
+    return lateOrders
   }
 
   /** Returns the order that removes the cancelled and delivered delayed records of these topics from `__schedules`. */

@@ -1,19 +1,16 @@
 // Decides which records an erasure removes. Searches, replicas and restores all use these tests, so they agree.
 
 import type { ErasureEnd, ErasureOrderDraft, ErasureSelection, OrderInForce } from '../../cluster/metadata/index.ts'
-import type { TopicId } from '../../foundation/base/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import type { ErasureTest, RecordFieldSpans } from '../../storage/record/index.ts'
-import { readResultOrigin, type ResultOrigin } from '../queues/index.ts'
-import { type CopyOrigin, listCopyOrigins } from '../redelivery/index.ts'
-
-/** Where a record is stored. `epoch` is the leader epoch of its batch. */
-export interface RecordPlace {
-  readonly topicId: TopicId
-  readonly partition: number
-  readonly offset: number
-  readonly epoch: number
-}
+import {
+  type CopyOrigin,
+  listCopyOrigins,
+  listTrail,
+  readResultOrigin,
+  type RecordPlace,
+  type ResultOrigin,
+} from '../redelivery/index.ts'
 
 const FINGERPRINT_BYTES = 16
 const BASE64 = { alphabet: 'base64url', omitPadding: true } as const
@@ -66,7 +63,7 @@ export class Fingerprinter {
   }
 
   /** Returns the fingerprint of a job in any queue. The position tells it from another job with the same id. */
-  ofJob({ topic, job, partition, offset }: Omit<ResultOrigin, 'keyHash'>): string {
+  ofJob({ topic, job, partition, offset }: Omit<ResultOrigin, 'keyHash' | 'earlier'>): string {
     return this.ofText(`${topic}/${partition}/${offset}/${job}`)
   }
 }
@@ -100,7 +97,7 @@ export class ErasureSelector {
     return keyStart >= 0 && this.#keys.has(this.fingerprints.of(key, keyStart, keyEnd))
   }
 
-  hasKeyHash({ keyHash }: ResultOrigin): boolean {
+  hasKeyHash({ keyHash }: Pick<ResultOrigin, 'keyHash'>): boolean {
     return keyHash !== null && this.#keyHashes.has(this.fingerprints.ofText(keyHash))
   }
 
@@ -109,27 +106,46 @@ export class ErasureSelector {
    * so the key alone is not enough. A delayed record has no place.
    */
   isCopy(record: RecordFieldSpans, place?: RecordPlace): boolean {
-    if (!this.hasKey(record)) return false
-    return listCopyOrigins(record).some((origin) =>
-      origin.topic === this.#selection.topic
-        ? this.#isOlderThanRequest(origin, place)
-        : this.origins.has(this.fingerprints.ofPosition(origin.topic, origin.partition, origin.offset)),
+    return (
+      this.hasKey(record) && listCopyOrigins(record).some((one, at) => this.#isErased(one, at === 0, record, place))
     )
   }
 
-  /** Whether a result belongs to an erased job of the source, or to one of `jobs`. */
-  isResult(origin: ResultOrigin, jobs: ReadonlySet<string>, place: RecordPlace): boolean {
-    if (jobs.size > 0 && jobs.has(this.fingerprints.ofJob(origin))) return true
-    return origin.topic === this.#selection.topic && this.hasKeyHash(origin) && this.#isOlderThanRequest(origin, place)
+  /** Whether a record is the result of an erased record or of its copy. `jobs` identifies those from before level 14. */
+  isResult(record: RecordFieldSpans, jobs: ReadonlySet<string> | null, place?: RecordPlace): boolean {
+    const origin = readResultOrigin(record)
+    if (origin === null) return false
+    if (origin.keyHash === null) return jobs?.has(this.fingerprints.ofJob(origin)) === true
+    // A later record of the source stays even if it has the headers of a copy, and so does its result.
+    const links = origin.topic === this.#selection.topic ? [origin] : origin.earlier
+    return links.some((link, at) => this.hasKeyHash(link) && this.#isErased(link, at === 0, record, place))
   }
 
-  /** A record of the source is older than the request if its position says so, or if its copy is. */
-  #isOlderThanRequest({ partition, offset }: CopyOrigin, copy: RecordPlace | undefined): boolean {
-    const { nextPartition, earlier } = this.#selection
+  /** Whether a delayed record is the retry of an erased record or of its result. */
+  isDelayedCopy(record: RecordFieldSpans): boolean {
+    return this.isCopy(record) || this.isResult(record, null)
+  }
+
+  /**
+   * Whether a copy with one of the keys names an erased record. A record of the source is older than the request if its
+   * position says so, or if one of its copies is. Before level 14, the first origin can itself be a copy.
+   */
+  #isErased(
+    { topic, partition, offset }: CopyOrigin,
+    isFirst: boolean,
+    copy: RecordFieldSpans,
+    place: RecordPlace | undefined,
+  ): boolean {
+    const { topic: source, nextPartition } = this.#selection
+    if (topic !== source) return isFirst && this.origins.has(this.fingerprints.ofPosition(topic, partition, offset))
     if (offset < (this.#sourceEnds.get(partition) ?? (partition < nextPartition ? Infinity : 0))) return true
-    const ends = earlier.find(({ topicId }) => topicId === copy?.topicId)?.ends
-    const end = ends?.find((one) => one.partition === copy!.partition)
-    return end !== undefined && isCovered(end, copy!.offset, copy!.epoch)
+    return [place, ...listTrail(copy, source)].some((one) => one !== undefined && this.#existedAtRequest(one))
+  }
+
+  #existedAtRequest({ topicId, partition, offset, epoch }: RecordPlace): boolean {
+    const ends = this.#selection.earlier.find((one) => one.topicId === topicId)?.ends
+    const end = ends?.find((one) => one.partition === partition)
+    return end !== undefined && isCovered(end, offset, epoch)
   }
 }
 
@@ -162,8 +178,7 @@ export function createOrderTest(
     const place = { topicId, partition, offset, epoch }
     if (erases === 'copies') return selector.isCopy(record, place)
     // A tombstone has no origin, so it stays. A key index that is loaded from a snapshot needs it.
-    const origin = readResultOrigin(record)
-    return origin !== null && selector.isResult(origin, jobs, place)
+    return selector.isResult(record, jobs, place)
   }
 }
 

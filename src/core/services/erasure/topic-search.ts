@@ -1,6 +1,12 @@
 // Finds where a topic ends, which of its records an erasure selects, and the topics that may have their copies.
 
-import { type ErasureEnd, type ErasureSelection, findPartition, type TopicImage } from '../../cluster/metadata/index.ts'
+import {
+  type CopySources,
+  type ErasureEnd,
+  type ErasureSelection,
+  findPartition,
+  type TopicImage,
+} from '../../cluster/metadata/index.ts'
 import { FetchSession } from '../../data/fetch/index.ts'
 import { formatJobId, isInternalName, TimeSlicer } from '../../foundation/base/index.ts'
 import { ERASURE_REST_MS, Throttle } from '../../storage/log/index.ts'
@@ -13,9 +19,10 @@ import {
   type RecordFieldSpans,
 } from '../../storage/record/index.ts'
 import { identifyJob } from '../queues/index.ts'
+import type { RecordPlace } from '../redelivery/index.ts'
 import { catchUp, type ErasureContext, Obstacle } from './context.ts'
 import { type ErasedQueue, JOBS_PER_COMMAND } from './peer-commands.ts'
-import { isCovered, type RecordPlace } from './selection.ts'
+import { isCovered } from './selection.ts'
 
 export interface FoundRecord {
   readonly partition: number
@@ -69,12 +76,16 @@ export async function confirmEnds(
   }
 }
 
-/** Yields the selected records below the ends, a page at a time. They include expired, aborted and undecided ones. */
+/**
+ * Yields the selected records below the ends, a page at a time. They include expired, aborted and undecided ones. A probe
+ * stops in each partition once it has read `READ_BYTES`.
+ */
 export async function* findRecords(
   context: ErasureContext,
   topic: TopicImage,
   ends: readonly ErasureEnd[],
-  selects: (record: RecordFieldSpans, place: RecordPlace) => boolean,
+  selects: (record: RecordFieldSpans, place: RecordPlace, appendedAt: number) => boolean,
+  isProbe = false,
 ): AsyncGenerator<FoundRecord[]> {
   const { codec, clock, image } = context
   const slices = context.isBackground ? new Throttle(clock, ERASURE_REST_MS) : new TimeSlicer(clock)
@@ -83,6 +94,7 @@ export async function* findRecords(
   for (const end of ends) {
     const { partition } = end
     if (end.offset === 0 || findPartition(image().topicById(topic.id), partition) === undefined) continue
+    let bytesLeft = isProbe ? READ_BYTES : Infinity
     for await (const bytes of readBatches(context, topic, end)) {
       for (let at = 0; at < bytes.length; at += batchBytesOf(bytes, at)) {
         if (isControlBatch(bytes, at)) continue
@@ -90,7 +102,10 @@ export async function* findRecords(
         for (let record = reader.next(); record !== null; record = reader.next()) {
           const { offset, key, keyStart, keyEnd } = record
           const epoch = leaderEpochOf(bytes, at)
-          if (isCovered(end, offset, epoch) && selects(record, { topicId: topic.id, partition, offset, epoch })) {
+          if (
+            isCovered(end, offset, epoch) &&
+            selects(record, { topicId: topic.id, partition, offset, epoch }, appendedAtOf(bytes, at))
+          ) {
             const job = formatJobId(identifyJob(codec, topic.id, partition, record, appendedAtOf(bytes, at)))
             found.push({ partition, offset, key: key.slice(keyStart, keyEnd), job })
           }
@@ -99,6 +114,8 @@ export async function* findRecords(
         await slices.pause()
       }
       while (found.length >= JOBS_PER_COMMAND) yield found.splice(0, JOBS_PER_COMMAND)
+      bytesLeft -= bytes.length
+      if (bytesLeft <= 0) break
     }
   }
   if (found.length > 0) yield found
@@ -172,47 +189,44 @@ export async function listCopyTopics(
   context: ErasureContext,
   source: string,
   queues: readonly ErasedQueue[],
+  copySources: CopySources = context.image().copySources,
 ): Promise<SearchedTopic[]> {
   const image = context.image()
   const deadLettersOf = (own: readonly ErasedQueue[]): string[] => own.flatMap(({ deadLetter }) => deadLetter ?? [])
-  const registered = [...image.topics()].filter((topic) => image.copySources.mayHave(topic, 'records', source))
+  const registered = [...image.topics()].filter((topic) => copySources.mayHave(topic, 'records', source))
   const names = new Set([...deadLettersOf(queues), ...registered.map(({ name }) => name).sort()])
   const found: SearchedTopic[] = []
   for (const name of names) {
     const topic = name === source || isInternalName(name) ? null : image.topicNamed(name)
     if (topic === null) continue
-    const isKnown = image.copySources.of(topic.id, 'records').size > 0
-    if (isKnown && !image.copySources.mayHave(topic, 'records', source)) continue
+    const isKnown = copySources.of(topic.id, 'records').size > 0
+    if (isKnown && !copySources.mayHave(topic, 'records', source)) continue
     found.push({ topic, queues: await listQueues(context, topic) })
     for (const next of deadLettersOf(found.at(-1)!.queues)) names.add(next)
   }
   return found
 }
 
-/** Lists the topics that may have the results or the progress of a topic's jobs. */
+/** Lists the topics that may have the results or the progress of a topic's jobs and of their copies. */
 export function listResultTopics(
   context: ErasureContext,
   source: string,
   queues: readonly ErasedQueue[],
+  copySources: CopySources = context.image().copySources,
 ): TopicImage[] {
   const image = context.image()
   const named = new Set(queues.flatMap(({ results, progress }) => [results, progress]))
-  const all = [...image.topics()]
-  const own = all.filter((topic) => named.has(topic.name) || image.copySources.mayHave(topic, 'results', source))
-  // A dead letter or retry of a result keeps its key and headers.
-  const hasCopies = ({ id }: TopicImage): boolean =>
-    own.some(({ name }) => image.copySources.of(id, 'records').has(name))
-  return all.filter((topic) => own.includes(topic) || (topic.name !== source && hasCopies(topic)))
+  return [...image.topics()].filter((topic) => named.has(topic.name) || copySources.mayHave(topic, 'results', source))
 }
 
 /** Resolves to the number of delayed records of a topic that the erasure selects. */
 export async function cancelDelayed(
   { schedules, call }: ErasureContext,
   { id: topicId, name }: TopicImage,
-  { topic, salt, keys, ends, nextPartition, origins }: ErasureSelection,
+  { topic, salt, keys, keyHashes, ends, earlier, nextPartition, origins }: ErasureSelection,
   isDryRun: boolean,
 ): Promise<number> {
-  const selection = { topic, salt, keys, ends, nextPartition, origins, keyHashes: [], earlier: [] }
+  const selection = { topic, salt, keys, keyHashes, ends, earlier, nextPartition, origins }
   const command = { topicId, selection, areCopies: name !== topic, isDryRun, waitMs: COORDINATOR_WAIT_MS }
   const reply = await call(schedules.remoteCoordinator(topicId), { kind: 'erasure-delayed', ...command })
   if (reply.kind !== 'erasure-count')

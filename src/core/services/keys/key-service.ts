@@ -158,10 +158,11 @@ export class KeyService {
   /** Writes one batch. Several keys must belong to one partition, and have the condition of `insertKeys`. */
   async #putBatch(writes: readonly KeyPutRequest[], isJobResult: boolean): Promise<KeyWriteResult | ProduceRefusal> {
     const [write] = writes
-    const { key, record: _, condition, idempotency = null, ...options } = write
+    const { key, record: _, sources: _sources, condition, idempotency = null, ...options } = write
     const route = await this.routeOf(write.topic)
     if (!(route instanceof TopicRoutingTable)) return route
-    const registered = !isJobResult || this.#context.registerSources(route.topic, 'results', writes.map(sourceOfResult))
+    const registered =
+      !isJobResult || this.#context.registerSources(route.topic, 'results', writes.flatMap(sourcesOfResult))
     if (registered !== true && !(await registered)) return { kind: 'loading' }
     const operation: KeyRequest['operation'] = writes.length === 1 ? { kind: 'write', condition } : { kind: 'insert' }
     const keyTarget = this.#openWrite(key, operation, WRITE_TIMEOUT_MS, isJobResult)
@@ -274,7 +275,7 @@ export class KeyService {
   }
 }
 
-/** Returns the topic of the job, with which the key of its result begins. */
-function sourceOfResult({ key }: KeyPutRequest): string {
-  return decoder.decode(key.subarray(0, key.indexOf(COLON)))
+/** The key of a result begins with the topic of its job. */
+function sourcesOfResult({ key, sources = [] }: KeyPutRequest): string[] {
+  return [decoder.decode(key.subarray(0, key.indexOf(COLON))), ...sources]
 }

@@ -24,6 +24,8 @@ export interface KeyPutRequest extends Pick<ProduceRequest, 'author'> {
   readonly idempotency?: ProduceRequest['idempotency']
   /** True for a job result, which is exempt from the topic's size limit and may be evicted for newer results. */
   readonly isCopy?: boolean
+  /** The topics that a job result names besides that of its job. */
+  readonly sources?: readonly string[] | undefined
 }
 
 type SendBatch = (

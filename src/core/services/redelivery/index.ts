@@ -10,4 +10,19 @@ export {
 } from './record-reading.ts'
 export { GroupRetryService, type RetryRefusal, retryTopicsOf } from './group-retry-service.ts'
 export type { RecordGap } from './record-slicer.ts'
-export { type CopyOrigin, listCopyOrigins } from './copy-origins.ts'
+export {
+  type CopyOrigin,
+  describeLineage,
+  listCopyOrigins,
+  listTrail,
+  type RecordPlace,
+  type ResultLineage,
+} from './copy-origins.ts'
+export {
+  hashJobKey,
+  JOB_POSITION_HEADER,
+  JOB_POSITION_PATTERN,
+  listResultLinks,
+  readResultOrigin,
+  type ResultOrigin,
+} from './result-origins.ts'

@@ -3,7 +3,7 @@
 // record instead of being produced in the transaction.
 
 import { limits, type TopicId, WeightedSemaphore } from '../../foundation/base/index.ts'
-import { type RegisterSources, UNKNOWN_SOURCE } from '../../cluster/metadata/index.ts'
+import { type CopyKind, type RegisterSources, UNKNOWN_SOURCE } from '../../cluster/metadata/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import {
   DELAYED_COPY_ID_PREFIX,
@@ -14,6 +14,7 @@ import {
 } from '../schedules/index.ts'
 import {
   appendedAtOf,
+  leaderEpochOf,
   type RecordHeaderChanges,
   RecordReader,
   type RecordFieldSpans,
@@ -28,8 +29,9 @@ import {
   runSingleRequestTransaction,
   type TransactionService,
 } from '../transactions/index.ts'
-import { listCopyOrigins, withEarlierDeaths } from './copy-origins.ts'
+import { listCopyOrigins, withEarlierOrigins } from './copy-origins.ts'
 import { readRecordsAtOffsets } from './record-reading.ts'
+import { listResultLinks } from './result-origins.ts'
 
 export interface RecordCopierContext {
   readonly fetchPath: FetchSessionDependencies
@@ -134,7 +136,7 @@ export class RecordCopier {
     if (batches === null) return RETRY_LATER
     const [first] = recordsIn(batches, codec)
     if (first === undefined) return { kind: 'gone' }
-    const { topic, delayMs = 0 } = request.copyOf(...first)
+    const { topic, delayMs = 0 } = request.copyOf(first[0], first[1])
     const transaction = new DeferredTransactionHandle()
     const session = await this.#open(topic, transaction)
     if (session === null) return RETRY_LATER
@@ -142,8 +144,9 @@ export class RecordCopier {
       const refused = request.offsets.map((offset) => ({ offset, topic, refusal: session }))
       return { kind: 'copied', result: '', refused, gone: [] }
     }
-    const registered = this.#context.registerSources(session.topic, 'records', this.#listSources(request, batches))
-    if (registered !== true && !(await registered)) {
+    for (const [copies, sources] of this.#listSources(request, batches)) {
+      const registered = this.#context.registerSources(session.topic, copies, sources)
+      if (registered === true || (await registered)) continue
       session.abandon()
       return RETRY_LATER
     }
@@ -154,9 +157,10 @@ export class RecordCopier {
     const writer = new ScheduledRecordWriter(codec, { scheduledAt: nowMs, topicId: session.topic.id, partition: null })
     const delayed = writer.written
     const missing = new Set(request.offsets)
-    for (const [record, appendedAt] of recordsIn(batches, codec, copiedAtMs)) {
+    for (const [record, appendedAt, epoch] of recordsIn(batches, codec, copiedAtMs)) {
       missing.delete(record.offset)
-      setRecordHeaders(record, withEarlierDeaths(record, request.copyOf(record, appendedAt).headers))
+      const place = { topicId: request.topicId, partition: request.partition, offset: record.offset, epoch }
+      setRecordHeaders(record, withEarlierOrigins(record, request.copyOf(record, appendedAt).headers, place))
       const refusal = session.refusalOf(record)
       if (refusal !== null) refused.push({ offset: record.offset, topic, refusal })
       // Clients cannot use an id with this prefix, so they cannot cancel or replace the copy.
@@ -182,11 +186,19 @@ export class RecordCopier {
     return this.#write({ ...request, key: `${request.key}>${outcome.refusal.lossEpoch}` }, await this.#read(request))
   }
 
-  /** Lists the topics that the copies will name. */
-  #listSources({ topicId }: RecordCopyRequest, batches: readonly Uint8Array[]): string[] {
+  /** Lists the topics that the copies will name. The copy of a job's result is a result too. */
+  #listSources({ topicId }: RecordCopyRequest, batches: readonly Uint8Array[]): [CopyKind, string[]][] {
     const { codec, fetchPath } = this.#context
-    const earlier = Array.from(recordsIn(batches, codec), ([record]) => listCopyOrigins(record)).flat()
-    return [fetchPath.route(topicId)?.topic.name ?? UNKNOWN_SOURCE, ...earlier.map(({ topic }) => topic)]
+    const records = [fetchPath.route(topicId)?.topic.name ?? UNKNOWN_SOURCE]
+    const results: string[] = []
+    for (const [record] of recordsIn(batches, codec)) {
+      records.push(...listCopyOrigins(record).map(({ topic }) => topic))
+      results.push(...listResultLinks(record).map(({ topic, keyHash }) => (keyHash === null ? UNKNOWN_SOURCE : topic)))
+    }
+    return [
+      ['records', records],
+      ['results', results],
+    ]
   }
 
   /** Reads batches that contain only the requested records. Returns null if they are currently unreadable. */
@@ -240,14 +252,14 @@ export class RecordCopier {
 }
 
 /**
- * Yields the records of the batches with their append times, reusing one object. Each record gets the TTL that remains
- * at `copiedAtMs`. If `copiedAtMs` is null, the records have no TTL.
+ * Yields the records of the batches with their append times and epochs, reusing one object. Each record gets the TTL that
+ * remains at `copiedAtMs`. If `copiedAtMs` is null, the records have no TTL.
  */
 function* recordsIn(
   batches: readonly Uint8Array[],
   codec: Codec,
   copiedAtMs: number | null = null,
-): Iterable<[RecordFieldSpans, number]> {
+): Iterable<[record: RecordFieldSpans, appendedAt: number, epoch: number]> {
   const reader = new RecordReader()
   for (const batch of batches) {
     reader.open(batch, 0, codec)
@@ -255,7 +267,7 @@ function* recordsIn(
     for (let record = reader.next(); record !== null; record = reader.next()) {
       record.tags = reader.tags?.tagsOf(reader.ordinal) ?? []
       record.ttlMs = ttlMs
-      yield [record, appendedAtOf(batch, 0)]
+      yield [record, appendedAtOf(batch, 0), leaderEpochOf(batch, 0)]
     }
   }
 }

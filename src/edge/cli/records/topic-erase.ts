@@ -37,7 +37,7 @@ const WAIT_OPTION = [
   'wait this long for the completion, such as 10m or 2d',
   parseDurationOption,
 ] as const
-const WAIT_HELP = '\nWith --wait, exits with code 5 if the erasure is still pending.'
+const WAIT_HELP = '\nWith --wait, exits with code 5 if the erasure is pending, or 3 if it is incomplete.'
 
 const pathOf = (topic: string): string => `/v1/topics/${encodeURIComponent(topic)}/erasures`
 
@@ -52,7 +52,7 @@ export function addErasureCommands(sub: ReturnType<typeof createRemoteSubcommand
     .option('--dry-run', 'only count what would be erased')
     .option(...WAIT_OPTION)
     .option(...SKIP_CONFIRMATION_OPTION)
-    .addHelpText('after', `${WAIT_HELP} Without a terminal, the command needs --yes.`)
+    .addHelpText('after', `${WAIT_HELP}\nWithout a terminal, the command needs --yes.`)
     .action(erase)
   sub('erasures <topic> [id]', 'list the erasures of a topic, or show the receipt of one')
     .option(...WAIT_OPTION)
@@ -145,6 +145,11 @@ async function finish(api: ApiClient, first: ErasureView, { wait, json }: Receip
       `the erasure continues. Run naru topic erasures ${receipt.topic} ${receipt.id}`,
       EXIT_CODES.tryAgain,
     )
+  if (wait !== undefined && receipt.state === 'incomplete')
+    throw new CommandError(
+      'the erasure is incomplete. Remove the copies that its receipt lists as remaining',
+      EXIT_CODES.unhealthy,
+    )
 }
 
 function describeReceipt({
@@ -160,12 +165,13 @@ function describeReceipt({
   ...notes
 }: ErasureView): string {
   const timeOf = (ms: number): string => new Date(ms).toISOString()
+  const endLabel = state === 'complete' ? 'Completed:' : 'Ended:    '
   const lines = [
     `Erasure ${id} of topic ${topic} is ${state}`,
     `Requested:  ${timeOf(requestedAt)} by ${requestedBy}`,
     ...(completedAt === null
       ? []
-      : [`Completed:  ${timeOf(completedAt)} on brokers ${notes.brokers.map(({ broker }) => broker).join(', ')}`]),
+      : [`${endLabel}  ${timeOf(completedAt)} on brokers ${notes.brokers.map(({ broker }) => broker).join(', ')}`]),
     `Found:      ${Object.entries({ keys: keyCount, ...counts })
       .map((pair) => pair.join(' '))
       .join(', ')}`,

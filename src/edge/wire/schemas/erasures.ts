@@ -46,8 +46,11 @@ export const ErasureSchema = z
     id: z.string().describe('The id of the erasure.'),
     topic,
     state: z
-      .enum(['pending', 'complete'])
-      .describe('It is `complete` once no file of a broker or of the archive has an erased record.'),
+      .enum(['pending', 'complete', 'incomplete'])
+      .describe(
+        'It is `complete` once no file of a broker or of the archive has an erased record. ' +
+          'It ends as `incomplete` if a topic may still have a copy, which `remaining` names.',
+      ),
     requestedBy: z.string().describe('The principal that requested the erasure.'),
     requestedAt: z.int().describe('Time of the request, in Unix milliseconds.'),
     completedAt: z.int().nullable().describe('Time of the completion, in Unix milliseconds.'),
@@ -90,7 +93,7 @@ export function erasureView(image: ClusterImage, erasure: Erasure, maySee: (topi
   return {
     id,
     topic: erasure.topic,
-    state: completion === undefined ? 'pending' : 'complete',
+    state: completion === undefined ? 'pending' : erasure.untraced.length > 0 ? 'incomplete' : 'complete',
     requestedBy,
     requestedAt,
     completedAt: completion?.at ?? null,
@@ -124,7 +127,10 @@ function* listRemaining(
     yield 'HTTP caches may keep archived records for a year, because of archiveCaching=public. Purge them.'
   if (hasTombstones)
     yield 'The topic has a tombstone for each key, which contains the key and its tags until compaction or retention removes it.'
-  for (const topic of untraced)
-    yield `Topic "${topic}" has results of jobs whose records were deleted before the request, and nothing says whether they ` +
-      'belong to the keys. They stay until its retention ends. To remove them earlier, delete them by their job ids.'
+  for (const { topic, copies } of untraced)
+    yield copies === 'results'
+      ? `Topic "${topic}" has results from before feature level 14 whose jobs are gone, so they may belong to the keys. ` +
+        `Remove them with \`naru topic erase ${topic}\` or wait for its retention, then repeat this erasure.`
+      : `Topic "${topic}" has dead letters with the keys from before feature level 14, whose first source is unknown. ` +
+        `Remove them with \`naru topic erase ${topic}\` or wait for its retention, then repeat this erasure.`
 }

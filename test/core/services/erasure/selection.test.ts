@@ -97,6 +97,14 @@ test.each<[Case, boolean]>([
   [{ copy: 'dead invoices 0 99', partition: 2, offset: 2 }, false],
   [{ copy: 'dead gone 0 0', headers: { 'naru-dead-earlier': 'a/0/0,t/0/9' } }, true],
   [{ copy: 'dead gone 0 0', headers: { 'naru-dead-earlier': 't/0/10,invoices/0/0' } }, false],
+  [{ copy: 'dead t.dead 0 7', headers: { 'naru-dead-earlier': 'invoices/0/0' } }, false],
+  [{ copy: 'retry t 0 99', headers: { 'naru-copy-trail': 'a/b/0/0/0,t/other/0/8/5' } }, true],
+  [{ copy: 'retry t 0 99', headers: { 'naru-copy-trail': 't/other/0/9/5' } }, false],
+  [{ copy: 'retry t 0 99', headers: { 'naru-copy-trail': 't/other/0/8/6' } }, false],
+  [{ copy: 'retry t 0 99', headers: { 'naru-copy-trail': 't/other/1/8/5' } }, false],
+  [{ copy: 'retry t 0 99', headers: { 'naru-copy-trail': 't/third/0/8/5' } }, false],
+  [{ copy: 'retry t 0 99', headers: { 'naru-copy-trail': 'invoices/other/0/8/5' } }, false],
+  [{ copy: 'retry invoices 0 99', headers: { 'naru-copy-trail': 't/other/0/8/5' } }, false],
   [{ copy: 'dead t 0' }, false],
   [{ copy: 'dead t 0 -1' }, false],
   [{ copy: 'dead t 0 1.5' }, false],
@@ -116,6 +124,7 @@ test.each<[key: string, position: string | null, keyHash: string | null, place: 
   ['t:q:job', null, 'hash-of-ann', {}, false],
   ['invoices:q:job', '0-9', 'hash-of-ann', {}, false],
   ['d:q:a:b', '0-1', null, {}, true],
+  ['d:q:a:b', '0-1', 'hash-of-bob', {}, false],
   ['d:other:a:b', '0-1', null, {}, true],
   ['d:q:a:b', '0-2', null, {}, false],
   ['d:q:a', '0-1', null, {}, false],
@@ -124,6 +133,21 @@ test.each<[key: string, position: string | null, keyHash: string | null, place: 
   const headers = { ...(position && { 'job-position': position }), ...(keyHash && { 'job-key-hash': keyHash }) }
   const order = { erases: 'results', keys: [fingerprintOf('d/0/1/a:b')] } as const
   expect(isErased(order, { key, headers, ...place })).toBe(expected)
+})
+
+test.each<[key: string, origins: string, expected: boolean]>([
+  ['d:q:job', 't/0/9/hash-of-ann', true],
+  ['d:q:job', 'a/0/0/hash-of-bob,t/0/9/hash-of-ann', true],
+  ['d:q:job', 't/0/10/hash-of-ann', false],
+  ['d:q:job', 't/0/9/hash-of-bob', false],
+  ['d:q:job', 'invoices/0/9/hash-of-ann', false],
+  ['d:q:job', 't.dead/0/7/hash-of-ann', true],
+  ['d:q:job', 'invoices/0/0/hash-of-ann,t.dead/0/7/hash-of-ann', false],
+  ['d:q:job', 't/0/9', false],
+  ['t:q:job', 't/0/9/hash-of-ann', false],
+])('the result %s of a later record that descends from %s is erased: %p', (key, origins, expected) => {
+  const headers = { 'job-position': '0-99', 'job-key-hash': 'hash-of-ann', 'job-origins': origins }
+  expect(isErased({ erases: 'results' }, { key, headers })).toBe(expected)
 })
 
 test('the order for delayed records selects none by their key', () => {

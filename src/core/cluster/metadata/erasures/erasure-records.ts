@@ -38,7 +38,7 @@ const ORDER_DRAFT_SCHEMA = {
   /**
    * - `source`: the records with one of the keys.
    * - `copies`: those that are dead letters or retries of the source.
-   * - `results`: the results of the source's jobs with those keys, and of the jobs whose fingerprints are in `keys`.
+   * - `results`: the results of those records and copies, and of the jobs whose fingerprints are in `keys`.
    * - `delayed`: the superseded records in `__schedules`, which an ordinary compaction removes.
    */
   erases: oneOf('source', 'copies', 'results', 'delayed'),
@@ -101,8 +101,8 @@ const ERASURE_SCHEMA = {
   round: isCount,
   /** Whether the latest search has found nothing, so that the current orders are the last. */
   isLastRound: isBoolean,
-  /** The topics with job results that may belong to the keys, but cannot be traced to them. */
-  untraced: listOf(isResourceName, OBSTACLES_MAX),
+  /** The topics with copies that may belong to the keys, but cannot be traced. They make the erasure incomplete. */
+  untraced: listOf(objectWith({ topic: isResourceName, copies: oneOf('records', 'results') }), OBSTACLES_MAX),
   completion: optional(
     objectWith({
       at: isCount,

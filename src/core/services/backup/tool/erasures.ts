@@ -23,7 +23,8 @@ import {
   withoutErasedRecords,
 } from '../../../storage/record/index.ts'
 import { createOrderTest, ErasureSelector, withAllPositions } from '../../erasure/index.ts'
-import { identifyJob, readResultOrigin } from '../../queues/index.ts'
+import { identifyJob } from '../../queues/index.ts'
+import { readResultOrigin } from '../../redelivery/index.ts'
 import {
   decodeScheduledRecord,
   decodeScheduledRecordMetadata,
@@ -218,7 +219,7 @@ export class RestoredErasures {
       const origin = readResultOrigin(record)
       if (origin === null) return false
       if (!this.#later.has(erasure)) return jobs.has(selector.fingerprints.ofJob(origin))
-      return selector.isResult(origin, jobs, { topicId, partition, offset: record.offset, epoch })
+      return selector.isResult(record, jobs, { topicId, partition, offset: record.offset, epoch })
     }
     return [...tests, isResult]
   }
@@ -249,7 +250,7 @@ export class RestoredErasures {
         topicId === erasure.topicId || (this.#later.has(erasure) && this.#topics.get(topicId)?.name === erasure.topic)
       const isErased = isSource
         ? scheduledAt < erasure.requestedAt && selector.hasKey(delayed)
-        : selector.isCopy(delayed)
+        : selector.isDelayedCopy(delayed)
       if (isErased && bound.has(offset)) this.inDeliveryCount++
       return isErased && !bound.has(offset)
     }

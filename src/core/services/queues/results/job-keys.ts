@@ -1,17 +1,16 @@
 // Reads the records of jobs to find the key and the tags under which their results and their progress are stored.
 
 import { jobResultKey, limits } from '../../../foundation/base/index.ts'
-import { hasFeature } from '../../../cluster/metadata/index.ts'
+import { hasFeature, UNKNOWN_SOURCE } from '../../../cluster/metadata/index.ts'
 import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import type { TopicRouter } from '../../../data/replicas/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import { appendedAtOf, leaderEpochOf, RecordReader } from '../../../storage/record/index.ts'
-import { readRecordsAtOffsets } from '../../redelivery/index.ts'
+import { describeLineage, readRecordsAtOffsets, type ResultLineage } from '../../redelivery/index.ts'
 import { identifyJob } from '../job-identity.ts'
 import { hasReadLostRecords } from '../machine/decisions/rewinding.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 import type { RecordLocation } from '../requests.ts'
-import { hashJobKey } from './job-result-record.ts'
 
 export interface JobKeyContext {
   readonly routes: TopicRouter
@@ -23,10 +22,12 @@ export interface JobKeyContext {
 export interface JobKey {
   readonly key: Uint8Array
   readonly tags: readonly string[]
-  /** See `hashJobKey`. Absent if the record has no key. */
-  readonly keyHash?: string | undefined
+  /** Absent for a delayed job, which has no record yet. */
+  readonly lineage?: ResultLineage
 }
 
+/** A result that was prepared below feature level 14 can be stored at that level. */
+const UNKNOWN_LINEAGE: ResultLineage = { headers: [], sources: [UNKNOWN_SOURCE] }
 const encoder = new TextEncoder()
 
 /**
@@ -61,9 +62,9 @@ export async function readJobKeys(
           const { offset } = record
           const job = identifyJob(codec, topicId, partition, record, appendedAtOf(batch, 0))
           const key = encoder.encode(jobResultKey(route.topic.name, queue.name.queue, job))
-          const isHashed = record.keyStart >= 0 && hasFeature(routes.image, 'erasure')
-          const keyHash = isHashed ? hashJobKey(codec, record.key.subarray(record.keyStart, record.keyEnd)) : undefined
-          jobs.set(`${partition}/${offset}`, { key, tags: reader.tags?.tagsOf(reader.ordinal) ?? [], keyHash })
+          const place = { topicId, partition, offset, epoch: leaderEpochOf(batch, 0) }
+          const lineage = hasFeature(routes.image, 'erasure') ? describeLineage(codec, record, place) : UNKNOWN_LINEAGE
+          jobs.set(`${partition}/${offset}`, { key, tags: reader.tags?.tagsOf(reader.ordinal) ?? [], lineage })
         }
       }
       left = left.filter((offset) => offset >= slice.nextOffset)

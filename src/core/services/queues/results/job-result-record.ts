@@ -10,17 +10,15 @@ import {
   RecordReader,
   setRecordHeaders,
 } from '../../../storage/record/index.ts'
+import { JOB_POSITION_HEADER, JOB_POSITION_PATTERN, type ResultLineage } from '../../redelivery/index.ts'
 import type { DeliveryReceipt } from '../machine/commands.ts'
 import type { RecordLocation } from '../requests.ts'
 
-const POSITION_HEADER = 'job-position'
 const ATTEMPTS_HEADER = 'job-attempts'
 const FAILED_AT_HEADER = 'job-failed-at'
 const CANCELLED_HEADER = 'job-cancelled'
 const DELIVERY_HEADER = 'job-delivery'
-const KEY_HASH_HEADER = 'job-key-hash'
-const KEY_HASH_BYTES = 16
-const POSITION_PATTERN = /^(\d{1,5})-(\d{1,15})$/
+const STATUS_PREFIX = '{"status":"'
 const FAILURE_PREFIX = '{"status":"failed",'
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -46,35 +44,12 @@ export interface StoredJobResult {
   readonly delivery?: string | undefined
 }
 
-/** What links a result to the record of its job. */
-export interface ResultOrigin extends RecordLocation {
-  readonly topic: string
-  /** The job's id, as `formatJobId` returns it. */
-  readonly job: string
-  /** Null if the record has no key, or the result is from before feature level 14. */
-  readonly keyHash: string | null
-}
-
-/** Returns the hash by which a result names the key of its job. An erasure needs it once the record is deleted. */
-export function hashJobKey(codec: Codec, key: Uint8Array): string {
-  return codec.sha256(key).subarray(0, KEY_HASH_BYTES).toBase64({ alphabet: 'base64url', omitPadding: true })
-}
-
-/** Returns null for a record that names no job, such as a tombstone. */
-export function readResultOrigin(record: RecordFieldSpans): ResultOrigin | null {
-  const position = POSITION_PATTERN.exec(readRecordHeader(record, POSITION_HEADER) ?? '')
-  if (position === null || record.keyStart < 0) return null
-  const [topic, , ...job] = decoder.decode(record.key.subarray(record.keyStart, record.keyEnd)).split(':')
-  const keyHash = readRecordHeader(record, KEY_HASH_HEADER)
-  return { topic, job: job.join(':'), partition: Number(position[1]), offset: Number(position[2]), keyHash }
-}
-
 export function encodeJobResult(
   value: Uint8Array,
   tags: readonly string[],
   run: JobRun,
   delivery: string | null = null,
-  keyHash: string | null = null,
+  lineage?: ResultLineage,
 ): RecordFieldSpans {
   const record = new RecordFieldSpans()
   record.attributes = RecordAttribute.json
@@ -82,12 +57,12 @@ export function encodeJobResult(
   record.value = value
   record.valueEnd = value.length
   setRecordHeaders(record, [
-    [POSITION_HEADER, run.offset === DELAYED_POSITION.offset ? 'delayed' : `${run.partition}-${run.offset}`],
+    [JOB_POSITION_HEADER, run.offset === DELAYED_POSITION.offset ? 'delayed' : `${run.partition}-${run.offset}`],
     [ATTEMPTS_HEADER, String(run.attempts)],
     [FAILED_AT_HEADER, run.failedAt?.toString() ?? null],
     [CANCELLED_HEADER, run.isCancelled === true ? 'true' : null],
     [DELIVERY_HEADER, delivery],
-    [KEY_HASH_HEADER, keyHash],
+    ...(lineage?.headers ?? []),
   ])
   return record
 }
@@ -105,7 +80,16 @@ export function deliveryIdOf(codec: Codec, { partition, offset, lease }: Deliver
 
 /** Whether a record names its job, as every result does from version 0.4.0. */
 export function hasJobPosition(record: RecordFieldSpans): boolean {
-  return readRecordHeader(record, POSITION_HEADER) !== null
+  return readRecordHeader(record, JOB_POSITION_HEADER) !== null
+}
+
+/** Returns the topic of the job if a record looks like a result from before version 0.4.0, and otherwise null. */
+export function readUnplacedResultTopic(record: RecordFieldSpans): string | null {
+  const { key, keyStart, keyEnd, value, valueStart, valueEnd } = record
+  const head = decoder.decode(value.subarray(valueStart, Math.min(valueEnd, valueStart + STATUS_PREFIX.length)))
+  if (head !== STATUS_PREFIX || keyStart < 0 || hasJobPosition(record)) return null
+  const [topic, , job] = decoder.decode(key.subarray(keyStart, keyEnd)).split(':')
+  return job === undefined ? null : topic
 }
 
 /** Decodes the batch that a read of a key has returned. Returns null if it is corrupt. */
@@ -114,7 +98,7 @@ export function decodeJobResult(batch: Uint8Array, codec: Codec): StoredJobResul
   const record = reader.open(batch, 0, codec) ? reader.next() : null
   if (record === null) return null
   const text = decoder.decode(record.value.subarray(record.valueStart, record.valueEnd))
-  const position = POSITION_PATTERN.exec(readRecordHeader(record, POSITION_HEADER) ?? '')
+  const position = JOB_POSITION_PATTERN.exec(readRecordHeader(record, JOB_POSITION_HEADER) ?? '')
   const readCount = (header: string): number | undefined => {
     const digits = readRecordHeader(record, header) ?? ''
     return /^\d{1,15}$/.test(digits) ? Number(digits) : undefined

@@ -251,14 +251,14 @@ export class JobResultWriter {
   }
 
   async #storeOne(topic: string, result: JobResult): Promise<ProduceRefusal | null> {
-    const { key, tags, status, value, run, keyHash } = result
+    const { key, tags, status, value, run, lineage } = result
     const { keys, codec, results: monitor } = this.#context
     const isOverwriting = NARU_INJECT_BUGS && isBugInjected('overwrite-result')
     let condition = isOverwriting ? { ifMatch: null, ifNoneMatch: null } : IF_ABSENT
     for (;;) {
       // As for a dead letter, the size limit does not apply to what the broker itself has to store.
-      const record = encodeJobResult(value, tags, run, null, keyHash)
-      const put = await keys.put({ topic, key, record, condition, isCopy: true })
+      const record = encodeJobResult(value, tags, run, null, lineage)
+      const put = await keys.put({ topic, key, record, condition, isCopy: true, sources: lineage?.sources })
       if (put.kind === 'written') monitor.countResult(status)
       if (put.kind !== 'precondition-failed') return put.kind === 'written' ? null : put
       const read = await keys.read({ topic, key })

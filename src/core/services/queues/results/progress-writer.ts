@@ -161,7 +161,7 @@ export class ProgressWriter {
     queue: QueueState,
     topic: string,
     report: PendingReport,
-    { key, tags, keyHash }: JobKey,
+    { key, tags, lineage }: JobKey,
     condition: KeyCondition,
   ): Promise<Obstacle | typeof CHANGED> {
     const { keys, codec } = this.#context
@@ -170,8 +170,8 @@ export class ProgressWriter {
     if (job?.state !== 'leased' || job.lease !== lease || isCancelledLease(job)) return null
     const { attempts } = job
     const value = encoder.encode(`{"value":${text},"attempt":${attempts}}`)
-    const record = encodeJobResult(value, tags, { partition, offset, attempts }, deliveryIdOf(codec, report), keyHash)
-    const put = await keys.put({ topic, key, record, condition, isCopy: true })
+    const record = encodeJobResult(value, tags, { partition, offset, attempts }, deliveryIdOf(codec, report), lineage)
+    const put = await keys.put({ topic, key, record, condition, isCopy: true, sources: lineage?.sources })
     if (put.kind === 'precondition-failed') return CHANGED
     return put.kind === 'written' ? null : describeRefusal(put)
   }

@@ -21,7 +21,7 @@ const KEY_ENCODINGS = { utf8: 'Text', base64url: 'Base64url, for binary keys' }
 
 const COLUMNS: readonly TableColumn<Erasure>[] = [
   { title: 'Erasure', kind: 'code', cell: ({ id }) => id },
-  { title: 'State', cell: ({ state }) => <span class={state === 'pending' ? 'warn' : 'good'}>{state}</span> },
+  { title: 'State', cell: ({ state }) => <span class={state === 'complete' ? 'good' : 'warn'}>{state}</span> },
   { title: 'Requested', cell: ({ requestedAt }) => <RelativeTime at={requestedAt} /> },
   { title: 'By', kind: 'clipped', cell: ({ requestedBy }) => escapeBidiControls(requestedBy) },
   { title: 'Keys', kind: 'number', cell: ({ keyCount }) => formatCount(keyCount) },
@@ -74,7 +74,7 @@ export function ErasuresTab({ topic }: { topic: string }) {
   )
 }
 
-function Receipt({ id, completedAt, counts, topics, brokers, obstacles, remaining }: Erasure) {
+function Receipt({ id, state, completedAt, counts, topics, brokers, obstacles, remaining }: Erasure) {
   return (
     <section class="receipt">
       <h2>Receipt of {id}</h2>
@@ -82,8 +82,8 @@ function Receipt({ id, completedAt, counts, topics, brokers, obstacles, remainin
         <p>The erasure is pending, so its records may still be read.</p>
       ) : (
         <p>
-          Completed <RelativeTime at={completedAt} /> on {brokers.length === 1 ? 'broker' : 'brokers'}{' '}
-          {brokers.map(({ broker }) => broker).join(', ')}.
+          {state === 'complete' ? 'Completed' : 'Ended as incomplete'} <RelativeTime at={completedAt} /> on{' '}
+          {brokers.length === 1 ? 'broker' : 'brokers'} {brokers.map(({ broker }) => broker).join(', ')}.
         </p>
       )}
       <p>

@@ -1,0 +1,141 @@
+// Handles the copies from before feature level 14. The metadata does not name their topics, a result lacks the hash of
+// its job's key, and a dead letter of a dead letter names only the latter. Such a copy is traced through the record that
+// it names. If that record is gone, the copy is an orphan: it stays, and the erasure ends as incomplete.
+
+import {
+  type ClusterImage,
+  type CopyKind,
+  type CopySourcesRecord,
+  type TopicImage,
+  UNKNOWN_SOURCE,
+} from '../../cluster/metadata/index.ts'
+import { formatJobId, isInternalName, limits } from '../../foundation/base/index.ts'
+import { appendedAtOf, RecordReader, type RecordFieldSpans } from '../../storage/record/index.ts'
+import { identifyJob, readUnplacedResultTopic } from '../queues/index.ts'
+import {
+  type CopyOrigin,
+  listCopyOrigins,
+  readRecordsAtOffsets,
+  readResultOrigin,
+  type RecordPlace,
+} from '../redelivery/index.ts'
+import { type ErasureContext, Obstacle } from './context.ts'
+import type { ErasureSelector } from './selection.ts'
+import { confirmEnds, findRecords } from './topic-search.ts'
+
+/** The record through which a copy is traced. With `job`, it must have that id. */
+type Link = CopyOrigin & { readonly job?: string }
+
+export interface OrphanSearch {
+  readonly source: string
+  readonly selector: ErasureSelector
+  /** The topics that may have dead letters or retries of the source. */
+  readonly copyTopics: ReadonlySet<string>
+}
+
+const COPY_KINDS = ['records', 'results'] as const
+/** The link of a result that states no position. No topic has this name. */
+const NO_RECORD: Link = { topic: '', partition: 0, offset: 0 }
+
+function isOlderTopic({ levelRaisedAt }: ClusterImage, { name, createdAt, restoredAt }: TopicImage): boolean {
+  return !isInternalName(name) && (createdAt < levelRaisedAt || restoredAt !== undefined)
+}
+
+function isOlderName(image: ClusterImage, name: string): boolean {
+  const topic = image.topicNamed(name)
+  return topic !== null && isOlderTopic(image, topic)
+}
+
+/** Whether a topic may have results that lack the hash of their job's key. */
+export function mayHaveOlderResults({ copySources }: ClusterImage, { id }: TopicImage): boolean {
+  const sources = copySources.of(id, 'results')
+  return sources.size === 0 || sources.has(UNKNOWN_SOURCE)
+}
+
+/** Reads the first records of each older topic, and returns the entries that the metadata lacks for their copies. */
+export async function probeOlderTopics(context: ErasureContext, source: string): Promise<CopySourcesRecord[]> {
+  const image = context.image()
+  const entries: CopySourcesRecord[] = []
+  for (const topic of [...image.topics()].filter((one) => one.name !== source && isOlderTopic(image, one))) {
+    const unknown = COPY_KINDS.filter((copies) => image.copySources.of(topic.id, copies).size === 0)
+    if (unknown.length === 0) continue
+    const seen = new Set<CopyKind>()
+    const note = (record: RecordFieldSpans): false => {
+      if (listCopyOrigins(record).length > 0) seen.add('records')
+      if ((readResultOrigin(record) ?? readUnplacedResultTopic(record)) !== null) seen.add('results')
+      return false
+    }
+    await Array.fromAsync(findRecords(context, topic, await confirmEnds(context, topic), note, true))
+    for (const copies of unknown.filter((one) => seen.has(one)))
+      entries.push({ kind: 'copy-sources-added', topicId: topic.id, copies, sources: [UNKNOWN_SOURCE] })
+  }
+  return entries
+}
+
+/** Whether a topic has an orphan that may belong to the keys. Call it before the records of the keys are rewritten. */
+export async function hasOrphans(
+  context: ErasureContext,
+  topic: TopicImage,
+  copies: CopyKind,
+  { source, selector, copyTopics }: OrphanSearch,
+): Promise<boolean> {
+  const image = context.image()
+  const isOlder = isOlderTopic(image, topic)
+  const hasOlderSource = [...copyTopics].some((name) => isOlderName(image, name))
+  if (!isOlder && !hasOlderSource && !image.copySources.of(topic.id, copies).has(UNKNOWN_SOURCE)) return false
+  /** A deleted topic may have had dead letters of the source. */
+  const mayHaveHadCopies = (name: string): boolean => copyTopics.has(name) || image.topicNamed(name) === null
+  const mayHideSource = ({ topic: name }: CopyOrigin): boolean =>
+    name !== source && (image.topicNamed(name) === null ? isOlder : copyTopics.has(name) && isOlderName(image, name))
+  const linkOfCopy = (record: RecordFieldSpans, place: RecordPlace, isRecent: boolean): Link | null => {
+    if (!selector.hasKey(record) || selector.isCopy(record, place)) return null
+    const origins = listCopyOrigins(record)
+    // A recent copy would also name the origin of its record, if that had one.
+    return origins.length > Number(isRecent) && mayHideSource(origins[0]) ? origins[0] : null
+  }
+  const linkOfResult = (record: RecordFieldSpans, place: RecordPlace, isRecent: boolean): Link | null => {
+    const origin = readResultOrigin(record)
+    if (origin === null) return !isRecent && readUnplacedResultTopic(record) === source ? NO_RECORD : null
+    if (origin.keyHash === null) return origin.topic === source || mayHaveHadCopies(origin.topic) ? origin : null
+    const first = selector.isResult(record, null, place) ? undefined : origin.earlier.at(0)
+    return first !== undefined && selector.hasKeyHash(first) && mayHideSource(first) ? first : null
+  }
+  const links: Link[] = []
+  const selects = (record: RecordFieldSpans, place: RecordPlace, appendedAt: number): boolean => {
+    if (topic.name === source && selector.hasKey(record)) return false
+    const isRecent = appendedAt > image.levelRaisedAt
+    const link = (copies === 'records' ? linkOfCopy : linkOfResult)(record, place, isRecent)
+    if (link !== null) links.push(link)
+    return link !== null
+  }
+  for await (const _ of findRecords(context, topic, await confirmEnds(context, topic), selects))
+    for (const same of Map.groupBy(links.splice(0), (one) => `${one.topic}/${one.partition}`).values())
+      if (await isAnyGone(context, same)) return true
+  return false
+}
+
+/** Whether one of the records is gone. They all belong to one partition. */
+async function isAnyGone({ fetchPath, image, codec }: ErasureContext, links: readonly Link[]): Promise<boolean> {
+  const [{ topic: name, partition }] = links
+  const topic = image().topicNamed(name)
+  if (topic === null || !topic.partitions.some((one) => one.partition === partition)) return true
+  const endOffset = (await fetchPath.statuses(topic)).get(partition)?.endOffset ?? Infinity
+  if (links.some(({ offset }) => offset >= endOffset)) return true
+  const jobs = new Map<number, string>()
+  const reader = new RecordReader()
+  for (let left = [...new Set(links.map(({ offset }) => offset))].sort((a, b) => a - b); left.length > 0;) {
+    const route = fetchPath.route(topic.id)
+    const bounds = { recordsMax: left.length, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: true }
+    const slice = route && (await readRecordsAtOffsets(fetchPath, route, partition, left, bounds))
+    if (slice === null || slice.nextOffset <= left[0])
+      throw new Obstacle(`Partition ${partition} of topic "${name}" cannot be read.`)
+    for (const batch of slice.batches) {
+      reader.open(batch, 0, codec)
+      for (let record = reader.next(); record !== null; record = reader.next())
+        jobs.set(record.offset, formatJobId(identifyJob(codec, topic.id, partition, record, appendedAtOf(batch, 0))))
+    }
+    left = left.filter((offset) => offset >= slice.nextOffset)
+    await fetchPath.waiting.yieldToEventLoop()
+  }
+  return links.some(({ offset, job }) => !jobs.has(offset) || (job !== undefined && job !== jobs.get(offset)))
+}
