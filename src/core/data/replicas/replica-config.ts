@@ -4,6 +4,7 @@ import { isInternalName } from '../../foundation/base/index.ts'
 import {
   DIRTY_RATIO_SETTING,
   resolveTopicConfig,
+  SCHEDULES_TOPIC,
   type TopicConfig,
   type TopicConfigPatch,
   type TopicImage,
@@ -22,6 +23,9 @@ export function resolveReplicaConfig(topic: TopicImage, defaults: TopicConfigPat
   return {
     ...config,
     ...(isInternalName(topic.name) && { compactionLagMsMax: internalLagMsMax(config) }),
+    // The compaction that removes tombstones also finds the next ones. It would recur daily, and each backup would then
+    // copy all delayed records again.
+    ...(topic.name === SCHEDULES_TOPIC && { defersTombstones: true }),
     ...(dirtyRatio !== undefined && { dirtyRatioMin: Number(dirtyRatio) }),
     // Kafka leaves the last segment of an idle partition open unless `max.compaction.lag.ms` is set, so its last record
     // stays. Clients such as Faust wait for that record when they restore a table.

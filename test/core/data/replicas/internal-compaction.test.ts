@@ -1,12 +1,13 @@
 // Tests that a value that was deleted from an internal topic leaves the disk within a bounded time, however few records
 // the topic receives afterwards.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import type { TopicConfigPatch } from '../../../../src/core/cluster/metadata/index.ts'
 import { INTERNAL_TOPICS } from '../../../../src/core/cluster/metadata/internal-names.ts'
 import { TopicRoutingTable } from '../../../../src/core/data/replicas/index.ts'
 import { StateBatchEncoder } from '../../../../src/core/services/coordinator/index.ts'
 import { DelayedProduceSession } from '../../../../src/core/services/schedules/index.ts'
+import { Compactor } from '../../../../src/core/storage/log/compact/compactor.ts'
 import { RecordFieldSpans } from '../../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { BrokerRig, buildProduceRequest } from '../../../support/broker-rig.ts'
@@ -87,4 +88,17 @@ test('removes a delayed record that was cancelled, delivered or deleted with its
   passDays(rig, 7.1)
   const ids = ['reminders-199', 'delivered', 'gone-0', 'reminders-198']
   expect(ids.filter((one) => isOnDisk(rig, `value of ${one}`))).toEqual(['reminders-198'])
+})
+
+test('rewrites the delayed records weekly, although each day deletes one, and still removes the tombstones', () => {
+  const rig = deleteOneOfMany('__schedules')
+  using runs = spyOn(Compactor.prototype, 'run')
+  const days = Array.from({ length: 22 }, (_, day) => day + 1).filter((day) => {
+    runs.mockClear()
+    passDays(rig, 1)
+    append(rig, '__schedules', [[`day/${day}.`, null]])
+    return runs.mock.calls.length > 0
+  })
+  expect(days).toEqual([7, 14, 21])
+  expect(['day/13.', 'day/14.'].map((key) => isOnDisk(rig, key))).toEqual([false, true])
 })

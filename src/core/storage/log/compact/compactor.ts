@@ -116,6 +116,7 @@ export class Compactor implements CompactionTarget {
       else dirty += segment.bytes
     }
     if (dirty > 0 && (dirty >= clean || end < overdueEnd || this.#isDueEarly(dirty, clean + dirty))) return true
+    if (dirty > 0 && this.#log.config.defersTombstones === true) return false
     if (dirty === 0 && isFinalTombstone && this.#log.config.keepsFinalTombstone === true) return false
     return clean > 0 && end <= stableEnd && this.#isReached(nextHorizon)
   }
