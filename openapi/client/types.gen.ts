@@ -7398,6 +7398,10 @@ export type Received = {
          * Level of the job, if its topic has `priorities`.
          */
         priority?: number;
+        /**
+         * Time from which the deadline of a redriven final job counts.
+         */
+        redrivenAt?: number;
     }>;
     /**
      * Estimated number of records available to receive now. The estimate can be too high, because it counts every offset that the queue has not read yet, even if the offset has no record to deliver.

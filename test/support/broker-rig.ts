@@ -16,7 +16,13 @@ import {
   type PushSender,
   type CronEvaluator,
 } from '../../src/core/foundation/ports/index.ts'
-import { batchBytesOf, RecordAttribute, RecordReader, RecordFieldSpans } from '../../src/core/storage/record/index.ts'
+import {
+  batchBytesOf,
+  RecordAttribute,
+  RecordReader,
+  RecordFieldSpans,
+  setRecordHeaders,
+} from '../../src/core/storage/record/index.ts'
 import { JournaledDisk } from '../../src/core/storage/volume/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 import { POISONING } from '../sim/buffer-poisoning.ts'
@@ -31,6 +37,7 @@ export interface TestRecordInput {
   isTombstone?: boolean
   tags?: readonly string[]
   ttlMs?: number
+  headers?: Readonly<Record<string, string>>
 }
 
 export interface DecodedTestRecord {
@@ -292,6 +299,7 @@ export function addRecordsToSession(session: ProduceSession, records: readonly (
     if (record.tags !== undefined) spans.tags = record.tags
     if (record.ttlMs !== undefined) spans.ttlMs = record.ttlMs
     spans.idempotencyKey = record.idempotencyKey ?? null
+    if (record.headers !== undefined) setRecordHeaders(spans, Object.entries(record.headers))
     session.add(spans, source, 0, source.length)
   }
 }

@@ -44,6 +44,7 @@ import { JobCanceller } from './cleanup/job-canceller.ts'
 import { observeWaits, recordCompletions } from './delivery/job-timing.ts'
 import { KeyScanner } from './delivery/key-scanner.ts'
 import { fetchTruncation } from './delivery/truncation-detector.ts'
+import { ALL_KEYS_HASH } from './machine/decisions/served-times.ts'
 import type { MergedJob } from './delivery/job-merger.ts'
 
 /** Dependencies shared by all queue coordinators of a broker. */
@@ -154,6 +155,8 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
   ): Promise<QueueCoordinatorReply<Command['kind']>>
   submit(command: QueueCommand, onApplied?: (reply: QueueReply) => void): Promise<QueueReply | CoordinatorRefusal> {
     const submitted = this.#coordinator.submit(command, onApplied)
+    if (command.kind === 'settle' && command.settlement.kind === 'postpone')
+      return submitted.then((reply) => this.#refundFinalJobs(command, this.#recordFailures(command, reply)))
     if (command.kind === 'settle' && command.settlement.kind !== 'ack')
       return submitted.then((reply) => this.#recordFailures(command, reply))
     if (command.kind !== 'settle') return submitted
@@ -165,6 +168,22 @@ export class QueueCoordinator implements QueueOperations, TimerListener {
       if (queue !== null) recordCompletions(this.#context, queue, this.#trackerOf(queue), reply.completed, atMs)
       return reply
     })
+  }
+
+  /** A final job that is postponed has only checked its batch, which must not slow that batch down. */
+  #refundFinalJobs(
+    command: SettleReceiptsCommand,
+    reply: QueueReply | CoordinatorRefusal,
+  ): QueueReply | CoordinatorRefusal {
+    const queue = this.queue(command)
+    if (reply.kind !== 'settled' || queue === null || (queue.record?.settings.ratePerS ?? null) === null) return reply
+    const { finals, rate } = this.turnsOf(queue)
+    const lost = new Set(reply.lost)
+    const { length } = command.receipts.filter((job, i) => i < reply.count && !lost.has(i) && finals.has(job))
+    if (length === 0) return reply
+    rate.refund(ALL_KEYS_HASH, length)
+    this.wakeDispatcher(command)
+    return reply
   }
 
   async #acknowledge(command: SettleReceiptsCommand, topic: string): Promise<QueueCoordinatorReply<'settle'>> {

@@ -162,6 +162,8 @@ export interface LeasedPartitionRecords {
   readonly attempts: ReadonlyMap<number, number>
   /** The records that a failure would make dead. */
   readonly lastAttempts?: readonly number[] | undefined
+  /** The final jobs that were redriven, each with the time of its redrive. */
+  readonly redriven?: readonly (readonly [offset: number, at: number])[]
   /** The level of the records, if their topic has levels. */
   readonly priority?: number | undefined
   /** The records in their first attempt that were released, postponed or redriven. It stays on the coordinator. */
@@ -274,6 +276,8 @@ export interface JobTerms {
 }
 
 export interface JobSearchResult {
+  /** The time from which the deadline of a redriven final job counts. */
+  readonly redrivenAt?: number | undefined
   readonly settings: QueueView['settings']
   /** The batch may include other records. */
   readonly job:

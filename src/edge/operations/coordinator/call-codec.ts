@@ -182,6 +182,7 @@ const isEncodedDelivery = objectWith({
       lease: isString,
       leasedUntil: isNumber,
       lastAttempts: optional(listOf(isCount)),
+      redriven: optional(listOf(listOf(isCount, 2))),
       priority: optional(isCount),
       attempts: listOf(listOf(isCount, 2)),
       batches: listOf(isCount),

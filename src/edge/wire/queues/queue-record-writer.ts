@@ -74,6 +74,7 @@ export function toQueueOutputBatches(
 ): QueueOutputBatches {
   const { partition, batches, leasedUntil, attempts, priority } = part
   const lastAttempts = new Set(isDone ? [] : part.lastAttempts)
+  const redriven = part.redriven && new Map(part.redriven)
   const level = priority === undefined ? '' : `,"priority":${priority}`
   const lease = isDone ? '' : formatLeaseToken(part.lease, holder)
   // Most records differ from the previous one only in the offset in their receipt, which is then overwritten in place.
@@ -81,6 +82,7 @@ export function toQueueOutputBatches(
     fields: Uint8Array
     attempt: number
     isLast: boolean
+    redrivenAt: number | undefined
     lastDigitAt: number
     from: number
     until: number
@@ -89,15 +91,24 @@ export function toQueueOutputBatches(
     const attempt = attempts.get(offset)
     if (attempt === undefined) return null
     const isLast = lastAttempts.has(offset)
-    if (encoded?.attempt !== attempt || encoded.isLast !== isLast || offset < encoded.from || offset >= encoded.until) {
+    const redrivenAt = redriven?.get(offset)
+    if (
+      encoded?.attempt !== attempt ||
+      encoded.isLast !== isLast ||
+      encoded.redrivenAt !== redrivenAt ||
+      offset < encoded.from ||
+      offset >= encoded.until
+    ) {
       const receipt = `,"receipt":"${formatReceipt({ partition, offset, lease })}"`
       const members = isDone ? `,"attempt":${attempt}` : `${receipt},"attempt":${attempt},"leasedUntil":${leasedUntil}`
+      const renewal = redrivenAt === undefined ? '' : `,"redrivenAt":${redrivenAt}`
       const digitCount = String(offset).length
       const lastDigitAt = receipt.indexOf('.') + digitCount
       encoded = {
-        fields: encoder.encode(members + level + (isLast ? ',"isLastAttempt":true' : '')),
+        fields: encoder.encode(members + level + renewal + (isLast ? ',"isLastAttempt":true' : '')),
         attempt,
         isLast,
+        redrivenAt,
         lastDigitAt,
         from: 10 ** (digitCount - 1),
         until: 10 ** digitCount,

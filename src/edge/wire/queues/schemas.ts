@@ -502,6 +502,7 @@ export const ReceivedRecordSchema = FetchedRecordSchema.extend({
     ),
   isLastAttempt: z.literal(true).optional().describe('Present if a failure of this attempt makes the job dead.'),
   priority: Count.optional().describe('Level of the job, if its topic has `priorities`.'),
+  redrivenAt: z.int().optional().describe('Time from which the deadline of a redriven final job counts.'),
 })
 
 export const QueueReceiveResponseSchema = z

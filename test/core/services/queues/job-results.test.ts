@@ -137,7 +137,7 @@ test('a large redrive waits while its failures cannot be deleted, and then conti
   for (const id of ['0', '1000']) expect(find(rig, id)).toEqual(['waiting', 0, null])
 })
 
-test.each([true, false])('a slow redrive keeps the failure of a job that has died again (keepDead: %p)', (keepDead) => {
+test.each([true, false])('a slow redrive delays its job, whose next failure stays (keepDead: %p)', (keepDead) => {
   const rig = start()
   add(rig, jobOf('a'))
   rig.settle(rig.receive(), REJECT)
@@ -149,9 +149,9 @@ test.each([true, false])('a slow redrive keeps the failure of a job that has die
   void queues.settleDead(JOBS_QUEUE, 'redrive', Infinity)
   rig.pass(100)
   keys.read = read
-  rig.settle(rig.receive(), { ...REJECT, reason: 'again' })
-  rig.pass(1_000)
+  expect(rig.receive()).toEqual([])
   gate.resolve()
+  rig.settle(rig.receive(1, { waitMs: 1_000 }), { ...REJECT, reason: 'again' })
   rig.pass(1_000)
   expect(find(rig, 'a')[2]).toMatchObject({ reason: 'again' })
 })

@@ -11,8 +11,10 @@ import type { BulkStepCommand, QueueId } from '../machine/commands.ts'
 import { isAwaitingDeadLetterCopy, type QueueState } from '../machine/state/queue.ts'
 import type { BulkOperation } from '../machine/stored/totals.ts'
 import type { BulkResult, QueueServiceRefusal } from '../requests.ts'
-import { StaleFailureDeleter } from '../results/stale-failure-deleter.ts'
-import type { QueueOperations } from '../queue-operations.ts'
+import { type RedrivingQueueOperations, StaleFailureDeleter } from '../results/stale-failure-deleter.ts'
+import { RecordReader } from '../../../storage/record/index.ts'
+import { readAwaitedBatch } from '../job-identity.ts'
+import { listStaleFailures } from '../machine/state/redrives.ts'
 import type { EventLogger } from '../../../foundation/ports/index.ts'
 import { matchesReason } from '../machine/stored/failure-reasons.ts'
 import { fetchAbsence } from '../delivery/absence.ts'
@@ -70,12 +72,14 @@ interface BulkRun {
 const UNKNOWN_OUTCOME = { kind: 'unknown-outcome' } as const
 
 export class BulkOperationRunner {
-  readonly #coordinator: QueueOperations
+  readonly #coordinator: RedrivingQueueOperations
   readonly #context: BulkOperationContext
   readonly #staleFailures: StaleFailureDeleter
   readonly #runningIds = new Set<string>()
+  /** The final jobs that each redrive holds back until it ends, because it may reach the jobs of their batches later. */
+  readonly #heldFinals = new Map<BulkRun, Set<string>>()
 
-  constructor(coordinator: QueueOperations, context: BulkOperationContext, results: JobResultWriter) {
+  constructor(coordinator: RedrivingQueueOperations, context: BulkOperationContext, results: JobResultWriter) {
     this.#staleFailures = new StaleFailureDeleter(coordinator, context, results)
     this.#coordinator = coordinator
     this.#context = context
@@ -91,6 +95,14 @@ export class BulkOperationRunner {
     const result = await this.#context.timers.within(BULK_WAIT_MS, running)
     const stored = queue.totals?.operations?.find(({ id, ranges }) => id === operation.id && ranges.length > 0)
     return result ?? (stored === undefined ? running : { count: stored.count, isMore: true, operation: operation.id })
+  }
+
+  /** Returns a test for the redriven jobs that must not be delivered yet, or undefined if there are none. */
+  withheldTest(queue: QueueState): ((partition: number, offset: number) => boolean) | undefined {
+    if (queue.totals?.staleFailures === undefined && this.#heldFinals.size === 0) return undefined
+    const sets = [new Set(listStaleFailures(queue).map(({ partition, offset }) => `${partition}/${offset}`))]
+    for (const [run, finals] of this.#heldFinals) if (run.queue === queue) sets.push(finals)
+    return (partition, offset) => sets.some((names) => names.has(`${partition}/${offset}`))
   }
 
   /** Continues the stored operations of a queue that are not running. */
@@ -120,11 +132,16 @@ export class BulkOperationRunner {
       result = { kind: 'undecidable', why: String(error) }
     }
     this.#runningIds.delete(operation.id)
+    if (this.#heldFinals.has(run)) void this.#staleFailures.deleteAll(queue).then(() => this.#releaseFinals(run))
     if (!('kind' in result)) return result
     void this.#context.timers.sleep(RESUME_DELAY_MS).then(() => this.resume(queue.name))
     return result.kind === 'unknown-outcome' && queue.record !== null && isResumable(run)
       ? { count: run.operation.count, isMore: true, operation: operation.id }
       : result
+  }
+
+  #releaseFinals(run: BulkRun): void {
+    if (this.#heldFinals.delete(run)) this.#coordinator.wakeDispatcher(run.queue.name)
   }
 
   /** Does the work of one state. Resolves to the next state, or to the outcome of the operation. */
@@ -144,6 +161,8 @@ export class BulkOperationRunner {
         await this.#waitForDeletions(queue, deadlineMs)
         return 'stepping'
       case 'memory':
+        // The held jobs may take the memory for which the redrive waits.
+        this.#releaseFinals(run)
         if (this.#coordinator.queue(queue.name) !== queue || queue.roomForRedrive(operation.ranges[0].partition) > 0)
           return 'stepping'
         await timers.sleep(MEMORY_WAIT_MS)
@@ -161,6 +180,8 @@ export class BulkOperationRunner {
     if (blockedAt >= 0) step = endStepAt(step, blockedAt, 'copies')
     const fullAt = run.needsMemory ? findFirstWithoutRoom(queue, partition, step.offsets) : -1
     if (fullAt >= 0) step = endStepAt(step, fullAt, 'memory')
+    for (const offset of step.finals ?? [])
+      this.#heldFinals.getOrInsertComputed(run, () => new Set()).add(`${partition}/${offset}`)
     const isLoaded = this.#coordinator.queue(queue.name) === queue
     const reply = isLoaded ? await this.#coordinator.submit(step) : ({ kind: 'coordinator-loading' } as const)
     // Other errors would tell the caller that nothing was changed.
@@ -223,7 +244,9 @@ export class BulkOperationRunner {
     if (offsets.length > RECORDS_PER_STEP) end = offsets.splice(RECORDS_PER_STEP)[0]
     const keyHashes = new Map<number, number | null>()
     const gone = new Set<number>()
-    if (action === 'redrive') end = Math.min(end, await this.#readRecords(queue, partition, offsets, gone, keyHashes))
+    const finals = new Set<number>()
+    if (action === 'redrive')
+      end = Math.min(end, await this.#readRecords(queue, partition, offsets, { gone, keyHashes, finals }))
     return {
       kind: 'bulk-step',
       ...queue.name,
@@ -234,23 +257,24 @@ export class BulkOperationRunner {
       gone,
       absence: gone.size > 0 ? await fetchAbsence(this.#context.fetchPath, queue.name.topicId, partition) : undefined,
       keyHashes,
+      finals,
     }
   }
 
   /**
-   * Adds deleted and expired records to `gone`, and the others to `keyHashes`. Returns the first offset that is left for
-   * the next step.
+   * Adds deleted and expired records to `gone`, the others to `keyHashes`, and final jobs also to `finals`. Returns the
+   * first offset that is left for the next step.
    */
   async #readRecords(
     queue: QueueState,
     partition: number,
     offsets: readonly number[],
-    gone: Set<number>,
-    keyHashes: Map<number, number | null>,
+    { gone, keyHashes, finals }: { gone: Set<number>; keyHashes: Map<number, number | null>; finals: Set<number> },
   ): Promise<number> {
     const { fetchPath } = this.#context
     const route = fetchPath.route(queue.name.topicId)
     const bounds = { recordsMax: offsets.length, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: false }
+    const reader = new RecordReader()
     let left = offsets
     for (let reads = 0; reads < READS_PER_STEP && left.length > 0; reads++) {
       if (reads > 0) await fetchPath.waiting.yieldToEventLoop()
@@ -261,6 +285,11 @@ export class BulkOperationRunner {
           : null
       if (slice === null) return Infinity
       for (const [i, offset] of slice.offsets.entries()) keyHashes.set(offset, slice.keyHashes[i])
+      for (const batch of slice.batches) {
+        if (!reader.open(batch, 0, fetchPath.codec)) continue
+        for (let record = reader.next(); record !== null; record = reader.next())
+          if (keyHashes.has(record.offset) && readAwaitedBatch(record) !== null) finals.add(record.offset)
+      }
       for (const offset of left) if (offset < slice.nextOffset && !keyHashes.has(offset)) gone.add(offset)
       left = left.filter((offset) => offset >= slice.nextOffset)
     }

@@ -1,31 +1,64 @@
-// Reads the attempts and backoffs of jobs from their headers, and tells receivers about last attempts.
+// Reads the attempts, backoffs and deadlines of jobs from their headers, and tells receivers about last attempts.
 
-import type { Codec } from '../../../foundation/ports/index.ts'
+import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import type { LeasedRecord } from '../machine/commands.ts'
 import type { QueueState } from '../machine/state/queue.ts'
-import { RecordReader, readJobOption } from '../../../storage/record/index.ts'
+import { appendedAtOf, RecordReader, readJobOption } from '../../../storage/record/index.ts'
+import type { FinalJobs } from '../scheduling/final-jobs.ts'
+import { readAwaitedBatch } from '../job-identity.ts'
+import { redrivenAtOf } from '../machine/state/redrives.ts'
 
-/** Call it before the jobs of the batches are proposed for a lease. */
+/** A worker whose clock is behind by this much may postpone a final job again after its deadline. */
+const CLOCK_SKEW_MS = 2_000
+
+/** Call it before the jobs of the batches are proposed for a lease. Returns the most attempts that a job asks for. */
 export function noteOwnLimits(
-  codec: Codec,
+  host: FetchSessionDependencies,
   queue: QueueState,
+  finals: FinalJobs,
   partition: number,
   batches: readonly Uint8Array[],
-): void {
-  if (!queue.obeysJobOptions) return
+): number {
+  const { obeysJobOptions } = queue
   const reader = new RecordReader()
-  for (const batch of batches) {
-    if (!reader.open(batch, 0, codec)) continue
+  let mostAttempts = 0
+  for (const batch of obeysJobOptions ? batches : []) {
+    if (!reader.open(batch, 0, host.codec)) continue
     for (let record = reader.next(); record !== null; record = reader.next()) {
+      const { offset } = record
       const attemptsMax = readJobOption(record, 'attemptsMax')
       const backoffMs = readJobOption(record, 'backoffMs')
-      queue.jobLimits.note(
-        partition,
-        record.offset,
-        (attemptsMax ?? backoffMs) === undefined ? null : { attemptsMax, backoffMs },
-      )
+      const own = (attemptsMax ?? backoffMs) === undefined ? null : { attemptsMax, backoffMs }
+      queue.jobLimits.note(partition, offset, own)
+      mostAttempts = Math.max(mostAttempts, attemptsMax ?? 0)
+      const awaited = readAwaitedBatch(record)
+      if (awaited === null) {
+        finals.note(partition, offset, null)
+        continue
+      }
+      const since = redrivenAtOf(queue, { partition, offset }) ?? appendedAtOf(batch, 0)
+      const leftMs = since + awaited.deadlineMs - host.nowMs()
+      // A job with a key must keep its place, and one that is delivered after its deadline has had its turn.
+      const goesFirst = record.keyStart < 0 && leftMs > -CLOCK_SKEW_MS
+      finals.note(partition, offset, goesFirst ? host.monotonicMs() + leftMs : Infinity)
     }
   }
+  return mostAttempts
+}
+
+/** Returns the offset and the time of the redrive of each leased final job that has had one, or undefined if none has. */
+export function listRedrivenFinals(
+  queue: QueueState,
+  finals: FinalJobs,
+  partition: number,
+  leased: readonly LeasedRecord[],
+): [offset: number, at: number][] | undefined {
+  let redriven: [number, number][] | undefined
+  for (const { offset } of queue.totals?.redrivenFinals === undefined ? [] : leased) {
+    const at = finals.has({ partition, offset }) ? redrivenAtOf(queue, { partition, offset }) : undefined
+    if (at !== undefined) (redriven ??= []).push([offset, at])
+  }
+  return redriven
 }
 
 /** Returns the offsets of the leased jobs that a failure would make dead, or undefined if there are none. */

@@ -39,7 +39,7 @@ import { findAtMostOnceConflict } from '../machine/decisions/leasing.ts'
 import { appendedAtOf } from '../../../storage/record/index.ts'
 import { isBackUncounted } from '../machine/stored/unacknowledged-record.ts'
 import { JobMerger, type QueueOperationsForMerger } from './job-merger.ts'
-import { listLastAttempts, noteOwnLimits } from './own-limits.ts'
+import { listLastAttempts, listRedrivenFinals, noteOwnLimits } from './own-limits.ts'
 
 export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly timers: Timers
@@ -50,7 +50,9 @@ export interface QueueDispatcherContext extends QueueRecordPrefetcherContext {
   readonly forwarder: SettlementForwarder
 }
 
-export interface QueueOperationsForDispatcher extends RewindingQueueOperations, QueueOperationsForMerger {}
+export interface QueueOperationsForDispatcher extends RewindingQueueOperations, QueueOperationsForMerger {
+  readonly bulk: { withheldTest(queue: QueueState): SelectionOptions['isSkipped'] }
+}
 
 /** The transport selects the options, because it is all that a broker of an earlier version forwards. */
 const SQS_LEASE_OPTIONS: LeaseOptions = { keepsDeadline: true, takesReturned: true, fillsByKey: true }
@@ -66,6 +68,9 @@ const UNCONFIRMED_BYTES_MAX = 8 << 20
 const REOPEN_DELAY_MS = 100
 /** How long a receiver waits beyond its deadline for jobs that are on their way from another broker. */
 const REMOTE_GRACE_MS = 500
+
+/** The `attemptsMax` about which each queue has last warned. It outlasts an idle dispatcher. */
+const reportedAttemptLimits = new WeakMap<QueueState, number>()
 
 /** A pending receive request. It first waits for records, and then waits until their leases are committed. */
 interface Receiver {
@@ -218,7 +223,10 @@ export class QueueDispatcher {
     const { wakeCount } = this.#waitList
     source.syncWithQueue()
     source.queue.jobLimits.sweep()
-    const options = { ...selectionOptionsOf(receivers, allowance), isSkipped: skipping?.has }
+    const isWithheld = this.#coordinator.bulk.withheldTest(source.queue)
+    const isSkipped: SelectionOptions['isSkipped'] =
+      isWithheld && skipping ? (...job) => isWithheld(...job) || skipping.has(...job) : (isWithheld ?? skipping?.has)
+    const options = { ...selectionOptionsOf(receivers, allowance), isSkipped }
     if (source.queue.record!.settings.merge) options.perKeyMax = 1
     source.selected = this.#coordinator.turnsOf(source.queue).select(options, nowMs)
     return { source, keys, nowMs, receivers, skipping, wakeCount }
@@ -511,7 +519,9 @@ export class QueueDispatcher {
         ? findSupersededJobs(queue, this.#context.fetchPath.codec, partition, batches)
         : undefined
     const terms = { lease, leaseMs, isDone, perKeyMax, expired, isCompacted, superseded, ...leaseOptionsOf(ask) }
-    if (take.recordsMax > 0) noteOwnLimits(this.#context.fetchPath.codec, queue, partition, batches)
+    const turns = this.#coordinator.turnsOf(queue)
+    if (take.recordsMax > 0)
+      this.#checkAttempts(queue, noteOwnLimits(this.#context.fetchPath, queue, turns.finals, partition, batches))
     let leased: readonly { readonly offset: number }[] = []
     const reply = await this.#coordinator.submit({ kind: 'take', ...this.#name, ...take, ...terms }, (applied) => {
       if (applied.kind === 'taken' && !isDone) leased = applied.records
@@ -524,7 +534,6 @@ export class QueueDispatcher {
     // The prefetcher's position no longer matches the state machine, so it must be reopened.
     if (reply.kind !== 'taken' || (next !== null && reply.nextOffset !== next.nextOffset)) this.close()
     if (reply.kind !== 'taken') return reply.kind === 'moved' ? null : reply
-    const turns = this.#coordinator.turnsOf(queue)
     if (next !== null && (reply.records.length > 0 || take.recordsMax === 0)) turns.noteUnread(partition)
     const nowMs = this.#context.timers.nowMs()
     const attempts = new Map<number, number>()
@@ -539,10 +548,31 @@ export class QueueDispatcher {
     assert(attempts.size === reply.records.length, 'a lease has each job once')
     assert(attempts.size <= take.recordsMax, 'a lease has no more jobs than its receiver asked for')
     const lastAttempts = listLastAttempts(queue, partition, reply.records)
+    const redriven = listRedrivenFinals(queue, turns.finals, partition, reply.records)
     const priority = queue.levels > 1 ? priorityOfPartition(queue.levels, partition) : undefined
     return attempts.size === 0
       ? null
-      : { partition, lease, leasedUntil, attempts, batches, lastAttempts, priority, ...(returned && { returned }) }
+      : {
+          partition,
+          lease,
+          leasedUntil,
+          attempts,
+          batches,
+          lastAttempts,
+          priority,
+          ...(returned && { returned }),
+          ...(redriven && { redriven }),
+        }
+  }
+
+  /** Warns once for each loaded queue and limit, because a push endpoint or a plain HTTP worker has no client that would. */
+  #checkAttempts(queue: QueueState, wanted: number): void {
+    const { attemptsMax: allowed } = queue.record!.settings
+    if (allowed === 0 || wanted <= allowed || reportedAttemptLimits.get(queue) === allowed) return
+    reportedAttemptLimits.set(queue, allowed)
+    const { topicId, queue: name } = queue.name
+    const topic = this.#context.fetchPath.route(topicId)?.topic.name ?? topicId
+    this.#context.events.warn('job-attempts-limited', { topic, queue: name, wanted, allowed })
   }
 
   async #releaseLeases(parts: readonly LeasedPartitionRecords[]): Promise<void> {

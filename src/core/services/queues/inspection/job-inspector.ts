@@ -6,6 +6,7 @@ import { readRecordsAtOffsets } from '../../redelivery/index.ts'
 import type { RewindingQueueOperations } from '../delivery/truncation-detector.ts'
 import type { QueueId, QueueView } from '../machine/commands.ts'
 import { hasReadLostRecords } from '../machine/decisions/rewinding.ts'
+import { listStaleFailures, redrivenAtOf } from '../machine/state/redrives.ts'
 import type { StoredJobResult } from '../results/job-result-record.ts'
 import type { UnacknowledgedRecord } from '../machine/stored/records.ts'
 import type { ReceiverTracker } from '../receiver-tracker.ts'
@@ -125,11 +126,23 @@ export class JobInspector {
     const { view } = located
     const status = record && (await this.#readStatus(located, record))
     if (status !== null && 'kind' in status) return status
+    const queue = located.coordinator.queue(view)
+    const isRedriving =
+      queue !== null &&
+      listStaleFailures(queue).some((one) => one.partition === record?.partition && one.offset === record.offset)
     // The job may have finished during the search.
-    const stored = earlier?.isFailure === false ? earlier : await finder.readResult()
-    if (stored !== null && 'kind' in stored) return stored
+    const latest = earlier?.isFailure === false ? earlier : await finder.readResult()
+    if (latest !== null && 'kind' in latest) return latest
+    const stored = isRedriving && latest?.isFailure === true && latest.run?.isCancelled !== true ? null : latest
     const result = stored && { topic: view.settings.results!, text: stored.text }
-    const found = { settings: view.settings, position: record ?? stored?.run ?? null, result, isComplete: true }
+    const redrivenAt = queue !== null && record?.terms.waitsFor !== undefined ? redrivenAtOf(queue, record) : undefined
+    const found = {
+      settings: view.settings,
+      position: record ?? stored?.run ?? null,
+      result,
+      isComplete: true,
+      redrivenAt,
+    }
     if (record === null || status === null) return { ...found, job: null }
     // A result outlives its topic, and a new topic of the same name has the same positions.
     const hasResult =

@@ -260,6 +260,8 @@ export interface BulkStepCommand extends QueueId {
   readonly absence?: Absence | undefined
   /** The key hashes of the records that were read, by offset. A redrive stops at an evicted record that is missing. */
   readonly keyHashes?: ReadonlyMap<number, number | null>
+  /** Those of `offsets` that are the final jobs of batches. */
+  readonly finals?: ReadonlySet<number>
   /** What the operation must wait for at `end`. */
   readonly waitingFor?: BulkOperation['waitingFor']
 }

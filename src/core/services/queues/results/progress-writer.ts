@@ -7,6 +7,8 @@
 import { InvariantViolationError, limits } from '../../../foundation/base/index.ts'
 import type { KeyCondition, ProduceRefusal } from '../../../data/contracts/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
+import { RecordAttribute, RecordFieldSpans } from '../../../storage/record/index.ts'
+import type { RecordLocation } from '../requests.ts'
 import { IF_ABSENT, ifUnchanged, type KeyService } from '../../keys/index.ts'
 import type { DeliveryReceipt } from '../machine/commands.ts'
 import type { QueueState } from '../machine/state/queue.ts'
@@ -83,6 +85,43 @@ export class ProgressWriter {
     await this.#backlogs.get(queue)?.round
   }
 
+  /** Deletes the reports of redriven jobs, which must not have been delivered again. Resolves to false if a retry may help. */
+  async deleteReports(
+    coordinator: QueueOperations,
+    queue: QueueState,
+    positions: readonly RecordLocation[],
+  ): Promise<boolean> {
+    const { keys, codec, routes } = this.#context
+    const topic = queue.record?.settings.progress ?? null
+    if (topic === null || routes.image.topicNamed(topic)?.config.keyIndex !== 'on') return true
+    await this.whenWritten(queue)
+    for (let at = 0; at < positions.length; at += REPORTS_PER_ROUND) {
+      const some = positions.slice(at, at + REPORTS_PER_ROUND)
+      const jobs = await readJobKeys(this.#context, queue, some)
+      if (jobs === null) return false
+      const reads = await Promise.all(jobs.map(async (job) => job && keys.read({ topic, key: job.key })))
+      // Another coordinator may have delivered the jobs before these reads.
+      if (!(await isCoordinating(coordinator, queue))) return false
+      const deletions = reads.map(async (read, i) => {
+        if (read?.kind !== 'found') return read === null || read.kind === 'absent'
+        const { delivery, run, tags = [] } = decodeJobResult(read.batch, codec) ?? {}
+        // The report can be that of another job with the same id.
+        if (delivery === undefined || run?.partition !== some[i].partition || run.offset !== some[i].offset) return true
+        const record = Object.assign(new RecordFieldSpans(), { attributes: RecordAttribute.tombstone, tags })
+        const put = await keys.put({
+          topic,
+          key: jobs[i]!.key,
+          record,
+          condition: ifUnchanged(read.etag),
+          isCopy: true,
+        })
+        return put.kind === 'written'
+      })
+      if ((await Promise.all(deletions)).includes(false)) return false
+    }
+    return true
+  }
+
   #enqueue({ reports }: Backlog, report: ProgressReport): Promise<Obstacle> {
     const bytes = encoder.encode(report.text).length
     if (bytes > limits.PROGRESS_BYTES_MAX)
@@ -119,8 +158,7 @@ export class ProgressWriter {
     const jobs = await this.#readKeys(queue, all)
     for (let reports = all; reports.length > 0;) {
       const conditions = await Promise.all(reports.map((report) => this.#readCondition(topic, jobs.get(report))))
-      const { kind } = await coordinator.submit({ kind: 'describe', ...queue.name })
-      const isCurrent = kind === 'described' && coordinator.queue(queue.name) === queue
+      const isCurrent = await isCoordinating(coordinator, queue)
       const outcomes = await Promise.all(
         reports.map(async (report, i) => {
           if (!isCurrent) return "the queue's coordinator has changed"
@@ -175,6 +213,11 @@ export class ProgressWriter {
     if (put.kind === 'precondition-failed') return CHANGED
     return put.kind === 'written' ? null : describeRefusal(put)
   }
+}
+
+async function isCoordinating(coordinator: QueueOperations, queue: QueueState): Promise<boolean> {
+  const { kind } = await coordinator.submit({ kind: 'describe', ...queue.name })
+  return kind === 'described' && coordinator.queue(queue.name) === queue
 }
 
 function nameOf({ partition, offset, lease }: DeliveryReceipt): string {

@@ -6,6 +6,7 @@ import type { QueueState } from '../machine/state/queue.ts'
 import { isReturning, type UnacknowledgedRecord } from '../machine/stored/unacknowledged-record.ts'
 import type { RecordLocation } from '../requests.ts'
 import { FairScheduler } from './fair-scheduler.ts'
+import { FinalJobs } from './final-jobs.ts'
 import { createKeyOrderScheduler } from './key-order-scheduler.ts'
 import { createOffsetScheduler } from './offset-scheduler.ts'
 import { RateLimiter } from './rate-limiter.ts'
@@ -21,6 +22,7 @@ export type DeliveryHold = 'rate' | 'in-flight' | 'keys'
 export class QueueTurns {
   /** The monotonic time until which each limit last made a receiver wait. Infinity while it does. */
   readonly heldUntilMs: Record<DeliveryHold, number> = { rate: -Infinity, 'in-flight': -Infinity, keys: -Infinity }
+  readonly finals: FinalJobs
   readonly levels: LevelTurns
   readonly merges: MergeMarks
   readonly rate: RateLimiter
@@ -39,6 +41,7 @@ export class QueueTurns {
 
   constructor(queue: QueueState) {
     this.#queue = queue
+    this.finals = new FinalJobs(queue)
     this.levels = new LevelTurns(queue)
     this.merges = new MergeMarks(queue)
     this.rate = new RateLimiter(queue, 'ratePerS')
@@ -71,16 +74,17 @@ export class QueueTurns {
     const queue = this.#queue
     this.#fair.advanceTo(nowMs)
     this.prefersUnread = false
+    const overdue = this.finals.listOverdue(nowMs)
     if (!queue.hasReady) return []
     const released = this.#takeReleasedIsolated(options)
     this.#isOutOfTurn = released !== null
     if (released !== null) return [released]
     const selected =
       queue.levels === 1
-        ? this.#selectIn(options)
+        ? this.#selectIn(options, overdue)
         : this.levels.order
             .filter((partition) => queue.partitions.get(partition)?.has('ready') === true)
-            .flatMap((partition) => this.#selectIn({ ...options, partition }))
+            .flatMap((partition) => this.#selectIn({ ...options, partition }, overdue))
     this.chooseKind(selected)
     return selected
   }
@@ -93,11 +97,21 @@ export class QueueTurns {
       !this.#isOutOfTurn && this.#rotationOf(partition).isFreshTurn && first !== undefined && isReturning(first)
   }
 
-  #selectIn(options: SelectionOptions): RecordLocation[] {
-    const selected: RecordLocation[] = []
+  /** A final job that has reached its deadline goes first in its level, because its own batch may fill a whole pass. */
+  #selectIn(options: SelectionOptions, overdue: readonly RecordLocation[]): RecordLocation[] {
+    const selected = overdue.filter((job) => this.#mayGoFirst(job, options)).slice(0, options.limit)
+    const first = new Set(selected.map(({ partition, offset }) => `${partition}/${offset}`))
     for (const one of this.#schedulersOf(options.partition))
-      for (const job of one.select(options).take(options.limit - selected.length)) selected.push(job)
+      for (const job of one.select(options).take(options.limit - selected.length))
+        if (first.size === 0 || !first.has(`${job.partition}/${job.offset}`)) selected.push(job)
     return selected
+  }
+
+  /** A queue with limits for each key leases no job whose key it has yet to read. */
+  #mayGoFirst({ partition, offset }: RecordLocation, { partition: level, isSkipped }: SelectionOptions): boolean {
+    const { partitions, hasKeyLimits, record } = this.#queue
+    const isUnread = partitions.get(partition)!.at(offset)!.keyHash === undefined && record!.settings.order !== 'key'
+    return (level ?? partition) === partition && !(isUnread && hasKeyLimits) && isSkipped?.(partition, offset) !== true
   }
 
   /**

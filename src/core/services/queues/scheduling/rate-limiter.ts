@@ -66,6 +66,12 @@ export class RateLimiter {
     this.buckets.set(keyHash, emptyAtMs)
   }
 
+  /** Gives tokens back. A bucket still holds no more than its size. */
+  refund(keyHash: number, count: number): void {
+    const emptyAtMs = this.buckets.get(keyHash)
+    if (emptyAtMs !== undefined) this.buckets.set(keyHash, emptyAtMs - count * this.#intervalMs)
+  }
+
   #emptyAtMs(keyHash: number, nowMs: number): number {
     let atMs = this.buckets.get(keyHash)
     // At the limit, a further key waits until the oldest bucket is full and can be dropped.

@@ -226,7 +226,7 @@ async function findJob(
     // The queue forgets the attempts of a job that it no longer tracks.
     const hasDied = job.ending?.cause === 'discarded' || job.ending?.cause === 'dead-lettered'
     const shown = hasDied ? { ...job, attempts: job.attempts || (history.at(0)?.attempt ?? 0) } : job
-    const terms = describeTerms(broker.image, topic, job, found.settings)
+    const terms = describeTerms(broker.image, topic, job, found)
     const extraFieldsAt = (offset: number): Uint8Array | null =>
       offset === job.offset ? encodeJobFields(shown, terms) : null
     const part = { partition: job.partition, batches: [job.batch], extraFieldsAt }
@@ -265,7 +265,7 @@ function describeTerms(
   image: ClusterImage,
   topic: string,
   { partition, appendedAt, terms: { attemptsMax, waitsFor } }: NonNullable<JobSearchResult['job']>,
-  settings: JobSearchResult['settings'],
+  { settings, redrivenAt = appendedAt }: JobSearchResult,
 ): object {
   const levels = image.topicNamed(topic)?.config.priorities ?? 1
   const obeysOwnLimit = attemptsMax !== undefined && hasFeature(image, 'jobOptions')
@@ -277,7 +277,7 @@ function describeTerms(
       topic: waitsFor.topic,
       queue: waitsFor.queue,
       count: waitsFor.count,
-      until: Math.min(appendedAt + waitsFor.deadlineMs, DATE_MS_MAX),
+      until: Math.min(redrivenAt + waitsFor.deadlineMs, DATE_MS_MAX),
     },
   }
 }

@@ -4,7 +4,7 @@
 import type { BulkStepCommand } from '../commands.ts'
 import type { DecisionContext, QueueDecision } from './decision.ts'
 import { isAwaitingDeadLetterCopy, type QueueState } from '../state/queue.ts'
-import { type BulkOperation, ZERO_QUEUE_TOTALS } from '../stored/totals.ts'
+import { type BulkOperation, type QueueTotals, ZERO_QUEUE_TOTALS } from '../stored/totals.ts'
 import { UnacknowledgedRecordChangeSet } from './unacknowledged-record-change-set.ts'
 import { readyState, type UnacknowledgedRecord, returnedState } from '../stored/unacknowledged-record.ts'
 import { causeOfAbsence } from '../stored/removals.ts'
@@ -15,6 +15,8 @@ import { departureAt } from './departures.ts'
 const STORED_OPERATIONS_MAX = 4
 /** A redrive waits while this many failures have yet to be deleted. */
 const STALE_FAILURES_MAX = 1_000
+/** Beyond this many spans, the final jobs of the oldest get their original deadlines back. */
+const REDRIVEN_SPANS_MAX = 64
 
 export function stateSelectedBy(action: BulkOperation['action']): 'waiting' | 'dead' {
   return action === 'retry' ? 'waiting' : 'dead'
@@ -23,7 +25,7 @@ export function stateSelectedBy(action: BulkOperation['action']): 'waiting' | 'd
 export function decideBulkStep(
   queue: QueueState,
   step: BulkStepCommand,
-  { has }: DecisionContext,
+  { has, now }: DecisionContext,
 ): QueueDecision<'bulk-step'> {
   const { id, action, limit = Infinity } = step.operation
   const [{ partition, until }, ...ranges] = step.operation.ranges
@@ -35,7 +37,8 @@ export function decideBulkStep(
   const evicted = action === 'retry' ? undefined : queue.partitions.get(partition)?.evicted
   const totalsBefore = queue.totals ?? ZERO_QUEUE_TOTALS
   const { operations: before = [], staleFailures = [] } = totalsBefore
-  const deletesFailures = action === 'redrive' && has('storedBulkOperations') && queue.record!.settings.results !== null
+  const { results, progress } = queue.record!.settings
+  const deletesFailures = action === 'redrive' && has('storedBulkOperations') && (results ?? progress) !== null
   const waitsForResults =
     deletesFailures && staleFailures.reduce((sum, { offsets }) => sum + offsets.length, 0) >= STALE_FAILURES_MAX
   const noteChanged = (offset: number): void => {
@@ -88,6 +91,11 @@ export function decideBulkStep(
   let totals = totalsBefore
   if (deletesFailures && changed.length > 0)
     totals = { ...totals, staleFailures: [...staleFailures, { partition, offsets: changed }] }
+  const finals = has('jobOptions') ? changed.filter((offset) => step.finals?.has(offset)) : []
+  if (finals.length > 0) {
+    const span = { operation: id, partition, from: finals[0], until: finals.at(-1)! + 1, at: Math.floor(now) }
+    totals = { ...totals, redrivenFinals: addRedrivenSpan(queue, span) }
+  }
   const isRunning = ranges.length > 0 && count < limit
   const wasStored = before.some((other) => other.id === id)
   // An operation that has ended stays until the next one starts, so that its caller can look up the result.
@@ -102,6 +110,23 @@ export function decideBulkStep(
   }
   if (totals !== totalsBefore) records.push({ kind: 'totals', ...queue.name, totals })
   return { records, departures: draft.departures.all, reply: { kind: 'bulk-stepped', operation, uncopied } }
+}
+
+type RedrivenSpan = NonNullable<QueueTotals['redrivenFinals']>[number]
+
+/** Joins the spans of one operation and partition, and drops those whose jobs have all ended. */
+function addRedrivenSpan({ totals, partitions }: QueueState, added: RedrivenSpan): RedrivenSpan[] {
+  const spans = (totals?.redrivenFinals ?? []).filter(({ partition, from, until }) =>
+    (['ready', 'leased', 'waiting'] as const).some(
+      (state) => (partitions.get(partition)?.offsetsIn(state, 1, { from, until }).length ?? 0) > 0,
+    ),
+  )
+  const earlier = spans.find(
+    ({ operation, partition }) => operation === added.operation && partition === added.partition,
+  )
+  const { from, until } = earlier ?? added
+  const joined = { ...added, from: Math.min(from, added.from), until: Math.max(until, added.until) }
+  return [...spans.filter((span) => span !== earlier), joined].slice(-REDRIVEN_SPANS_MAX)
 }
 
 export function decideFailuresDeleted(queue: QueueState, count: number): QueueDecision<'failures-deleted'> {

@@ -49,8 +49,15 @@ export const QUEUE_TOTALS_SCHEMA = {
   lastRemovalAt: optional(isCount),
   /** The latest bulk operations that took more than one step. Requires feature level 8. */
   operations: optional(listOf(strictObject(BULK_OPERATION_SCHEMA))),
-  /** The redriven jobs whose failures have yet to be deleted from the results topic. Requires feature level 8. */
+  /** The redriven jobs whose failures and progress have yet to be deleted. Requires feature level 8. */
   staleFailures: optional(listOf(strictObject({ partition: isCount, offsets: listOf(isCount) }))),
+  /**
+   * The offsets from the first to the last final job that an operation has redriven in a partition, oldest operation first.
+   * The deadlines of the final jobs in that span count from `at`. Requires feature level 14.
+   */
+  redrivenFinals: optional(
+    listOf(strictObject({ operation: isString, partition: isCount, from: isCount, until: isCount, at: isCount })),
+  ),
 }
 
 /** The running totals of a queue. */
