@@ -6,14 +6,13 @@ import json
 import re
 import secrets
 import time
-import weakref
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
 from ._arguments import api_path
 from ._brokers import Brokers, Request
-from ._errors import NaruError, NonRetryableError, PostponeError, warn
+from ._errors import NaruError, NonRetryableError, PostponeError
 from ._job import BatchResult, Job
 from ._records import Duration, ProducerRecord, encode_duration, encode_json, encode_record
 
@@ -28,11 +27,6 @@ CHECK_INTERVAL_MS_MAX = 60_000
 CHECK_INTERVAL_PER_AGE = 0.1
 CONCURRENT_READS_MAX = 16
 READ_TIMEOUT_S = 10
-# A redrive deletes the failures of its jobs only after it has made them, and perhaps the final job, deliverable.
-REDRIVE_WAIT_S = 1
-
-# Each producer warns once.
-_warned_of_rate: "weakref.WeakSet[Brokers]" = weakref.WeakSet()
 
 
 @dataclass(frozen=True)
@@ -86,7 +80,9 @@ class EncodedBatch:
         ]
         # The headers of the final job are complete only when the results topic is known.
         self._final_headers = {ID_HEADER: id, **(final.headers or {})}
-        self._final_topic = final_topic
+        # At a less urgent level, the final job would wait behind its batch. The default level is unknown here.
+        if final_topic == topic and final.priority is None and any(one.priority is not None for one in records):
+            final = dataclasses.replace(final, priority=min(one.priority or 1 for one in records))
         self._final = encode_record(dataclasses.replace(final, headers=None), {"topic": final_topic})
 
     @property
@@ -107,10 +103,6 @@ class EncodedBatch:
         topic, queue, deadline_ms = (self._batch[name] for name in ("topic", "queue", "deadlineMs"))
         if results is None:
             settings = await describe("topics", topic, "queues", queue)
-            if settings.get("ratePerS") and self._final_topic == topic and brokers not in _warned_of_rate:
-                _warned_of_rate.add(brokers)
-                risk = f'Waiting final jobs use the rate limit of the queue "{queue}", and can starve their batches'
-                warn("job-at-risk", f"{risk}. Send them to another topic")
             results = settings.get("results", "")
             if results is None:
                 message = f'A batch needs results, but the queue {topic}/{queue} stores none. Set its "results"'
@@ -133,7 +125,8 @@ class EncodedBatch:
             if error.code != "not-allowed":
                 raise
         headers = encode_json({**self._final_headers, AFTER_HEADER: encode_json(batch).decode()})
-        return b'{"records":[%b]}' % b",".join([*self._jobs, b'{"headers":%b,%b' % (headers, self._final[1:])])
+        # The final job comes first, so that it does not wait behind its batch when the deadline passes.
+        return b'{"records":[%b]}' % b",".join([b'{"headers":%b,%b' % (headers, self._final[1:]), *self._jobs])
 
 
 def _invalid(message: str) -> NaruError:
@@ -145,27 +138,26 @@ def is_final_job(job: Job) -> bool:
     return AFTER_HEADER in job.headers and job.headers.get("naru-dead-topic", job.topic) == job.topic
 
 
-async def collect_batch(brokers: Brokers, job: Job) -> list[BatchResult]:
+async def collect_batch(brokers: Brokers, job: Job, redriven_at: int | None) -> list[BatchResult]:
     """Returns the results of a final job's batch, once all exist or the deadline has passed.
 
     Raises `PostponeError` until then, and while the results are unavailable. Any other error fails the attempt.
     """
     batch = _parse_batch(job.headers[AFTER_HEADER])
-    age_ms = time.time() * 1000 - job.appended_at
+    age_ms = time.time() * 1000 - (redriven_at or job.appended_at)
     is_overdue = age_ms >= batch["deadlineMs"]
     try:
         results = await _read_results(brokers, batch, is_overdue)
-        if any(one.status == "failed" for one in results or ()):
-            await asyncio.sleep(REDRIVE_WAIT_S)
-            results = await _read_results(brokers, batch, is_overdue)
     except NaruError as error:
         if not error.retryable:
             raise NaruError(error.code, f"The results of the batch cannot be read. {error.message}") from None
         results = None
     if results is not None:
         return results
-    delay_ms = min(age_ms * CHECK_INTERVAL_PER_AGE, CHECK_INTERVAL_MS_MAX, batch["deadlineMs"] - age_ms)
-    raise PostponeError(max(delay_ms, CHECK_INTERVAL_MS_MIN))
+    if is_overdue:
+        raise PostponeError(CHECK_INTERVAL_MS_MIN)
+    interval_ms = max(age_ms * CHECK_INTERVAL_PER_AGE, CHECK_INTERVAL_MS_MIN)
+    raise PostponeError(min(interval_ms, CHECK_INTERVAL_MS_MAX, batch["deadlineMs"] - age_ms))
 
 
 def _parse_batch(header: str) -> dict[str, Any]:

@@ -292,7 +292,8 @@ class _Worker:
         # The check of a batch is not part of the job's time, so a slow broker cannot make a waiting job fail.
         if is_final_job(run.job):
             try:
-                run.job.batch = await run_until(self._session.stopping, collect_batch(self._brokers, run.job))
+                collecting = collect_batch(self._brokers, run.job, run.lease.record.get("redrivenAt"))
+                run.job.batch = await run_until(self._session.stopping, collecting)
             except Exception as error:
                 return Returned(error=error)
             if run.job.batch is None:  # The worker is stopping.

@@ -6,6 +6,7 @@ import {
   createTextEncoder,
   JOB_AFTER_HEADER,
   JOB_ID_HEADER,
+  JOB_OPTION_HEADERS,
   type JobBatch,
   limits,
 } from '../../core/foundation/base/index.ts'
@@ -59,9 +60,6 @@ const RULES: OptionRules<BatchWithFinal> = {
   results: rule.name,
 }
 
-/** Each producer warns once. */
-const warnedOfRate = /* @__PURE__ */ new WeakSet<ClientWarnings>()
-
 /** A batch whose records have been validated and copied. */
 export class EncodedBatch {
   readonly #context: TransactionContext
@@ -71,7 +69,8 @@ export class EncodedBatch {
   readonly #jobs: readonly string[]
   readonly #final: DetachedRecord
   readonly #finalTopic: string
-  readonly #warnings: ClientWarnings
+  /** The headers that the final job has unless it sets them itself. */
+  readonly #finalDefaults: Record<string, string>
 
   constructor(given: BatchWithFinal, context: TransactionContext, warnings: ClientWarnings) {
     const { topic, queue, jobs, final, deadlineMs = DEADLINE_MS, id, results } = checkOptions(given, RULES, warnings)
@@ -81,20 +80,25 @@ export class EncodedBatch {
         `a batch can have ${limits.JOB_BATCH_JOBS_MAX} jobs, got ${records.length}. Give each job several items.`,
       )
     this.#context = context
-    this.#warnings = warnings
     this.#hasOwnId = id !== undefined
     this.#batch = { topic, queue, id: id ?? generateRandomId(), count: records.length, deadlineMs }
     this.#givenResults = results
+    const priorities: (string | undefined)[] = []
     this.#jobs = records.map((record, index) => {
       const { fields, spans } = this.#detach(record)
       if (fields.headers?.[JOB_ID_HEADER] !== undefined)
         throw invalidRecordError(`a job of a batch cannot have the header ${JOB_ID_HEADER}. Set the "id" of the batch.`)
       const headers = { ...fields.headers, [JOB_ID_HEADER]: batchJobIdOf(this.#batch, index) }
+      priorities.push(fields.headers?.[JOB_OPTION_HEADERS.priority])
       return formatTransactionRecord(topic, { ...fields, headers }, spans)
     })
     const { topic: finalTopic = topic, ...finalRecord } = final
     this.#finalTopic = finalTopic
     this.#final = this.#detach(finalRecord)
+    this.#finalDefaults = { [JOB_ID_HEADER]: this.#batch.id }
+    // At a less urgent level, the final job would wait behind its batch. The default level is unknown here.
+    if (finalTopic === topic && priorities.some((priority) => priority !== undefined))
+      this.#finalDefaults[JOB_OPTION_HEADERS.priority] = String(Math.min(...priorities.map((one) => Number(one) || 1)))
     if (this.#final.fields.key !== undefined)
       throw invalidRecordError('a final job cannot have a key, because it would hold back the other jobs of that key')
   }
@@ -116,8 +120,9 @@ export class EncodedBatch {
     // The broker forgets an idempotency key before the results, with which a second final job would run too early.
     if (this.#hasOwnId && (await unlessForbidden(readJobResult(brokers, policy, batch, batchJobIdOf(batch, 0))))) return
     const { fields, spans } = this.#final
-    const headers = { [JOB_ID_HEADER]: batch.id, ...fields.headers, [JOB_AFTER_HEADER]: JSON.stringify(batch) }
-    const records = [...this.#jobs, formatTransactionRecord(this.#finalTopic, { ...fields, headers }, spans)]
+    const headers = { ...this.#finalDefaults, ...fields.headers, [JOB_AFTER_HEADER]: JSON.stringify(batch) }
+    // The final job comes first, so that it does not wait behind its batch when the deadline passes.
+    const records = [formatTransactionRecord(this.#finalTopic, { ...fields, headers }, spans), ...this.#jobs]
     const body = createTextEncoder().encode(`{"records":[${records.join()}]}`)
     const key = `batch:${batch.topic}:${batch.queue}:${batch.id}`.slice(-limits.IDEMPOTENCY_KEY_CHARS_MAX)
     await commitClientTransaction(body, new Set([batch.topic, this.#finalTopic]), this.#context, key).catch(
@@ -142,7 +147,6 @@ export class EncodedBatch {
     const described = await unlessForbidden(
       requestWithRetries(this.#context.brokers, policy, (request) => getQueue({ ...request, path })),
     )
-    if (typeof described?.ratePerS === 'number' && this.#finalTopic === topic) this.#warnOfSharedRate()
     if (typeof described?.results === 'string') return described.results
     if (described?.results === null)
       throw refusal(
@@ -153,15 +157,6 @@ export class EncodedBatch {
       'not-allowed',
       `This key cannot look up the results topic of the queue ${topic}/${queue}. Name it in "results".`,
     )
-  }
-
-  #warnOfSharedRate(): void {
-    if (warnedOfRate.has(this.#warnings)) return
-    warnedOfRate.add(this.#warnings)
-    const message =
-      `Waiting final jobs use the rate limit of the queue "${this.#batch.queue}", and can starve their batches. ` +
-      'Send them to another topic.'
-    this.#warnings.warn(refusal('job-at-risk', message))
   }
 
   async #checkRetention({ results: topic, deadlineMs }: JobBatch, policy: RetryPolicy): Promise<void> {

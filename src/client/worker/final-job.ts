@@ -1,10 +1,8 @@
 // Decides whether the final job of a batch may run. It stores nothing, so any worker can repeat the check after a crash.
 
 import { batchJobIdOf, JOB_AFTER_HEADER, type JobBatch, parseJobBatch } from '../../core/foundation/base/index.ts'
-import { sleep } from '../backoff.ts'
 import { errorMessageOf } from '../brokers.ts'
 import type { NaruError } from '../naru-error.ts'
-import { StopController } from '../stop.ts'
 import { followMerge, type JobResult } from '../stored-results.ts'
 import { NonRetryableError, PostponeError } from './job-errors.ts'
 import type { BatchResult, Job } from './options.ts'
@@ -14,8 +12,6 @@ const CHECK_INTERVAL_MS_MAX = 60_000
 /** A final job waits for this share of its age, so that it is never much later than its batch. */
 const CHECK_INTERVAL_PER_AGE = 0.1
 const CONCURRENT_READS_MAX = 16
-/** A redrive deletes the failures of its jobs only after it has made them, and perhaps the final job, deliverable. */
-const REDRIVE_WAIT_MS = 1_000
 
 export type ResultReader = (batch: JobBatch, id: string) => Promise<JobResult | null>
 
@@ -32,27 +28,16 @@ export function isFinalJob({ headers, topic }: Job): boolean {
 export async function collectBatch(job: Job, read: ResultReader, nowMs = Date.now()): Promise<BatchResult[]> {
   const batch = parseJobBatch(job.headers![JOB_AFTER_HEADER])
   if (batch === null) throw new NonRetryableError(`the header ${JOB_AFTER_HEADER} is invalid`)
-  const ageMs = nowMs - job.appendedAt
+  const ageMs = nowMs - (job.redrivenAt ?? job.appendedAt)
   const isOverdue = ageMs >= batch.deadlineMs
-  const results = await readSettledResults(batch, read, isOverdue).catch((cause: NaruError) => {
+  const results = await readResults(batch, read, isOverdue).catch((cause: NaruError) => {
     if (cause.retryable) return null
     throw new Error(`the results of the batch cannot be read: ${errorMessageOf(cause)}`, { cause })
   })
   if (results !== null) return results
-  const delayMs = Math.min(ageMs * CHECK_INTERVAL_PER_AGE, CHECK_INTERVAL_MS_MAX, batch.deadlineMs - ageMs)
-  throw new PostponeError(Math.max(delayMs, CHECK_INTERVAL_MS_MIN))
-}
-
-/** Reads the results again if one is a failure, which a redrive may be about to delete. */
-async function readSettledResults(
-  batch: JobBatch,
-  read: ResultReader,
-  allowsMissing: boolean,
-): Promise<BatchResult[] | null> {
-  const results = await readResults(batch, read, allowsMissing)
-  if (results?.some(({ status }) => status === 'failed') !== true) return results
-  await sleep(REDRIVE_WAIT_MS, new StopController())
-  return readResults(batch, read, allowsMissing)
+  if (isOverdue) throw new PostponeError(CHECK_INTERVAL_MS_MIN)
+  const intervalMs = Math.max(ageMs * CHECK_INTERVAL_PER_AGE, CHECK_INTERVAL_MS_MIN)
+  throw new PostponeError(Math.min(intervalMs, CHECK_INTERVAL_MS_MAX, batch.deadlineMs - ageMs))
 }
 
 /** Reads from the last job to the first, so that an unfinished batch usually costs one read. */

@@ -24,6 +24,8 @@ export interface Job<T = unknown> extends ConsumedRecord<T> {
   readonly storesResults?: true
   /** Present in the final job of a batch. It has the outcome of each job, in the order in which they were sent. */
   readonly batch?: readonly BatchResult[]
+  /** Present in a final job that was redriven. Its deadline counts from this time, in Unix milliseconds. */
+  readonly redrivenAt?: number
 }
 
 /** The job that a {@link Worker} passes to its handler. */

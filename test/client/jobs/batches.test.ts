@@ -27,6 +27,7 @@ interface Batch {
   readonly deadlineMs?: number
   readonly results?: string
   readonly key?: string
+  readonly priority?: number | undefined
 }
 
 const PYTHON_PRODUCER = `
@@ -35,7 +36,7 @@ from naru_client import *
 kind, topic, batch = sys.argv[1], sys.argv[2], json.loads(sys.argv[3])
 names = {"id": "id", "finalTopic": "final_topic", "deadlineMs": "deadline_ms", "results": "results"}
 options = {names[name]: value for name, value in batch.items() if name in names}
-jobs = (ProducerRecord(value, key=batch.get("key")) for value in batch["jobs"])
+jobs = (ProducerRecord(value, key=batch.get("key"), priority=batch.get("priority")) for value in batch["jobs"])
 producer = AsyncProducer() if kind == "python asyncio" else Producer()
 sent = producer.send_batch_with_final(topic, "run", jobs, ProducerRecord(batch["final"]), **options)
 print((asyncio.run(sent) if kind == "python asyncio" else sent).id)
@@ -43,15 +44,24 @@ print((asyncio.run(sent) if kind == "python asyncio" else sent).id)
 
 /** Sends a batch with the producer that belongs to a kind of worker, and returns its id. */
 async function sendBatch(stage: JobStage, kind: WorkerKind, keyFile: string, batch: Batch): Promise<string> {
-  const { jobs, final, id, finalTopic, deadlineMs, results, key } = batch
+  const { jobs, final, id, finalTopic, deadlineMs, results, key, priority } = batch
   const { topic, brokers } = stage
   if (kind === 'typescript') {
     await using producer = new Producer({ brokers: brokers.urls, key: readFileSync(keyFile, 'utf8') })
-    const records = { jobs: jobs.map((value) => ({ value, key })), final: { value: final, topic: finalTopic } }
+    const records = {
+      jobs: jobs.map((value) => ({ value, key, priority })),
+      final: { value: final, topic: finalTopic },
+    }
     return (await producer.sendBatchWithFinal({ topic, queue: 'run', ...records, id, deadlineMs, results })).id
   }
   if (kind === 'naru work') {
-    const options = { 'batch-id': id, 'final-topic': finalTopic, deadline: deadlineMs && `${deadlineMs}ms`, results }
+    const options = {
+      'batch-id': id,
+      'final-topic': finalTopic,
+      deadline: deadlineMs && `${deadlineMs}ms`,
+      results,
+      priority: priority?.toString(),
+    }
     const flags = Object.entries(options).flatMap(([name, value]) => (value ? [`--${name}`, value] : []))
     const lines = jobs.map((value) => `${JSON.stringify({ value, key })}\n`).join('')
     const args = ['--format', 'record', '--queue', 'run', '--final', JSON.stringify({ value: final }), '--json']
@@ -234,19 +244,38 @@ test("the guide's examples for Python and the command line combine their results
   expect((await shell.end()).out).toEndWith('[3,2]\n')
 })
 
-test('a producer warns once of final jobs that share a rate limit with their batches', async () => {
+test.each([...PRODUCER_KINDS])('the producer for %s puts a final job before its batch, at its level', async (kind) => {
   await using stage = world.createStage()
-  const { topic, brokers } = stage
-  const keyFile = await prepare(stage, { ratePerS: 2 })
-  const warnings: string[] = []
-  await using producer = new Producer({ ...stage.connection, onWarning: ({ message }) => warnings.push(message) })
-  for (const [index, finalTopic] of [`${topic}-final`, topic, topic].entries()) {
-    await producer.sendBatchWithFinal({ topic, queue: 'run', jobs: [], final: { value: 1, topic: finalTopic } })
-    expect(warnings.filter((message) => message.includes('rate limit'))).toHaveLength(Math.min(index, 1))
+  await stage.brokers.call('PUT', `/v1/topics/${stage.topic}`, { config: { priorities: 3 } })
+  const key = await prepare(stage)
+  for (const priority of [undefined, 1, 3]) {
+    await sendBatch(stage, kind, key, { jobs: ['a', 'b'], final: 'final', priority })
+    const path = `${stage.queuePath}/receive?limit=3&lease=5m&wait=60s`
+    const { records } = await stage.brokers.call<{ records: object[] }>('POST', path)
+    expect(records).toMatchObject(['final', 'a', 'b'].map((value) => ({ value, priority: priority ?? 2 })))
   }
-  const batch = JSON.stringify({ jobs: [], final: 1 })
-  const { stderr } = await $`${PYTHON} -c ${PYTHON_PRODUCER} blocking ${topic} ${batch}`
-    .env({ ...process.env, NARU_SERVER: brokers.urls.join(), NARU_KEY_FILE: keyFile })
-    .quiet()
-  expect(stderr.toString()).toContain('rate limit')
 })
+
+test.each(['typescript', 'python blocking'] as const)(
+  '%s lets a final job that is redriven after its deadline wait for its batch again',
+  async (kind) => {
+    await using stage = world.createStage()
+    const { topic, brokers, queuePath } = stage
+    const deadlineMs = 4_000
+    // With one partition, the final job is delivered first.
+    await brokers.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
+    const key = await prepare(stage, { leaseMs: 300_000 })
+    const id = await sendBatch(stage, kind, key, { jobs: ['a'], final: 'final', deadlineMs })
+    const receive = async (limit: number): Promise<string[]> => {
+      const path = `${queuePath}/receive?limit=${limit}&wait=60s`
+      return (await brokers.call<{ records: { receipt: string }[] }>('POST', path)).records.map((job) => job.receipt)
+    }
+    const receipts = await receive(1).then(async (first) => [...first, ...(await receive(1))])
+    await brokers.call('POST', `${queuePath}/nack`, { receipts, dead: true })
+    void stage.work(kind, 'jobs', key)
+    await Bun.sleep(deadlineMs)
+    await new Admin(stage.connection).redrive(topic, 'run')
+    await stage.until(() => finalsOf(stage).length > 0)
+    expect(finalsOf(stage)).toMatchObject([{ batch: [{ id: `${id}.0`, status: 'completed' }] }])
+  },
+)

@@ -33,6 +33,7 @@ test.each([
   [30_000, 3_000],
   [HOUR_MS / 2, 60_000],
   [HOUR_MS - 7_000, 7_000],
+  [HOUR_MS - 200, 200],
 ])('at the age of %d ms, one read postpones a final job by %d ms', async (ageMs, delayMs) => {
   let readCount = 0
   expect(await decide(1_000, ageMs, async () => (readCount++, null))).toMatchObject({ delayMs })
@@ -73,8 +74,8 @@ test('the results of a large batch are read 16 at a time', async () => {
   expect(inFlightMax).toBe(16)
 })
 
-test('a final job waits for a job whose failure a redrive has just deleted', async () => {
-  let readCount = 0
-  const read: ResultReader = async () => (readCount++ === 0 ? { status: 'failed', reason: null, attempts: 1 } : null)
-  expect(await decide(1, 0, read)).toBeInstanceOf(PostponeError)
+test('the deadline of a redriven final job counts from its redrive', async () => {
+  const job = { ...finalJob(1), redrivenAt: 5 * HOUR_MS }
+  await expect(collectBatch(job, async () => null, 6 * HOUR_MS - 1)).rejects.toBeInstanceOf(PostponeError)
+  expect(await collectBatch(job, async () => null, 6 * HOUR_MS)).toMatchObject([{ status: 'missing' }])
 })
