@@ -1,6 +1,9 @@
 """The parts of `on_dead`. Its handler works on an ordinary queue in the dead-letter topic, so it survives crashes."""
 
+import asyncio
 import dataclasses
+import time
+from collections.abc import Callable, Container
 from typing import Any
 
 from ._arguments import api_path
@@ -9,9 +12,12 @@ from ._errors import NaruError, warn
 from ._job import Job
 
 HIDDEN_NAME_READS = 3
-# A new queue skips earlier deaths, and retries a handler for about a day. A job that fails even then stays in it.
+# How often a worker checks whether `deadLetter` has changed.
+FOLLOW_INTERVAL_S = 10
+# Allows for the time that a request takes to reach the broker.
+START_MARGIN_S = 30
+# A new queue retries a handler for about a day. A job that fails even then stays in it.
 HANDLER_QUEUE_SETTINGS = {
-    "from": "latest",
     "attemptsMax": 30,
     "backoffMs": [1_000, 5_000, 30_000, 120_000, 600_000, 3_600_000],
     "deadLetter": None,
@@ -20,8 +26,36 @@ HANDLER_QUEUE_SETTINGS = {
 KEEP_COPIES = {"config": {"keep": "both"}}
 
 
-async def prepare_dead_job_queue(brokers: Brokers, topic: str, queue: str) -> tuple[str, str]:
-    """Returns the topic and queue that deliver the dead jobs of a queue. An existing one keeps its settings."""
+async def follow_dead_letter(
+    brokers: Brokers, topic: str, queue: str, first: str, since: float, on_added: Callable[[str, str], None]
+) -> None:
+    """Calls `on_added` with the queue in each further topic that `deadLetter` names. It never returns.
+
+    The earlier queues stay in use, because they may still have dead jobs. `since` precedes the set-up of `first`.
+    """
+    topics, warning = {first}, ""
+    while True:
+        await asyncio.sleep(FOLLOW_INTERVAL_S)
+        checked_at = time.time()
+        try:
+            address = await prepare_dead_job_queue(brokers, topic, queue, since, topics)
+        except NaruError as error:
+            if error.message != warning:
+                warn("job-at-risk", warning := error.message)
+            continue
+        if address[0] not in topics:
+            topics.add(address[0])
+            on_added(*address)
+        since, warning = checked_at, ""
+
+
+async def prepare_dead_job_queue(
+    brokers: Brokers, topic: str, queue: str, since: float | None = None, prepared: Container[str] = ()
+) -> tuple[str, str]:
+    """Returns the topic and queue that deliver the dead jobs of a queue. An existing one keeps its settings.
+
+    A new one gets the deaths from the time `since` on, or else only future ones. The topics in `prepared` have theirs.
+    """
     # A broker also hides the name if it loses its cluster during the request, but then refuses the next one.
     for _ in range(HIDDEN_NAME_READS):
         source = await brokers.call(Request("GET", api_path("topics", topic, "queues", queue)))
@@ -34,7 +68,8 @@ async def prepare_dead_job_queue(brokers: Brokers, topic: str, queue: str) -> tu
     try:
         if "deadLetter" not in source:
             raise NaruError("not-allowed", "This key may not read its dead-letter topic.")
-        await _declare(brokers, dead_letter, handler_queue)
+        if dead_letter not in prepared:
+            await _declare(brokers, dead_letter, handler_queue, since)
     except NaruError as error:
         if error.code != "not-allowed":
             raise
@@ -46,7 +81,7 @@ async def prepare_dead_job_queue(brokers: Brokers, topic: str, queue: str) -> tu
     return dead_letter, handler_queue
 
 
-async def _declare(brokers: Brokers, topic: str, queue: str) -> None:
+async def _declare(brokers: Brokers, topic: str, queue: str, since: float | None) -> None:
     async def call_unless(request: Request, *codes: str) -> Any:
         try:
             return await brokers.call(request)
@@ -60,11 +95,13 @@ async def _declare(brokers: Brokers, topic: str, queue: str) -> None:
     if current is None:
         # The first dead job may have created the topic in the meantime.
         if await call_unless(Request("PUT", topic_path, KEEP_COPIES), "topic-exists") is None:
-            return await _declare(brokers, topic, queue)
+            return await _declare(brokers, topic, queue, since)
     elif is_new and not _keeps_copies(current):
         current = await call_unless(Request("PATCH", topic_path, KEEP_COPIES), "not-allowed") or current
     if is_new:
-        await brokers.call(Request("PUT", queue_path, HANDLER_QUEUE_SETTINGS))
+        # The start is relative, so that it does not depend on the worker's clock.
+        start = "latest" if since is None else f"@-{max(0, round(time.time() - since)) + START_MARGIN_S}s"
+        await brokers.call(Request("PUT", queue_path, {**HANDLER_QUEUE_SETTINGS, "from": start}))
     if current is not None and not _keeps_copies(current):
         remedy = f"naru topic alter {topic} --config keep=both"
         warn("job-at-risk", f"Retention can delete a dead job before it is handled. Run: {remedy}")

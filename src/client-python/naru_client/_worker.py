@@ -9,6 +9,7 @@ import contextlib
 import functools
 import inspect
 import logging
+import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextvars import ContextVar
@@ -18,7 +19,7 @@ from typing import Any
 from ._arguments import api_path, check_handler, check_integer
 from ._batches import collect_batch, is_final_job
 from ._brokers import Brokers, BrokerUrls, KeySource
-from ._dead_jobs import original_of, prepare_dead_job_queue
+from ._dead_jobs import follow_dead_letter, original_of, prepare_dead_job_queue
 from ._errors import AbortReason, JobAbortedError, NonRetryableError, PostponeError, StopWorkerError, logger, warn
 from ._job import Job
 from ._leaders import FollowLeader
@@ -95,7 +96,7 @@ class _Worker:
             check_handler(on_dead, may_be_async=isinstance(self, AsyncWorker))
             _check_parameters(on_dead, "job", "reason")
         self._on_dead = on_dead
-        self._dead_job_worker: _Worker | None = None
+        self._dead_job_workers: list[_Worker] = []
         self._create_dead_job_worker = functools.partial(
             _Worker,
             brokers=brokers,
@@ -146,8 +147,8 @@ class _Worker:
     def _stop(self, timeout_ms: int | None = None) -> None:
         self._session.stopping.set()
         self._session.changed.set()
-        if self._dead_job_worker is not None:
-            self._dead_job_worker._stop(0 if timeout_ms == 0 else None)
+        for worker in self._dead_job_workers:
+            worker._stop(0 if timeout_ms == 0 else None)
         loop = asyncio.get_running_loop()
         if timeout_ms == 0:
             for run in self._runs:
@@ -203,7 +204,7 @@ class _Worker:
 
     async def _start_dead_job_worker(self, on_dead: Callable[[Job, str], object]) -> asyncio.Task[None] | None:
         """No job may start before this has returned, because a new queue for dead jobs skips the earlier deaths."""
-        stopping = self._session.stopping
+        stopping, since = self._session.stopping, time.time()
         address = await run_until(stopping, prepare_dead_job_queue(self._brokers, self._topic, self._queue))
         if address is None or stopping.is_set():
             return None
@@ -212,14 +213,30 @@ class _Worker:
             job = original_of(copy, self._topic, self._queue)
             return None if job is None else on_dead(job, job.headers.get("naru-dead-reason", ""))
 
-        async def serve() -> None:
+        async def serve(worker: _Worker) -> None:
             await worker._work_until_abandoned()
             if worker._failure is not None:
                 self._fail(worker._failure)
 
-        worker = self._dead_job_worker = self._create_dead_job_worker(*address)
-        worker._handler, worker._runner = handle, self._runner
-        return spawn(serve())
+        def start(topic: str, queue: str) -> None:
+            if stopping.is_set():
+                return
+            worker = self._create_dead_job_worker(topic, queue)
+            worker._handler, worker._runner = handle, self._runner
+            self._dead_job_workers.append(worker)
+            serving.append(spawn(serve(worker)))
+
+        async def follow(first: str) -> None:
+            following = follow_dead_letter(self._brokers, self._topic, self._queue, first, since, start)
+            try:
+                await run_until(stopping, following)
+            except Exception as error:
+                self._fail(error)
+            await asyncio.gather(*serving)
+
+        serving: list[asyncio.Task[None]] = []
+        start(*address)
+        return spawn(follow(address[0]))
 
     def _log_unhandled_death(self, error: BaseException, copy: Job) -> None:
         subject = f"The handler of the dead job at {self._topic}/%s:%s has failed"

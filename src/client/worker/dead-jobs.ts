@@ -3,7 +3,8 @@
 
 import * as api from '../../../openapi/client/index.ts'
 import { deadHandlerQueueOf } from '../../core/foundation/base/index.ts'
-import { BrokerSelector, type Send } from '../brokers.ts'
+import { sleep } from '../backoff.ts'
+import { BrokerSelector, errorMessageOf, type Send } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { requestWithRetries } from '../request-retries.ts'
 import { type StandardSchema, validateValue } from '../schema.ts'
@@ -13,9 +14,12 @@ import type { CommonWorkerOptions, DeadJobHandler, Job, QueueAddress, Work } fro
 
 const REQUEST_TIMEOUT_MS = 30_000
 const HIDDEN_NAME_READS = 3
-/** A new queue skips earlier deaths, and retries a handler for about a day. A job that fails even then stays in it. */
+/** How often a worker checks whether `deadLetter` has changed. */
+const FOLLOW_INTERVAL_MS = 10_000
+/** Allows for the time that a request takes to reach the broker. */
+const START_MARGIN_MS = REQUEST_TIMEOUT_MS
+/** A new queue retries a handler for about a day. A job that fails even then stays in it. */
 const HANDLER_QUEUE_SETTINGS: api.QueuePut = {
-  from: 'latest',
   attemptsMax: 30,
   backoffMs: [1_000, 5_000, 30_000, 120_000, 600_000, 3_600_000],
   deadLetter: null,
@@ -37,7 +41,48 @@ export class DeadJobQueues {
 
   /** Returns the queue for the dead jobs of `source`. An existing one keeps its settings. */
   async prepare(source: QueueAddress): Promise<QueueAddress> {
-    const deadLetter = await this.#findDeadLetterTopic(source)
+    return this.#prepareIn(await this.#findDeadLetterTopic(source), source, null)
+  }
+
+  /**
+   * Calls `onAdded` with the queue in each further topic that `deadLetter` names, until the worker stops. The earlier queues
+   * stay in use, because they may still have dead jobs. `sinceMs` is a time before `first` was prepared.
+   */
+  async follow(
+    source: QueueAddress,
+    first: QueueAddress,
+    sinceMs: number,
+    onAdded: (queue: QueueAddress) => void,
+  ): Promise<void> {
+    const topics = new Set<string | null | undefined>([first.topic])
+    let warning = ''
+    for (;;) {
+      await sleep(FOLLOW_INTERVAL_MS, this.#stopping)
+      if (this.#stopping.aborted) return
+      const checkedAtMs = Date.now()
+      try {
+        const deadLetter = await this.#findDeadLetterTopic(source)
+        if (!topics.has(deadLetter)) {
+          onAdded(await this.#prepareIn(deadLetter, source, sinceMs))
+          topics.add(deadLetter)
+        }
+        sinceMs = checkedAtMs
+        warning = ''
+      } catch (cause) {
+        const message = errorMessageOf(cause)
+        if (this.#stopping.aborted || message === warning) continue
+        warning = message
+        this.#warnings.warn(new NaruError('job-at-risk', message, { outcome: 'none', retryable: false, cause }))
+      }
+    }
+  }
+
+  /** A new queue gets the deaths from `sinceMs` on, or only future ones if that is null. */
+  async #prepareIn(
+    deadLetter: string | null | undefined,
+    source: QueueAddress,
+    sinceMs: number | null,
+  ): Promise<QueueAddress> {
     const name = `${source.topic}/${source.queue}`
     if (deadLetter === null) {
       const message = `Dead jobs cannot be handled, because the queue ${name} has no dead-letter topic. Set its "deadLetter".`
@@ -51,7 +96,7 @@ export class DeadJobQueues {
       return new NaruError('not-allowed', message, { outcome: 'none', retryable: false })
     }
     if (deadLetter === undefined) throw refusal('This key may not read its dead-letter topic.')
-    await this.#declare(path).catch((error: NaruError) => {
+    await this.#declare(path, sinceMs).catch((error: NaruError) => {
       throw error.code === 'not-allowed' ? refusal(error.message) : error
     })
     return path
@@ -68,7 +113,7 @@ export class DeadJobQueues {
     }
   }
 
-  async #declare(path: QueueAddress): Promise<void> {
+  async #declare(path: QueueAddress, sinceMs: number | null): Promise<void> {
     const { topic } = path
     const describing = this.#request((request) => api.getQueue({ ...request, path }))
     const isNew = (await unlessRefused(describing, 'unknown-topic', 'unknown-queue')) === null
@@ -77,12 +122,18 @@ export class DeadJobQueues {
     if (current === null) {
       const creating = this.#request((request) => api.createTopic({ ...request, path: { topic }, body: KEEP_COPIES }))
       // The first dead job may have created the topic in the meantime.
-      if ((await unlessRefused(creating, 'topic-exists')) === null) return this.#declare(path)
+      if ((await unlessRefused(creating, 'topic-exists')) === null) return this.#declare(path, sinceMs)
     } else if (isNew && !keepsCopies(current)) {
       const altering = this.#request((request) => api.alterTopic({ ...request, path: { topic }, body: KEEP_COPIES }))
       current = (await unlessRefused(altering, 'not-allowed')) ?? current
     }
-    if (isNew) await this.#request((request) => api.putQueue({ ...request, path, body: HANDLER_QUEUE_SETTINGS }))
+    // The start is relative, so that it does not depend on the worker's clock.
+    const fromNow = (): string =>
+      sinceMs === null ? 'latest' : `@-${Math.max(0, Date.now() - sinceMs) + START_MARGIN_MS}ms`
+    if (isNew)
+      await this.#request((request) =>
+        api.putQueue({ ...request, path, body: { ...HANDLER_QUEUE_SETTINGS, from: fromNow() } }),
+      )
     if (current === null || keepsCopies(current)) return
     const message = `Retention can delete a dead job before it is handled. Run: naru topic alter ${topic} --config keep=both`
     this.#warnings.warn(new NaruError('job-at-risk', message, { outcome: 'none', retryable: false }))

@@ -30,6 +30,7 @@ import {
   type DeadJobHandler,
   type Job,
   type MultiQueueWorkerOptions,
+  type QueueAddress,
   type RunningWork,
 } from './options.ts'
 import { type LeasedJob, QueueSession, type QueueSessionOwner } from './queue-session.ts'
@@ -286,15 +287,21 @@ export class Worker<T = unknown> {
   async #startDeadJobWorkers(onDead: DeadJobHandler): Promise<void> {
     const { queues, schema, onCompleted: _, onDead: __, ...shared } = this.#options
     const deadJobQueues = new DeadJobQueues(shared, this.#closing, this.#warnings)
-    for (const source of queues) {
-      const address = await deadJobQueues.prepare(source).catch((error: unknown) => {
-        if (!this.#closing.aborted) throw error
-      })
-      if (address === undefined || this.#closing.aborted) return
+    const start = (address: QueueAddress): void => {
+      if (this.#closing.aborted) return
       const onFailed = (error: unknown, copy: Job): void => this.#warnOfUnhandledDeath(error, copy)
       const worker = new Worker({ ...shared, ...address, valueFormat: undefined, onFailed })
       this.#deadJobWorkers.push(worker)
       worker.run(handleDeadJobs(onDead, schema)).catch((error: unknown) => this.#fail(error))
+    }
+    for (const source of queues) {
+      const sinceMs = Date.now()
+      const address = await deadJobQueues.prepare(source).catch((error: unknown) => {
+        if (!this.#closing.aborted) throw error
+      })
+      if (address === undefined || this.#closing.aborted) return
+      start(address)
+      deadJobQueues.follow(source, address, sinceMs, start).catch((error: unknown) => this.#fail(error))
     }
   }
 

@@ -239,3 +239,30 @@ test('a worker with onDead closes while no broker responds, and run(null) requir
   expect(await worker.run(null)).toBeUndefined()
   expect(() => new Worker(options).run(null)).toThrow('requires the "onDead" option')
 })
+
+test('every kind of worker follows a change of the dead-letter topic, or warns if its key may not', async () => {
+  const check = async (kind: (typeof WORKER_KINDS)[number], isAllowed: boolean): Promise<void> => {
+    await using stage = world.createStage()
+    const { topic } = stage
+    const deadLetter = `${topic}-next`
+    await stage.createQueue()
+    const grants = isAllowed ? [`consumer:${deadLetter}:${topic}.run`] : []
+    const exited = stage.work(kind, 'jobs,dead', await stage.createKey(...grantsOfGuide(stage), ...grants))
+    await stage.send(['fatal-before'])
+    await stage.until(() => stage.calls('dead').length === 1)
+    await stage.createQueue({ deadLetter })
+    // This job dies before the worker has noticed the change.
+    await stage.send(['fatal-after'])
+    await stage.until(() => (isAllowed ? stage.calls('dead').length === 2 : stage.errors.includes('cannot be handled')))
+    await stage.send(['ok'])
+    await stage.until(async () => (await stage.describeQueue()).completed === 1)
+    stage.stopWorkers()
+    expect(await exited, stage.errors).toBe(0)
+    expect(
+      stage.calls('dead').map(({ value }) => value),
+      kind,
+    ).toEqual(['fatal-before', ...(isAllowed ? ['fatal-after'] : [])])
+  }
+  const refused = (['typescript', 'python blocking'] as const).map((kind) => check(kind, false))
+  await Promise.all([...WORKER_KINDS.map((kind) => check(kind, true)), ...refused])
+})
