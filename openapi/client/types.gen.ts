@@ -2742,7 +2742,7 @@ export type JobSearch = {
         attempts?: number;
     } | null;
     /**
-     * The latest progress of the delivery that is in flight. Requires `read` on the progress topic.
+     * The latest progress of the delivery in flight, or of the run that covers the job. Requires `read` on the progress topic.
      */
     progress?: {
         /**

@@ -245,6 +245,23 @@ test('adding partitions warns that Kafka consumers can skip their first records'
   expect(codesOf(rig.http('POST', 'topics/t/partitions', { count: 2 }))).toContain('note kafka-late-discovery')
 })
 
+test('a purge warns of the unfinished final jobs that it drops, whether or not they were delivered', () => {
+  const batch = { topic: 't', queue: 'q', results: 'r', id: 'b', count: 1, deadlineMs: 1_000 }
+  const purge = (query = '?dryRun=true') => rig.http('POST', `topics/t/queues/q/purge${query}`).warnings
+  expect(purge()).toBeUndefined()
+  settle(4, 'ack')
+  rig.http(
+    'POST',
+    'topics/t/records',
+    Array(3).fill({ key: 'k', value: 1, headers: { 'naru-job-after': JSON.stringify(batch) } }),
+  )
+  expect(purge()).toEqual([expect.stringContaining('final jobs of batches (3)')])
+  settle(1, 'postpone', { delayMs: 60_000 })
+  settle(1, 'ack')
+  expect(purge('')).toEqual([expect.stringContaining('final jobs of batches (2)')])
+  expect(purge()).toBeUndefined()
+})
+
 test('a purge warns of the delayed records that it leaves', () => {
   rig.http('POST', 'topics/t/records?delay=1h', [{ value: 1 }])
   rig.pass(60_000)

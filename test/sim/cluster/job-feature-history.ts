@@ -192,17 +192,20 @@ export class JobFeatureHistory {
   checkStoredReports(records: readonly DecodedTestRecord[]): void {
     const latest = new Map<string | null, Report>()
     const stored = new Set<Report>()
-    for (const { key, value: text } of records) {
+    // A redrive deletes a report.
+    for (const { key, value: text } of records.filter(({ value }) => value !== '')) {
       const { value, attempt } = JSON.parse(text) as { value: number; attempt: number }
       const report = this.#reports.get(value)!
       const { run } = report
-      const isOwn = key!.endsWith(`:${run.job.id}`) && attempt === run.receipt.attempt
+      const job = this.jobs.get(key!.slice(key!.lastIndexOf(':') + 1))!
+      const isCopy = job !== run.job && job.key !== null && job.key === run.job.key && job.releasedAt < run.receivedAt
+      const isOwn = (job === run.job || isCopy) && attempt === run.receipt.attempt
       assertGuarantee(isOwn && report.outcome !== 'lost', `F5: ${key} has ${text}, which no valid lease has sent`)
       const before = latest.get(key)
       const isStale = before !== undefined && (before.run === run ? before.id > report.id : precedes(run, before.run))
       assertGuarantee(!isStale, `F5: report ${report.id} of ${key} has replaced ${before?.id}`)
       latest.set(key, report)
-      stored.add(report)
+      if (!isCopy) stored.add(report)
       this.#count('report')
     }
     // A report is dropped if its lease ends before it is written, which a later extension rules out.

@@ -55,11 +55,13 @@ export async function changeQueue(
     ? queues.previewPut(command.request, PLACEHOLDER_TOPIC_ID)
     : queues.preview(address, command.kind === 'order' ? command.order : undefined))
   // A preview can be stale, so only the change itself refuses a real request.
-  const [effects, refusal] = await Promise.all([
+  const [planned, refusal] = await Promise.all([
     'kind' in preview ? [] : planFor(broker, request, changeOf(command, preview)),
     checkQueueChange(broker, request.topic, command, preview),
   ])
   if (refusal !== null) return refusal
+  const isPurge = command.kind === 'purge' && !('kind' in preview)
+  const effects = isPurge ? [...planned, ...(await planFinalJobs(queues, address, preview))] : planned
   const unfinished = 'kind' in preview ? 0 : countUnfinished(preview.queue)
   if (request.isDryRun)
     return 'kind' in preview ? preview : { queue: preview.queue, isNew: preview.before === null, effects }
@@ -108,6 +110,24 @@ async function checkQueueChange(
   if (shared !== null) return shared
   const setting = findDeletingSetting(preview.before, preview.queue.settings)
   return setting === null ? null : checkProtection(broker, topic, 'change-setting', setting)
+}
+
+/** A final job otherwise always runs, even if its batch was purged, so nobody expects it to vanish. */
+async function planFinalJobs(
+  queues: QueueService,
+  address: { topic: string; queue: string },
+  { queue: { settings } }: QueuePreview,
+): Promise<Effect[]> {
+  const counted = await queues.jobs.countFinalJobs(address)
+  const { count, isComplete } = 'kind' in counted ? { count: 0, isComplete: false } : counted
+  // Only a queue with results can have batches.
+  if (count === 0 && (isComplete || settings.results === null)) return []
+  const subject =
+    count === 0 ? 'any final jobs of batches' : `the final jobs of batches (${isComplete ? '' : 'at least '}${count})`
+  const message =
+    `The purge also drops ${subject} in queue "${address.queue}", so they never run. ` +
+    'To let a final job outlive a purge of its batch, send it to another topic.'
+  return [{ ...observedEffect('final-jobs', message), isCertain: count > 0 }]
 }
 
 function countUnfinished({ places }: DescribedQueue): number {

@@ -4,7 +4,7 @@
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { readRecordsAtOffsets } from '../../redelivery/index.ts'
 import type { RewindingQueueOperations } from '../delivery/truncation-detector.ts'
-import type { QueueId, QueueView } from '../machine/commands.ts'
+import type { DeliveryReceipt, QueueId, QueueView } from '../machine/commands.ts'
 import { hasReadLostRecords } from '../machine/decisions/rewinding.ts'
 import { listStaleFailures, redrivenAtOf } from '../machine/state/redrives.ts'
 import type { StoredJobResult } from '../results/job-result-record.ts'
@@ -28,6 +28,9 @@ import { countDeadReasons, type DeadReasonCounts } from './dead-reasons.ts'
 import { type CompletedJob, type CompletionReaderContext, findCompletion, listCompletedJobs } from './completed-jobs.ts'
 import { classifyJob } from './job-ending.ts'
 import { JobFinder, type JobFinderContext, type JobRecord, readJobAt } from './job-finder.ts'
+import { countFinalJobs, type FinalJobCount } from './final-job-count.ts'
+import type { QueueState } from '../machine/state/queue.ts'
+import type { QueueTurns } from '../scheduling/queue-turns.ts'
 import { JobLister } from './job-lister.ts'
 
 /** A loaded queue whose earlier changes are committed. */
@@ -35,6 +38,7 @@ export interface LocatedQueue {
   readonly view: QueueView
   readonly route: TopicRoutingTable
   readonly coordinator: RewindingQueueOperations & {
+    turnsOf(queue: QueueState): QueueTurns
     receiversOf(name: QueueId): ReceiverTracker | null
     timerExpiryLookup(name: QueueId): Promise<(timer: string | null) => number | null>
   }
@@ -158,7 +162,14 @@ export class JobInspector {
     if (!isProven && status.ending?.cause !== 'completed') {
       const { partition, offset } = record
       const lease = status.state === 'in-flight' ? status.lease : undefined
-      const progress = lease === undefined ? undefined : await finder.readProgress({ partition, offset, lease })
+      const mayBeCovered = queue !== null && status.state === 'waiting' && view.settings.merge
+      const delivery =
+        lease !== undefined
+          ? { partition, offset, lease }
+          : mayBeCovered
+            ? findRunOfKey(queue, record.keyHash)
+            : undefined
+      const progress = delivery && (await finder.readProgress(delivery))
       return { ...found, job, hasOtherResult, progress }
     }
     const details = await findCompletion(this.#context, view, record)
@@ -265,6 +276,15 @@ export class JobInspector {
     return hasUnreadable && recordsMax === request.recordsMax ? UNREADABLE : { parts }
   }
 
+  /** Counts the unfinished final jobs of batches. */
+  async countFinalJobs(address: QualifiedQueueName): Promise<FinalJobCount | QueueServiceRefusal> {
+    const located = await this.#context.locate(address)
+    if ('kind' in located) return located
+    const queue = located.coordinator.queue(located.view)
+    if (queue === null) return LOADING
+    return countFinalJobs(this.#context.fetchPath, queue, located.coordinator.turnsOf(queue).finals)
+  }
+
   /** Counts the dead records by reason, and returns the `limit` most frequent reasons. */
   async countDeadReasons(address: QualifiedQueueName, limit: number): Promise<DeadReasonCounts | QueueServiceRefusal> {
     const located = await this.#context.locate(address)
@@ -273,4 +293,16 @@ export class JobInspector {
     if (queue === null) return LOADING
     return countDeadReasons(queue, limit, () => this.#context.fetchPath.waiting.yieldToEventLoop())
   }
+}
+
+/** Returns the delivery in flight of a key in a merging queue. Only the jobs that it covers have copies of its reports. */
+function findRunOfKey({ keys }: QueueState, keyHash: number | null): DeliveryReceipt | undefined {
+  for (const {
+    partition: at,
+    offsets: [offset],
+  } of (keyHash === null ? undefined : keys.all.get(keyHash)?.lanes) ?? []) {
+    const job = offset === undefined ? undefined : at.at(offset)
+    if (job?.state === 'leased') return { partition: at.partition, offset, lease: job.lease! }
+  }
+  return undefined
 }

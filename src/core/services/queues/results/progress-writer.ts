@@ -3,6 +3,9 @@
 // Invariant: a report never replaces that of a later delivery, even on a former coordinator. The writer reads the key,
 // then confirms that it still coordinates the queue and that the lease holds the job, and writes only if the key is
 // unchanged. What it has read therefore precedes every later delivery.
+//
+// In a merging queue, a report is also copied to the waiting jobs that its run will cover. Key order keeps those jobs from
+// being delivered during the lease, so the invariant holds for the copies too.
 
 import { InvariantViolationError, limits } from '../../../foundation/base/index.ts'
 import type { KeyCondition, ProduceRefusal } from '../../../data/contracts/index.ts'
@@ -12,10 +15,13 @@ import type { RecordLocation } from '../requests.ts'
 import { IF_ABSENT, ifUnchanged, type KeyService } from '../../keys/index.ts'
 import type { DeliveryReceipt } from '../machine/commands.ts'
 import type { QueueState } from '../machine/state/queue.ts'
-import { isCancelledLease } from '../machine/stored/unacknowledged-record.ts'
+import { isCancelledLease, type UnacknowledgedRecord } from '../machine/stored/unacknowledged-record.ts'
 import type { QueueOperations } from '../queue-operations.ts'
 import { type JobKey, type JobKeyContext, readJobKeys } from './job-keys.ts'
 import { decodeJobResult, deliveryIdOf, encodeJobResult } from './job-result-record.ts'
+import { type CoveredJob, findCoveredJobs, isUndelivered } from './covered-job-finder.ts'
+import type { QueueTurns } from '../scheduling/queue-turns.ts'
+import type { MergeMark } from '../scheduling/merge-marks.ts'
 import { describeResultsRefusal } from './results-monitor.ts'
 
 interface ProgressWriterContext extends JobKeyContext {
@@ -28,10 +34,18 @@ export interface ProgressReport extends DeliveryReceipt {
   readonly text: string
 }
 
+type AddressedReport = ProgressReport & Pick<PendingReport, 'covered'>
+
 /** Says why a report was not stored. Null if it was stored, or if its delivery has ended. */
 type Obstacle = string | null
 
+interface ReportingQueueOperations extends QueueOperations {
+  turnsOf(queue: QueueState): QueueTurns
+}
+
 interface PendingReport extends DeliveryReceipt {
+  /** Present in a copy, which is stored for this job instead. */
+  readonly covered?: CoveredJob
   /** A newer report of the same delivery replaces it until the write begins. */
   text: string
   readonly done: PromiseWithResolvers<Obstacle>
@@ -57,6 +71,10 @@ export class ProgressWriter {
   readonly #backlogs = new Map<QueueState, Backlog>()
   /** The keys of the recent deliveries by `nameOf`, oldest first. A job reports often, and its batch can be large. */
   readonly #keys = new Map<string, JobKey>()
+  /** The jobs that each run of a merging queue covers, from its first report on. */
+  readonly #covered = new WeakMap<MergeMark, Promise<readonly CoveredJob[]>>()
+  /** The latest search for covered jobs. One runs at a time, so that many reporting jobs cannot flood the log with reads. */
+  #search: Promise<unknown> = Promise.resolve()
   #pendingCount = 0
 
   constructor(context: ProgressWriterContext) {
@@ -64,12 +82,14 @@ export class ProgressWriter {
   }
 
   /** Stores the reports of jobs whose leases were just extended. */
-  async store(coordinator: QueueOperations, queue: QueueState, reports: readonly ProgressReport[]): Promise<Obstacle> {
+  async store(
+    coordinator: ReportingQueueOperations,
+    queue: QueueState,
+    reports: readonly ProgressReport[],
+  ): Promise<Obstacle> {
     if ((queue.record?.settings.progress ?? null) === null) return 'the queue does not have the setting "progress"'
-    const running = this.#backlogs.get(queue)
-    const backlog = running ?? { reports: new Map<string, PendingReport>(), round: Promise.resolve() }
-    const outcomes = Promise.all(reports.map((report) => this.#enqueue(backlog, report)))
-    if (running === undefined) void this.#writeAll(coordinator, queue, backlog)
+    const outcomes = this.#submit(coordinator, queue, reports)
+    if (queue.record!.settings.merge) for (const report of reports) void this.#copy(coordinator, queue, report)
     const leaseMs = Math.min(
       ...reports.map((one) => queue.partitions.get(one.partition)?.at(one.offset)?.timerMs ?? Infinity),
     )
@@ -122,7 +142,38 @@ export class ProgressWriter {
     return true
   }
 
-  #enqueue({ reports }: Backlog, report: ProgressReport): Promise<Obstacle> {
+  #submit(coordinator: QueueOperations, queue: QueueState, reports: readonly AddressedReport[]): Promise<Obstacle[]> {
+    const running = this.#backlogs.get(queue)
+    const backlog = running ?? { reports: new Map<string, PendingReport>(), round: Promise.resolve() }
+    const outcomes = Promise.all(reports.map((report) => this.#enqueue(backlog, report)))
+    if (running === undefined) void this.#writeAll(coordinator, queue, backlog)
+    return outcomes
+  }
+
+  /** Copies a report to the jobs that its run will cover. Copies leave half of the backlog to the reports themselves. */
+  async #copy(coordinator: ReportingQueueOperations, queue: QueueState, report: ProgressReport): Promise<void> {
+    const note = coordinator.turnsOf(queue).merges.noteOf(report)
+    if (note === undefined) return
+    const jobs = await this.#covered.getOrInsertComputed(note, () => {
+      const searching = this.#search.then(async () => {
+        if (findLeasedJob(queue, report) !== null) return findCoveredJobs(this.#context, queue, note)
+        this.#covered.delete(note)
+        return []
+      })
+      return (this.#search = searching.catch((error: unknown) => {
+        if (error instanceof InvariantViolationError) throw error
+        return []
+      }))
+    })
+    if (jobs.length === 0 || this.#pendingCount + jobs.length > limits.PROGRESS_REPORTS_MAX / 2) return
+    await this.#submit(
+      coordinator,
+      queue,
+      jobs.map((covered) => ({ ...report, covered })),
+    )
+  }
+
+  #enqueue({ reports }: Backlog, report: AddressedReport): Promise<Obstacle> {
     const bytes = encoder.encode(report.text).length
     if (bytes > limits.PROGRESS_BYTES_MAX)
       return Promise.resolve(`a value has ${bytes} bytes, and the limit is ${limits.PROGRESS_BYTES_MAX}`)
@@ -175,11 +226,14 @@ export class ProgressWriter {
 
   /** Omits the jobs that cannot be read. */
   async #readKeys(queue: QueueState, reports: readonly PendingReport[]): Promise<Map<PendingReport, JobKey>> {
-    const unknown = reports.filter((report) => !this.#keys.has(nameOf(report)))
+    const unknown = reports.filter((report) => report.covered === undefined && !this.#keys.has(nameOf(report)))
     const read = unknown.length === 0 ? [] : ((await readJobKeys(this.#context, queue, unknown)) ?? [])
     for (const [i, job] of read.entries()) if (job !== null) this.#keys.set(nameOf(unknown[i]), job)
     const jobs = new Map<PendingReport, JobKey>()
-    for (const report of reports) if (this.#keys.has(nameOf(report))) jobs.set(report, this.#keys.get(nameOf(report))!)
+    for (const report of reports) {
+      const job = report.covered?.job ?? this.#keys.get(nameOf(report))
+      if (job !== undefined) jobs.set(report, job)
+    }
     for (const name of this.#keys.keys().take(Math.max(0, this.#keys.size - limits.PROGRESS_REPORTS_MAX)))
       this.#keys.delete(name)
     return jobs
@@ -203,9 +257,10 @@ export class ProgressWriter {
     condition: KeyCondition,
   ): Promise<Obstacle | typeof CHANGED> {
     const { keys, codec } = this.#context
-    const { partition, offset, lease, text } = report
-    const job = queue.partitions.get(partition)?.at(offset)
-    if (job?.state !== 'leased' || job.lease !== lease || isCancelledLease(job)) return null
+    const { text, covered } = report
+    const { partition, offset } = covered ?? report
+    const job = findLeasedJob(queue, report)
+    if (job === null || (covered !== undefined && !isUndelivered(queue, covered, covered.queueKeyHash))) return null
     const { attempts } = job
     const value = encoder.encode(`{"value":${text},"attempt":${attempts}}`)
     const record = encodeJobResult(value, tags, { partition, offset, attempts }, deliveryIdOf(codec, report), lineage)
@@ -220,8 +275,13 @@ async function isCoordinating(coordinator: QueueOperations, queue: QueueState): 
   return kind === 'described' && coordinator.queue(queue.name) === queue
 }
 
-function nameOf({ partition, offset, lease }: DeliveryReceipt): string {
-  return `${partition}.${offset}.${lease}`
+function findLeasedJob(queue: QueueState, { partition, offset, lease }: DeliveryReceipt): UnacknowledgedRecord | null {
+  const job = queue.partitions.get(partition)?.at(offset)
+  return job?.state === 'leased' && job.lease === lease && !isCancelledLease(job) ? job : null
+}
+
+function nameOf({ partition, offset, lease, covered }: DeliveryReceipt & Pick<PendingReport, 'covered'>): string {
+  return `${partition}.${offset}.${lease}${covered === undefined ? '' : `>${covered.partition}.${covered.offset}`}`
 }
 
 function describeRefusal({ kind }: ProduceRefusal): string {

@@ -38,6 +38,11 @@ export class FinalJobs {
     this.#sweepAtMs = Math.min(this.#sweepAtMs, deadlineMs)
   }
 
+  /** Returns `partition/offset` for each job that is neither finished nor dead. */
+  listUnfinished(): string[] {
+    return [...this.#all].flatMap(([name, job]) => (this.#stateOf(job) === 'dead' ? [] : name))
+  }
+
   /** Returns the ready jobs whose deadline has passed since their delivery. Call it while no noted job awaits its lease. */
   listOverdue(nowMs: number): RecordLocation[] {
     if (nowMs >= this.#sweepAtMs || this.#all.size >= this.#sweepAtSize) this.#sweep(nowMs)

@@ -63,6 +63,12 @@ export class MergeMarks {
     }
   }
 
+  /** Returns what a delivered job will cover if it succeeds. */
+  noteOf({ partition, offset }: RecordLocation): MergeMark | undefined {
+    this.#forgetIfRewound()
+    return this.#notes.get(`${partition}/${offset}`)
+  }
+
   noteCompleted(runs: readonly CompletedRun[]): void {
     this.#forgetIfRewound()
     for (const { partition, offset, count } of runs) {

@@ -25,6 +25,20 @@ export function EffectList({ effects }: { effects: readonly Effect[] }) {
   ))
 }
 
+/** Shows what a purge drops or leaves that its dialog does not mention. */
+export function PurgeEffects({ path }: { path: string }) {
+  const [effects, setEffects] = useState<readonly Effect[]>([])
+  useEffect(() => {
+    // The purge itself reports an error.
+    const planning = sendJson<{ effects: Effect[] }>('POST', `${path}?dryRun=true`)
+    planning.then(
+      (plan) => setEffects(plan.effects),
+      () => {},
+    )
+  }, [path])
+  return <EffectList effects={effects.filter(({ isImplied }) => !isImplied)} />
+}
+
 /** Lists who is affected by a deletion, for a dialog that asks anyway. */
 export function DeletionEffects({ path }: { path: string }) {
   const [effects, setEffects] = useState<readonly Effect[]>([])

@@ -11,7 +11,7 @@ import { FormField } from '../parts/form-field.tsx'
 import { formatCountWithNoun } from '../parts/format.ts'
 import { SettingList } from '../parts/setting-list.tsx'
 import { buildRouteLink, navigateTo } from '../router.ts'
-import { DeletionEffects } from '../parts/effects.tsx'
+import { DeletionEffects, PurgeEffects } from '../parts/effects.tsx'
 import { mayConfigureQueue, queuePath } from './queue-paths.ts'
 import { QUEUE_FIELDS, type SettingField } from './setting-fields.ts'
 
@@ -67,6 +67,7 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
             The queue drops all jobs that are waiting, in flight, retrying or dead, and never delivers them. The records
             remain in the topic, unless it keeps only unfinished work.
           </p>
+          <PurgeEffects path={`${queuePath(queue)}/purge`} />
         </ConfirmDialog>
       )}
       {isDeleting && (

@@ -112,7 +112,9 @@ export const JobSearchSchema = z
         at: z.int().describe('Time of the report in Unix milliseconds.'),
       })
       .optional()
-      .describe('The latest progress of the delivery that is in flight. Requires `read` on the progress topic.'),
+      .describe(
+        'The latest progress of the delivery in flight, or of the run that covers the job. Requires `read` on the progress topic.',
+      ),
     history: z
       .array(AttemptSchema)
       .describe(`Up to ${HISTORY_ENTRIES_MAX} failed attempts and push requests of the job, newest first.`),

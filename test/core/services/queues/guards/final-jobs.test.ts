@@ -211,3 +211,15 @@ test.each([
   for (let i = 0; i < 2; i++) rig.receive(1)
   expect(rig.complaints).toEqual(warnings)
 })
+
+test('a count of final jobs says if the backlog was too long to search', () => {
+  const rig = start({}, finalJob())
+  const count = () => rig.run(rig.broker.queues.jobs.countFinalJobs(JOBS_QUEUE))
+  expect(count()).toEqual({ count: 1, isComplete: true })
+  for (let i = 0; i < 7; i++) rig.add(10_000)
+  expect(count()).toEqual({ count: 1, isComplete: false })
+  // The coordinator knows the delivered ones without a read.
+  rig.receive(1)
+  rig.fail('reads')
+  expect(count()).toEqual({ count: 1, isComplete: false })
+})

@@ -3,6 +3,8 @@
 import { afterEach, expect, mock, spyOn, test } from 'bun:test'
 import type { DeliveryReceipt } from '../../../../../src/core/services/queues/index.ts'
 import { encodeJobResult } from '../../../../../src/core/services/queues/results/job-result-record.ts'
+import { readResultOrigin } from '../../../../../src/core/services/redelivery/result-origins.ts'
+import type { TestRecordInput } from '../../../../support/broker-rig.ts'
 import { withLimits } from '../../../../sim/small-limits.ts'
 import { JOBS_QUEUE } from '../queue-rig.ts'
 import { GuardRig, RELEASE } from './guard-rig.ts'
@@ -120,4 +122,83 @@ test('stores the reports of a request although one of its leases is lost', () =>
   rig.settle(jobs.slice(0, 1), RELEASE)
   expect(rig.run(report(rig, jobs, '1'))).toEqual({ lost: [0] })
   expect(storedValues(rig)).toHaveLength(599)
+})
+
+const named = (id: string, key = 'user-36153', tags: string[] = []): TestRecordInput => ({
+  key,
+  value: id,
+  tags,
+  headers: { 'job-id': id },
+})
+
+/** Delivers the first of the jobs in a merging queue. */
+function startMerging(...records: TestRecordInput[]) {
+  const rig = GuardRig.with({ progress: 'p', order: 'key', merge: true }).create('p', 1, { keyIndex: 'on' })
+  rig.produce('jobs', records)
+  return { rig, jobs: rig.receive(1) }
+}
+
+/** Returns the ids of the jobs for which a report is stored. */
+function reportAll(rig: GuardRig, jobs: readonly DeliveryReceipt[], value: number): string[] {
+  rig.run(report(rig, jobs, `${value}`))
+  rig.pass(100)
+  const stored = rig.records('p')[0].filter((record) => JSON.parse(record.value).value === value)
+  return stored.map(({ key }) => key!.replace('jobs:q:', '')).sort()
+}
+
+function shownFor(rig: GuardRig, id: string): string | undefined {
+  const found = rig.run(rig.broker.queues.jobs.find({ ...JOBS_QUEUE, id }))
+  return 'kind' in found ? found.kind : found.progress?.text
+}
+
+test('a report is copied to exactly the waiting jobs that its run will cover, even behind a backlog', () => {
+  const backlog = Array.from({ length: 5_000 }, (_, i) => ({ key: `${i}`, value: 'v' }))
+  const others = [named('same-hash', 'user-226846'), named('run'), named('cancelled')]
+  const { rig, jobs } = startMerging(named('run'), named('near'), ...others, ...backlog, named('far'))
+  rig.produce('jobs', [named('later')])
+  expect(reportAll(rig, jobs, 1)).toEqual(['cancelled', 'far', 'near', 'run'])
+  rig.run(rig.broker.queues.cancel({ ...JOBS_QUEUE, job: { partition: 0, offset: 4 } }))
+  expect(reportAll(rig, jobs, 2)).toEqual(['far', 'near', 'run'])
+  const ids = ['near', 'far', 'same-hash', 'cancelled', 'later']
+  expect(ids.filter((id) => shownFor(rig, id) === '{"value":2,"attempt":1}')).toEqual(['near', 'far'])
+  rig.settle(jobs, RELEASE)
+  expect(shownFor(rig, 'near')).toBeUndefined()
+})
+
+test('a report is copied to the newest 16 covered jobs', () => {
+  const ids = Array.from({ length: 40 }, (_, i) => `${10 + i}`)
+  const { rig, jobs } = startMerging(...ids.map((id) => named(id)))
+  expect(reportAll(rig, jobs, 1)).toEqual(['10', ...ids.slice(-16)])
+})
+
+test('a copy names its own job for an erasure, and has only the tags of both jobs', () => {
+  const { rig, jobs } = startMerging(named('run', 'k', ['a', 'b']), named('covered', 'k', ['b', 'c']))
+  const put = spyOn(rig.broker.keys, 'put')
+  reportAll(rig, jobs, 1)
+  const [own, copy] = put.mock.calls.map(([{ key, record }]) => ({
+    tags: record.tags,
+    ...readResultOrigin(Object.assign(record, { key, keyStart: 0, keyEnd: key.length })),
+  }))
+  expect(copy).toMatchObject({ tags: ['b'], job: 'covered', offset: 1, keyHash: own.keyHash! })
+  expect(own.keyHash).toBeString()
+})
+
+test('copies leave room for the reports themselves, and stop with the setting merge', () => {
+  const { rig, jobs } = startMerging(named('run'), named('a'), named('b'))
+  withLimits({ PROGRESS_REPORTS_MAX: 3 }, () => expect(reportAll(rig, jobs, 1)).toEqual(['run']))
+  expect(reportAll(rig, jobs, 2)).toEqual(['a', 'b', 'run'])
+  expect(reportAll(rig.put({ merge: false }), jobs, 3)).toEqual(['run'])
+})
+
+test('a report is copied to the other levels, but not to a job that has been delivered before', () => {
+  const rig = new GuardRig().start().create('jobs', 3, { priorities: 3 }).create('p', 1, { keyIndex: 'on' })
+  rig.put({ progress: 'p', order: 'key', merge: true })
+  const at = (id: string, priority: number) => ({
+    ...named(id),
+    headers: { 'job-id': id, 'naru-priority': `${priority}` },
+  })
+  rig.produce('jobs', [at('released', 3)])
+  rig.settle(rig.receive(1), RELEASE)
+  rig.produce('jobs', [at('low', 3), at('middle', 2), at('run', 1)])
+  expect(reportAll(rig, rig.receive(1), 1)).toEqual(['low', 'middle', 'run'])
 })
