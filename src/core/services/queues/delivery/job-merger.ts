@@ -34,14 +34,14 @@ export class JobMerger {
     this.#host = host
   }
 
-  /** Call it before the jobs of a lease can reach their receiver. */
-  findReadableEnds({ session, queue }: QueueRecordPrefetcher): ReadableEnds {
-    const epochs = new Map(
-      this.#host.route(queue.name.topicId)?.topic.partitions.map((one) => [one.partition, one.leaderEpoch]),
-    )
+  /**
+   * Call it before the jobs of a lease can reach their receiver. A reader keeps the end that an earlier leader has
+   * reported, even if those offsets were lost and are being reused. Each end therefore gets the epoch of its opening.
+   */
+  findReadableEnds({ session, leaderEpochs }: QueueRecordPrefetcher): ReadableEnds {
     const ends = session.positions.map(
       ({ reader: { partition, visibleEnd } }) =>
-        [partition, { end: visibleEnd, leaderEpoch: epochs.get(partition) ?? -1 }] as const,
+        [partition, { end: visibleEnd, leaderEpoch: leaderEpochs.get(partition) ?? -1 }] as const,
     )
     return { at: this.#host.nowMs(), partitions: new Map(ends) }
   }

@@ -175,6 +175,8 @@ export class QueueDispatcher {
     const source = this.#source
     // A recreated, reloaded or rewound queue may have different positions, so reopen the prefetcher.
     if (queue === null || source?.queue !== queue || source.rewinds !== queue.rewinds) return this.#reopen(queue)
+    // Otherwise no run would cover the jobs that the new leader appends.
+    if (queue.record?.settings.merge === true && source.hasNewLeader) return this.#reopen(queue)
     if (source.needsStarts) return this.#storeStarts(source)
     const cut = source.findTruncation()
     if (cut !== null) return this.#rewind(queue, cut)

@@ -70,6 +70,8 @@ export class QueueRecordPrefetcher {
   readonly queue: QueueState
   /** The value of `queue.rewinds` when this prefetcher was opened. */
   readonly rewinds: number
+  /** The leader epoch of each partition when this prefetcher was opened. */
+  readonly leaderEpochs: ReadonlyMap<number, number>
   /** Partitions that deliver no new records because they have reached the limit of unacknowledged records. */
   readonly full = new Set<number>()
   readonly session: FetchSession
@@ -112,6 +114,7 @@ export class QueueRecordPrefetcher {
   ) {
     this.queue = queue
     this.rewinds = queue.rewinds
+    this.leaderEpochs = new Map(route.topic.partitions.map((one) => [one.partition, one.leaderEpoch]))
     this.#unknownStarts = new Set(listUnknownStarts(queue).filter((one) => route.has(one)))
     this.#readAhead = context.readAhead
     this.#readyReader = new ReadyRecordReader(queue, context.fetchPath, context.readAhead)
@@ -132,6 +135,11 @@ export class QueueRecordPrefetcher {
     }
     this.session.chooseFirstPartition()
     return null
+  }
+
+  get hasNewLeader(): boolean {
+    const partitions = this.session.host.route(this.queue.name.topicId)?.topic.partitions ?? []
+    return partitions.some(({ partition, leaderEpoch }) => this.leaderEpochs.get(partition) !== leaderEpoch)
   }
 
   get needsStarts(): boolean {

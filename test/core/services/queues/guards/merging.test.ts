@@ -104,6 +104,15 @@ test.each<[string, (ends: ReadableEnds) => ReadableEnds]>([
   expect(offsetsOf(runAll(rig))).toEqual([0, 1])
 })
 
+test("a run covers the jobs of a leader that was elected after the queue's first delivery", () => {
+  const rig = start()
+  const find = spyOn(JobMerger.prototype, 'findReadableEnds')
+  rig.settle(rig.add(1).receive(1))
+  const [[source]] = find.mock.calls
+  Object.assign(source, { leaderEpochs: new Map([[0, -1]]) })
+  expect(runAll(rig.add(3))).toHaveLength(1)
+})
+
 test('a job that a rewind has passed is no longer covered', () => {
   const rig = start().add(3)
   rig.settle(rig.receive(1))
