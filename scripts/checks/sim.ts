@@ -111,6 +111,11 @@ const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
 }
 
 const CLEANUP_BUGS = new Set<string | undefined>(['release-retries', 'expire-without-release', 'skip-cleaning'])
+const JOB_FEATURE_BUGS = new Set<string | undefined>([
+  'cover-later-jobs',
+  'ignore-own-attempts',
+  'store-stale-progress',
+])
 
 const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
   bugs: bugsDetectedBy('cluster'),
@@ -126,7 +131,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       results: queues || options.bug === 'settle-before-result' || options.bug === 'overwrite-result',
       deleteDone: queues,
       keptJobs: values.keep || CLEANUP_BUGS.has(options.bug) ? 'run' : undefined,
-      jobFeatures: values['job-features'] ? 'run' : undefined,
+      jobFeatures: values['job-features'] || JOB_FEATURE_BUGS.has(options.bug) ? 'run' : undefined,
       debounce: schedules,
       largeRecords: values['large-records'],
       push,

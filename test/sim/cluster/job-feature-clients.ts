@@ -1,9 +1,9 @@
 // Workload of one queue with merging, priority levels, attempts for each job, results and progress. Its jobs have tags and
-// TTLs, wait in transactions, fail, lose their leases, and are cancelled, purged and redriven. `job-feature-history.ts`
-// has the oracle, apart from these invariants of a backlog that is stored while no worker runs:
+// TTLs, wait in transactions, arrive during a run of their key, fail, lose their leases, and are cancelled, purged and
+// redriven. `job-feature-history.ts` has the oracle, apart from these invariants of a backlog that is stored while no worker runs:
 //
 //   F7  In strict order, no job is delivered before a more urgent one, also after a failover or a restore.
-//   F8  Without a failover, the backlog runs once for each key.
+//   F8  While the queue keeps its coordinator, the backlog runs once for each key.
 
 import { JOB_ID_HEADER, type JobOptions, limits, priorityOfPartition } from '../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../src/core/broker/index.ts'
@@ -47,6 +47,8 @@ export class JobFeatureClients {
   readonly #settings
   /** The runs that a worker has left without a settlement, and may still use. */
   readonly #abandoned: Run[] = []
+  /** The process that has made the latest delivery. */
+  #deliverer: Broker | null = null
   #open: { readonly handle: TransactionHandle; readonly jobs: readonly Job[] } | null = null
 
   constructor(cluster: ClusterSimulation, random: SimRandom, history: JobFeatureHistory) {
@@ -122,7 +124,8 @@ export class JobFeatureClients {
     })
     setRecordHeaders(record, [[JOB_ID_HEADER, job.id]])
     session.add(record, value, 0, value.length)
-    return { job, isStored: (await session.finish()).refusal === null }
+    job.isStored = (await session.finish()).refusal === null
+    return { job, isStored: job.isStored }
   }
 
   async #produce({ broker }: Site): Promise<void> {
@@ -152,12 +155,15 @@ export class JobFeatureClients {
     })
   }
 
-  async #operate({ broker: { queues } }: Site): Promise<void> {
-    const { history } = this
+  async #operate(site: Site): Promise<void> {
+    const [{ history }, { queues }] = [this, site.broker]
     if (history.jobs.size === 0 || queues.remoteCoordinator(QUEUE) !== null) return
     const action = this.#random.unit()
-    if (action < 0.02) await history.during(history.purges, () => queues.purge(QUEUE))
-    else if (action < 0.15) await history.during(history.redrives, () => queues.settleDead(QUEUE, 'redrive', Infinity))
+    if (action < 0.06) {
+      // The workers keep the queue almost empty.
+      await this.#produce(site)
+      await history.during(history.purges, () => queues.purge(QUEUE))
+    } else if (action < 0.2) await history.during(history.redrives, () => queues.settleDead(QUEUE, 'redrive', Infinity))
     else {
       const job = this.#random.pick([...history.jobs.values()].slice(-15))
       job.cancelledAt ??= history.tick()
@@ -167,11 +173,13 @@ export class JobFeatureClients {
 
   // --- workers ---
 
-  async #receive({ queues }: Broker, recordsMax: number, deadlineMs: number): Promise<Run[] | null> {
+  async #receive(broker: Broker, recordsMax: number, deadlineMs: number): Promise<Run[] | null> {
     const askedAt = this.history.tick()
     const ask = { recordsMax, bytesMax: 1 << 20, isDone: false, deadlineMs, onPark: () => {} }
-    const delivery = await queues.receive(QUEUE, ask)
+    const delivery = await broker.queues.receive(QUEUE, ask)
     if (delivery.kind !== 'delivery') return null
+    if ((this.#deliverer ?? broker) !== broker) this.history.count('failover')
+    this.#deliverer = broker
     return decodeDelivery(delivery).map((receipt) => {
       const { lastAttempts = [] } = delivery.parts.find(({ lease }) => lease === receipt.lease)!
       return this.history.deliver(receipt, askedAt, lastAttempts.includes(receipt.offset))
@@ -184,6 +192,7 @@ export class JobFeatureClients {
     if (runs.length === 0)
       return void runs.push(...((await this.#receive(broker, this.#random.int(1, 2), broker.monotonicMs() + 50)) ?? []))
     const action = this.#random.unit()
+    if (action < 0.08) return this.#changeDuring(site, runs[0])
     if (action < 0.35) return this.#report(site, runs[0])
     if (action < 0.45) return this.#lookUp(site, runs[0])
     const run = runs.shift()!
@@ -192,6 +201,10 @@ export class JobFeatureClients {
       await this.#settle(broker, run, { kind: 'nack', delayMs: null, isDead: false, reason: null })
     else if (action < 0.97) await this.#settle(broker, run, { kind: 'release' })
     if (action >= 0.8) this.#abandoned.push(run)
+  }
+
+  async #changeDuring({ broker }: Site, { job: { key } }: Run): Promise<void> {
+    if ((await this.#send(broker, { ...this.#draw(), key })).isStored) this.history.count('sent during a run')
   }
 
   /** Uses a receipt that has probably lost its lease. */
@@ -275,6 +288,8 @@ export class JobFeatureClients {
   #checkBacklog(jobs: readonly Job[], failsOver: boolean): void {
     const keys = new Set(jobs.map(({ key }) => key))
     const runs: Run[] = []
+    // A healthy cluster also moves a coordinator, to its preferred broker.
+    const coordinators = new Set<Broker | null>()
     const isStrict =
       this.#insist('describing the queue', async ({ queues }) => {
         const described = await queues.describe(QUEUE)
@@ -286,6 +301,7 @@ export class JobFeatureClients {
         return received !== null && received.length > 0 && received
       })
       runs.push(run)
+      coordinators.add(this.#deliverer)
       this.#insist('acknowledging', (broker) => this.#settle(broker, run, { kind: 'ack' }).then(() => true))
       if (failsOver && runs.length === 3) this.#failOver()
     }
@@ -300,7 +316,10 @@ export class JobFeatureClients {
     )
     assertGuarantee(!isStrict || isInOrder, `F7: the backlog was delivered at the levels ${levels.join()}`)
     const repeated = own.filter((run, i) => own.findIndex(({ job }) => job.key === run.job.key) < i)
-    assertGuarantee(failsOver || repeated.length === 0, `F8: ${repeated[0]?.job.id} has run although it was covered`)
+    assertGuarantee(
+      coordinators.size > 1 || repeated.length === 0,
+      `F8: ${repeated[0]?.job.id} has run although it was covered`,
+    )
   }
 
   #failOver(): void {
@@ -330,7 +349,8 @@ export class JobFeatureClients {
   #checkHistory(): void {
     const read = (topic: string) =>
       this.#insist(`reading ${topic}`, async (broker) => (await readTopic(broker, topic)) ?? false)
-    for (const { value: id } of read(QUEUE.topic)) {
+    // A read omits the expired jobs.
+    for (const id of new Set([...read(QUEUE.topic).map(({ value }) => value), ...this.history.listExpiring()])) {
       const found = this.#insist(`looking up ${id}`, async ({ queues }) => {
         const search = await queues.jobs.find({ ...QUEUE, id })
         return !('kind' in search) && search.job?.ending?.why !== 'unavailable' && search

@@ -27,6 +27,8 @@ export interface Job extends JobOptions {
   /** The job is not readable before this time. It is infinity until the commit of its transaction is requested. */
   releasedAt: number
   cancelledAt?: number | undefined
+  /** Whether the producer has received a confirmation. */
+  isStored?: boolean
 }
 
 export interface Run {
@@ -60,7 +62,7 @@ export class JobFeatureHistory {
   readonly redrives: Operation[] = []
   /** The jobs that wait for a backup, and have to run after its restore. */
   backlog: readonly Job[] | null = null
-  /** The numbers of the checked jobs by ending, and of the stored reports. */
+  /** The numbers of the checked jobs by ending, of the stored reports, and of the events that a run should have. */
   readonly counts = new Map<string, number>()
   readonly #runs: Run[] = []
   readonly #reports = new Map<number, Report>()
@@ -108,6 +110,14 @@ export class JobFeatureHistory {
     return job
   }
 
+  /** Returns the ids of the stored jobs with a TTL. A backup may lack those that were sent before a restore. */
+  listExpiring(): string[] {
+    const jobs = [...this.jobs.values()]
+    return jobs.flatMap(({ id, expires, isStored, sentAt }) =>
+      expires && isStored && sentAt > this.#restoredAt ? id : [],
+    )
+  }
+
   async during(operations: Operation[], request: () => Promise<object>): Promise<void> {
     const operation = { startedAt: this.tick(), endedAt: Infinity }
     operations.push(operation)
@@ -152,7 +162,8 @@ export class JobFeatureHistory {
   }
 
   checkFate(job: Job, { job: found, result }: JobSearchResult): void {
-    if (!job.isSelected) return
+    if (!job.isSelected) return this.count('filtered')
+    if (job.releasedAt > job.sentAt) this.count('in a transaction')
     const runs = this.#runs.filter((run) => run.job === job)
     const covers = this.#runs.filter((run) => this.#covers(run, job))
     const mayHave = {
@@ -170,7 +181,7 @@ export class JobFeatureHistory {
       isExplained,
       `${fate === 'dead' ? 'F3' : 'F1'}: ${job.id} of key ${job.key} is ${fate} without a cause`,
     )
-    this.#count(fate)
+    this.count(fate)
     const { mergedInto } = JSON.parse(result?.text ?? '{}') as { mergedInto?: string }
     // A backup can have a result that is newer than its queue.
     const namesCover = covers.some((run) => run.job.id === mergedInto) || this.#restoredAt > job.sentAt
@@ -206,7 +217,7 @@ export class JobFeatureHistory {
       assertGuarantee(!isStale, `F5: report ${report.id} of ${key} has replaced ${before?.id}`)
       latest.set(key, report)
       if (!isCopy) stored.add(report)
-      this.#count('report')
+      this.count('report')
     }
     // A report is dropped if its lease ends before it is written, which a later extension rules out.
     for (const reports of Map.groupBy(this.#reports.values(), ({ run }) => run).values())
@@ -214,7 +225,7 @@ export class JobFeatureHistory {
         assertGuarantee(stored.has(report), `F6: the confirmed report ${report.id} is missing`)
   }
 
-  #count(name: string): void {
+  count(name: string): void {
     this.counts.set(name, (this.counts.get(name) ?? 0) + 1)
   }
 }

@@ -159,6 +159,12 @@ type BrokerBug =
   | 'ignore-key-order'
   /** A key-ordered queue indexes the changed offsets of a key before its other offsets, which misorders them. */
   | 'index-before-removal'
+  /** A successful run also covers the jobs that its queue has read during the run. */
+  | 'cover-later-jobs'
+  /** A job gets the attempts of its queue, although it has asked for fewer. */
+  | 'ignore-own-attempts'
+  /** A progress report is stored although its worker has lost the lease. */
+  | 'store-stale-progress'
   /** A forwarded batch is retried although the leader cannot detect the duplicate. */
   | 'repeat-blindly'
   /** The last stable offset is too high, so consumers can read the first record of an open transaction. */

@@ -7,7 +7,7 @@
 // In a merging queue, a report is also copied to the waiting jobs that its run will cover. Key order keeps those jobs from
 // being delivered during the lease, so the invariant holds for the copies too.
 
-import { InvariantViolationError, limits } from '../../../foundation/base/index.ts'
+import { InvariantViolationError, isBugInjected, limits } from '../../../foundation/base/index.ts'
 import type { KeyCondition, ProduceRefusal } from '../../../data/contracts/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
 import { RecordAttribute, RecordFieldSpans } from '../../../storage/record/index.ts'
@@ -277,7 +277,8 @@ async function isCoordinating(coordinator: QueueOperations, queue: QueueState): 
 
 function findLeasedJob(queue: QueueState, { partition, offset, lease }: DeliveryReceipt): UnacknowledgedRecord | null {
   const job = queue.partitions.get(partition)?.at(offset)
-  return job?.state === 'leased' && job.lease === lease && !isCancelledLease(job) ? job : null
+  const isAnyLease = NARU_INJECT_BUGS && isBugInjected('store-stale-progress')
+  return job?.state === 'leased' && (job.lease === lease || isAnyLease) && !isCancelledLease(job) ? job : null
 }
 
 function nameOf({ partition, offset, lease, covered }: DeliveryReceipt & Pick<PendingReport, 'covered'>): string {

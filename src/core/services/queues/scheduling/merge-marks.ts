@@ -9,7 +9,7 @@ import type { QueueState } from '../machine/state/queue.ts'
 import type { RecordLocation } from '../requests.ts'
 import { guaranteedRecords } from '../machine/state/capacity.ts'
 import { isReturning } from '../machine/stored/unacknowledged-record.ts'
-import { type JobPosition, limits } from '../../../foundation/base/index.ts'
+import { isBugInjected, type JobPosition, limits } from '../../../foundation/base/index.ts'
 
 /** What was readable when a job was first delivered. */
 export interface ReadableEnds {
@@ -76,6 +76,12 @@ export class MergeMarks {
         const note = this.#notes.get(`${partition}/${offset + i}`)
         if (note === undefined) continue
         this.#notes.delete(`${partition}/${offset + i}`)
+        if (NARU_INJECT_BUGS && isBugInjected('cover-later-jobs')) {
+          const ends = [...this.#queue.partitions].map(
+            ([one, { nextOffset }]) => [one, { end: nextOffset ?? 0, leaderEpoch: Infinity }] as const,
+          )
+          Object.assign(note, { readable: { at: Infinity, partitions: new Map(ends) } })
+        }
         const others = this.marksOf(note.keyHash).filter(({ digest }) => digest !== note.digest)
         this.#marks.delete(note.keyHash)
         this.#marks.set(note.keyHash, [note, ...others].slice(0, KEYS_PER_HASH_MAX))

@@ -3,6 +3,7 @@
 import { BULK_WAIT_MS } from '../dead-letters/bulk-operation-runner.ts'
 import type { CoordinatorRefusal } from '../../coordinator/index.ts'
 import { FEATURE_LEVELS, hasFeature } from '../../../cluster/metadata/index.ts'
+import { isBugInjected } from '../../../foundation/base/index.ts'
 import {
   type JobCancelRequest,
   type JobCancelResult,
@@ -90,7 +91,7 @@ export class JobExchange {
     texts: readonly (string | null)[],
     lost: readonly number[],
   ): Promise<string | null> {
-    const skipped = new Set(lost)
+    const skipped = new Set(NARU_INJECT_BUGS && isBugInjected('store-stale-progress') ? [] : lost)
     const reports = receipts.flatMap((receipt, i) => {
       const text = skipped.has(i) ? null : (texts.at(i) ?? null)
       return text === null ? [] : { ...receipt, text }

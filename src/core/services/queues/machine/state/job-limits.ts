@@ -1,7 +1,7 @@
 // The attempts and backoffs that jobs have in their headers. The coordinator notes them before each delivery, so they
 // need no replication. If they are forgotten, one failure gets the queue's backoff, and the next delivery applies the limit.
 
-import type { JobOptions } from '../../../../foundation/base/index.ts'
+import { isBugInjected, type JobOptions } from '../../../../foundation/base/index.ts'
 
 export type OwnLimits = Pick<JobOptions, 'attemptsMax' | 'backoffMs'>
 
@@ -28,6 +28,7 @@ export class JobLimits {
 
   /** Null means that the job has none, unlike one that had its offset before a data loss. */
   note(partition: number, offset: number, own: OwnLimits | null): void {
+    if (NARU_INJECT_BUGS && isBugInjected('ignore-own-attempts')) return
     if (!this.isEmpty) this.#entries.delete(`${partition}/${offset}`)
     if (own !== null) this.#entries.set(`${partition}/${offset}`, { ...own, partition, offset })
   }
