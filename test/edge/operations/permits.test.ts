@@ -379,6 +379,19 @@ test.each(['receive', 'SQS ReceiveMessage'])('%s releases a job that was leased 
   expect(world.admin('POST', 'topics/t/queues/t/receive').records).toMatchObject([{ value: LATE, attempt: 1 }])
 })
 
+test('the description of a queue is refused, not incomplete, if its key is deleted while it waits', () => {
+  const world = new World()
+  const { queues } = world.rig.broker
+  const [describe, loss] = [queues.describe.bind(queues), Promise.withResolvers<void>()]
+  queues.describe = async (...call) => (await Promise.all([describe(...call), loss.promise]))[0]
+  const describing = world.send('GET', 'topics/t/queues/t')
+  world.rig.pass(100)
+  world.admin('DELETE', world.keyPath)
+  loss.resolve()
+  const response = world.rig.run(describing)
+  expect([response.status, world.rig.run(response.text())]).toEqual([401, expect.stringMatching(DENIAL)])
+})
+
 test('a receive whose body arrives after the loss consumes nothing', () => {
   const world = new World()
   const body = new ReadableStream({ start: (upload) => void (world.proceed = () => upload.close()) })
