@@ -177,6 +177,21 @@ test("a push queue obeys a job's attempts and backoff", () => {
   expect([push.sent.length, push.rig.describe().places[0].held.dead]).toEqual([3, 1])
 })
 
+test('a push queue serves its levels in order, merges across them, and obeys the attempts of each job', () => {
+  const push = new PushRig()
+  const { rig } = push
+  rig.submit({ kind: 'alter-topic', name: 'jobs', config: { priorities: 3 } })
+  push.respond = ({ value }) => response(value === 'failing' ? 400 : 200)
+  send(rig, { priority: 3 }, 3, (i) => ['late', 'shared', 'late'][i])
+  send(rig, { priority: 2, attemptsMax: 2, backoffMs: [1_000] }, 1, () => 'failing')
+  send(rig, { priority: 1 }, 2, () => 'shared')
+  push.put({ concurrency: 1 }, { order: 'key', merge: true })
+  rig.pass(10_000)
+  expect(push.sent.map(({ value }) => value)).toEqual(['shared', 'failing', 'late', 'failing'])
+  expect(rig.describe().totals).toMatchObject({ completed: 5, merged: 3, failed: 2 })
+  expect(rig.values('jobs.q.dead')).toEqual(['failing'])
+})
+
 test('refuses the options below feature level 14', () => {
   const rig = new QueueRig({ settings: { raisePolicy: 'hold' } }).startAtLevel(13).create('jobs')
   expect(send(rig, { attemptsMax: 1 })).toMatchObject({ reason: 'feature-level' })
