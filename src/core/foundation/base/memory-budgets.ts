@@ -115,6 +115,12 @@ export const MEMORY_BUDGETS = {
     holds: 'Jobs that are being pushed to URLs',
     whenFull: 'Each queue pushes one job at a time, or eight small ones',
   },
+  progressPendingBytesMax: {
+    limit: 'PROGRESS_PENDING_BYTES_MAX',
+    share: 1 / 32,
+    holds: 'Progress reports that wait to be stored',
+    whenFull: 'Further reports are dropped',
+  },
   recentBytesMax: {
     limit: 'RECENT_BYTES_MAX',
     share: 1 / 32,

@@ -27,6 +27,7 @@ import { describeResultsRefusal } from './results-monitor.ts'
 interface ProgressWriterContext extends JobKeyContext {
   readonly keys: Pick<KeyService, 'put' | 'read'>
   readonly timers: Timers
+  readonly pendingProgressBytesMax: number
 }
 
 export interface ProgressReport extends DeliveryReceipt {
@@ -61,6 +62,8 @@ interface Backlog {
 /** An extension waits for its reports only briefly, so that a slow topic cannot cost the worker its lease. */
 const RESPONSE_WAIT_MS_MAX = 1_000
 const RESPONSE_WAIT_LEASE_SHARE = 0.2
+/** What a pending report is charged: the largest text in UTF-16, and its bookkeeping. */
+export const REPORT_MEMORY_BYTES = 3 << 10
 const REPORTS_PER_ROUND = 250
 /** The outcome of a write whose key has changed since it was read. */
 const CHANGED = Symbol('changed')
@@ -75,10 +78,12 @@ export class ProgressWriter {
   readonly #covered = new WeakMap<MergeMark, Promise<readonly CoveredJob[]>>()
   /** The latest search for covered jobs. One runs at a time, so that many reporting jobs cannot flood the log with reads. */
   #search: Promise<unknown> = Promise.resolve()
+  readonly #pendingCountMax: number
   #pendingCount = 0
 
   constructor(context: ProgressWriterContext) {
     this.#context = context
+    this.#pendingCountMax = Math.floor(context.pendingProgressBytesMax / REPORT_MEMORY_BYTES)
   }
 
   /** Stores the reports of jobs whose leases were just extended. */
@@ -165,7 +170,7 @@ export class ProgressWriter {
         return []
       }))
     })
-    if (jobs.length === 0 || this.#pendingCount + jobs.length > limits.PROGRESS_REPORTS_MAX / 2) return
+    if (jobs.length === 0 || this.#pendingCount + jobs.length > this.#pendingCountMax / 2) return
     await this.#submit(
       coordinator,
       queue,
@@ -179,8 +184,7 @@ export class ProgressWriter {
       return Promise.resolve(`a value has ${bytes} bytes, and the limit is ${limits.PROGRESS_BYTES_MAX}`)
     let pending = reports.get(nameOf(report))
     if (pending === undefined) {
-      if (this.#pendingCount >= limits.PROGRESS_REPORTS_MAX)
-        return Promise.resolve('too many reports wait to be stored')
+      if (this.#pendingCount >= this.#pendingCountMax) return Promise.resolve('too many reports wait to be stored')
       this.#pendingCount++
       reports.set(nameOf(report), (pending = { ...report, done: Promise.withResolvers() }))
     }
@@ -234,7 +238,7 @@ export class ProgressWriter {
       const job = report.covered?.job ?? this.#keys.get(nameOf(report))
       if (job !== undefined) jobs.set(report, job)
     }
-    for (const name of this.#keys.keys().take(Math.max(0, this.#keys.size - limits.PROGRESS_REPORTS_MAX)))
+    for (const name of this.#keys.keys().take(Math.max(0, this.#keys.size - this.#pendingCountMax)))
       this.#keys.delete(name)
     return jobs
   }

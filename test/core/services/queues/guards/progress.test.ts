@@ -5,6 +5,7 @@ import type { DeliveryReceipt } from '../../../../../src/core/services/queues/in
 import { encodeJobResult } from '../../../../../src/core/services/queues/results/job-result-record.ts'
 import { readResultOrigin } from '../../../../../src/core/services/redelivery/result-origins.ts'
 import type { TestRecordInput } from '../../../../support/broker-rig.ts'
+import { REPORT_MEMORY_BYTES } from '../../../../../src/core/services/queues/results/progress-writer.ts'
 import { withLimits } from '../../../../sim/small-limits.ts'
 import { JOBS_QUEUE } from '../queue-rig.ts'
 import { GuardRig, RELEASE } from './guard-rig.ts'
@@ -109,7 +110,7 @@ test('a slow topic delays an extension by a fifth of its lease', () => {
 })
 
 test('drops the reports beyond the limit, and accepts more once the others are stored', () =>
-  withLimits({ PROGRESS_REPORTS_MAX: 2 }, () => {
+  withLimits({ PROGRESS_PENDING_BYTES_MAX: 2 * REPORT_MEMORY_BYTES }, () => {
     const { rig, jobs } = start(3)
     expect(rig.run(report(rig, jobs, '1'))).toMatchObject({ progressObstacle: expect.stringContaining('too many') })
     rig.pass(100)
@@ -184,8 +185,13 @@ test('a copy names its own job for an erasure, and has only the tags of both job
 })
 
 test('copies leave room for the reports themselves, and stop with the setting merge', () => {
-  const { rig, jobs } = startMerging(named('run'), named('a'), named('b'))
-  withLimits({ PROGRESS_REPORTS_MAX: 3 }, () => expect(reportAll(rig, jobs, 1)).toEqual(['run']))
+  const startWithRoom = (count: number) =>
+    withLimits({ PROGRESS_PENDING_BYTES_MAX: count * REPORT_MEMORY_BYTES }, () =>
+      startMerging(named('run'), named('a'), named('b')),
+    )
+  const small = startWithRoom(3)
+  expect(reportAll(small.rig, small.jobs, 1)).toEqual(['run'])
+  const { rig, jobs } = startWithRoom(6)
   expect(reportAll(rig, jobs, 2)).toEqual(['a', 'b', 'run'])
   expect(reportAll(rig.put({ merge: false }), jobs, 3)).toEqual(['run'])
 })
