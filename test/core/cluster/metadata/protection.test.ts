@@ -1,7 +1,12 @@
 // Tests the topic setting `protected` in the metadata state machine.
 
 import { expect, test } from 'bun:test'
-import { FEATURE_LEVELS } from '../../../../src/core/cluster/metadata/index.ts'
+import {
+  type ClusterCommand,
+  FEATURE_LEVELS,
+  type TopicConfigPatch,
+} from '../../../../src/core/cluster/metadata/index.ts'
+import { withPinnedRetention } from '../../../../src/core/cluster/metadata/topics/protection.ts'
 import { ClusterMachineRig } from './cluster-bench.ts'
 
 const name = 't'
@@ -43,4 +48,28 @@ test('a cluster that older brokers may join never stores the setting', () => {
   expect(rig.submit({ kind: 'alter-topic', name, config: { protected: 'off' } }).kind).toBe('altered')
   expect(rig.submit({ kind: 'alter-topic', name, config }).kind).toBe('invalid-topic')
   expect(rig.image.topicNamed(name)!.config).toEqual({})
+})
+
+test.each<[ClusterCommand, string]>([
+  [{ kind: 'delete-topic', name }, 'topic-protected'],
+  [{ kind: 'retire-partition', name, partition: 0, afterMs: 0 }, 'topic-protected'],
+  [{ kind: 'alter-topic', name, config: { retentionMs: 60_000 } }, 'topic-protected'],
+  [{ kind: 'alter-topic', name, config: { retentionMs: 60_000 }, mayUnprotect: true }, 'topic-protected'],
+  [{ kind: 'alter-topic', name, config: { retentionMs: -1 } }, 'altered'],
+  [{ kind: 'alter-topic', name, config: { protected: 'on' } }, 'topic-protected'],
+  [{ kind: 'alter-topic', name, config: { protected: 'on', retentionMs: 60_000 }, mayUnprotect: true }, 'altered'],
+])('with protected=data, %j gives %s', (command, kind) => {
+  const rig = createRig(false, FEATURE_LEVELS.protectedData)
+  rig.submit({ kind: 'create-topic', name, partitions: 2, config: { protected: 'data' } })
+  expect(rig.submit(command).kind).toBe(kind as never)
+})
+
+test.each<[TopicConfigPatch, string[]]>([
+  [{}, []],
+  [{ cleanup: 'compact' }, ['compactionLagMs']],
+  [{ archive: 'copy' }, ['archive', 'archiveRetentionMs', 'archiveRetentionBytes']],
+])('with the defaults %j, protected=data stores the retention and %j', (defaults, more) => {
+  const stored = Object.keys(withPinnedRetention({ protected: 'data' }, defaults))
+  expect(stored).toEqual(['retentionMs', 'retentionBytes', 'cleanup', ...more, 'protected'])
+  expect(withPinnedRetention({ protected: 'on' }, defaults)).toEqual({ protected: 'on' })
 })

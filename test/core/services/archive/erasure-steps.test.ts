@@ -31,6 +31,9 @@ interface Pass {
   readonly failing?: string
   /** The position of a byte that is flipped in the object. */
   readonly flipped?: number
+  /** Whether the object was uploaded with a corrupt record, so that its own checksum matches. */
+  readonly wasCorrupt?: true
+  readonly nextOffset?: number
 }
 
 /** Makes one step over an object with the offsets 10 to 13, in two batches. */
@@ -41,9 +44,11 @@ async function step(given: Pass): Promise<{ outcome: unknown; mark?: ErasedMark;
     writeLeaderAssignedFields(batch, 0, offset, 1, 1)
     return batch
   })
+  if (given.wasCorrupt) batches[1][batches[1].length - 2] ^= 1
   const builder = new ArchivedObjectBuilder(bunCodec, 10, 1_000)
   builder.add(concatBytes(batches))
   const { bytes, part } = builder.finish(USED)
+  Object.assign(part, { nextOffset: given.nextOffset ?? part.nextOffset })
   if (given.flipped !== undefined) bytes[(given.flipped + bytes.length) % bytes.length] ^= 1
   const effects: { mark?: ErasedMark; kept?: number[] } = {}
   const answer = (command: ArchivedLogCommand): object => {
@@ -54,7 +59,7 @@ async function step(given: Pass): Promise<{ outcome: unknown; mark?: ErasedMark;
     return { kind: 'erased-marked' }
   }
   const context = {
-    store: { readAll: async (_: string, from: number, until: number) => bytes.slice(from, until) },
+    store: { readAll: async (_: string, from: number, until: number) => bytes.subarray(from).slice(0, until - from) },
     clock: { monotonic: () => 0 },
     codec: bunCodec,
     callCoordinator: async (command: ArchivedLogCommand) => answer(command),
@@ -102,6 +107,8 @@ test.each<[Pass, Awaited<ReturnType<typeof step>>]>([
   [{ flipped: 8 }, CORRUPT],
   [{ flipped: 85 }, CORRUPT],
   [{ flipped: -1 }, CORRUPT],
+  [{ wasCorrupt: true }, CORRUPT],
+  [{ nextOffset: 15 }, CORRUPT],
 ])('the step of a pass with %j has the effects %j', async (given, expected) => {
   expect(await step(given)).toEqual(expected)
 })

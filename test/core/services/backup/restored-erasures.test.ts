@@ -10,8 +10,8 @@ import {
 } from '../../../../src/core/services/backup/tool/erasures.ts'
 import type { Manifest, PartitionBackupManifest } from '../../../../src/core/services/backup/tool/manifest.ts'
 import { createSalt, Fingerprinter } from '../../../../src/core/services/erasure/selection.ts'
-import { ScheduledRecordWriter } from '../../../../src/core/services/schedules/index.ts'
-import { writeLeaderAssignedFields } from '../../../../src/core/storage/record/index.ts'
+import { ScheduledRecordWriter, scheduleRecordCodec } from '../../../../src/core/services/schedules/index.ts'
+import { RecordAttribute, writeLeaderAssignedFields } from '../../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { buildBatchFromRecords } from '../../storage/record/batch-draft.ts'
 import { createPlainRecord, type PlainRecord, toRecordSpans } from '../../storage/record/plain-record.ts'
@@ -95,7 +95,7 @@ const CONTENTS = {
   [EARLIER]: USERS,
   [DEAD]: DEATHS,
   [OTHER]: [...DEATHS, resultOf(0, 'ann')],
-  [RESULTS]: [resultOf(1, 'ann'), resultOf(1, 'bob'), resultOf(0), resultOf(1), resultOf(9, 'ann')],
+  [RESULTS]: [resultOf(1, 'ann'), resultOf(1, 'bob'), resultOf(0), resultOf(1), resultOf(9, 'ann'), recordOf('ann')],
   [SCHEDULES]: [
     delayedOf(SOURCE, 99, USERS[0]),
     delayedOf(SOURCE, 100, USERS[0]),
@@ -108,9 +108,12 @@ const CONTENTS = {
 }
 
 /** Resolves to the offsets that the restore of a point leaves out, by the first letter of the topic's id. */
-async function restore(point: Manifest): Promise<{ dropped: Record<string, number[]>; filter: RestoredErasures }> {
+async function restore(
+  point: Manifest,
+  contents = CONTENTS,
+): Promise<{ dropped: Record<string, number[]>; filter: RestoredErasures }> {
   const filter = new RestoredErasures(bunCodec, point, POINTS.complete)
-  const partitions = Object.entries(CONTENTS).map(([topicId, records]) => {
+  const partitions = Object.entries(contents).map(([topicId, records]) => {
     const batch = buildBatchFromRecords(records).slice()
     writeLeaderAssignedFields(batch, 0, 0, 1, 1)
     const copy = { topicId, partition: 0, startOffset: topicId === DEAD ? 1 : 0 } as PartitionBackupManifest
@@ -138,6 +141,39 @@ test.each<[keyof typeof POINTS, Record<string, number[]>]>([
 test('ends the jobs of the erased records that the topics still had', async () => {
   const { filter } = await restore(POINTS.pending)
   expect([[...filter.jobs], filter.inDeliveryCount]).toEqual([[[SOURCE, [{ partition: 0, offset: 0, epoch: 1 }]]], 0])
+})
+
+test('keeps a delayed record that is in delivery, and counts it', async () => {
+  const target = {
+    kind: 'target',
+    topicId: SOURCE,
+    partition: 0,
+    places: [0],
+    producerId: 1,
+    producerEpoch: 0,
+    sequence: 0,
+  } as const
+  const { key, value } = scheduleRecordCodec.encode(target)
+  const bound = { ...createPlainRecord({}), key, value: value! }
+  const released = { ...createPlainRecord({ attributes: RecordAttribute.tombstone }), key }
+  const restoreWith = async (...records: PlainRecord[]) => {
+    const { dropped, filter } = await restore(POINTS.pending, { [SCHEDULES]: [CONTENTS[SCHEDULES][0], ...records] })
+    return [dropped, filter.inDeliveryCount]
+  }
+  expect([await restoreWith(bound), await restoreWith(bound, released)]).toEqual([
+    [{}, 1],
+    [{ s: [0] }, 0],
+  ])
+})
+
+test('leaves out the copies of results in a topic without a key index', async () => {
+  const entry = JSON.stringify({ kind: 'copy-sources-added', topicId: OTHER, copies: 'results', sources: ['t'] })
+  expect((await restore(pointOf(99, null, { metadata: [entry] }))).dropped['o']).toEqual([3])
+})
+
+test('refuses a backup with an erasure that it cannot read', () => {
+  const newest = pointOf(300, null, { metadata: ['{"kind":"erasure-of-a-later-version"}'] })
+  expect(() => new RestoredErasures(bunCodec, POINTS.before, newest)).toThrow('Upgrade Naru')
 })
 
 test('stamps a topic anew whenever an erasure has completed there', () => {

@@ -2,7 +2,9 @@
 
 import { afterAll, beforeAll, expect, spyOn, test } from 'bun:test'
 import {
+  type CopyKind,
   CopySources,
+  ORDER_FINGERPRINTS_MAX,
   type Erasure,
   type ErasureCommand,
   type TopicImage,
@@ -36,7 +38,10 @@ const resultOf = (job: string, offset: number, user?: string, more = {}): PlainR
 let current: Rig
 const spies = new DisposableStack()
 const replaceSearches = () => [
-  spyOn(search, 'confirmEnds').mockImplementation(async (_, { name }) => endsAt(current.records[name].length)),
+  spyOn(search, 'confirmEnds').mockImplementation(async (_, { name }) => [
+    ...endsAt(current.records[name].length),
+    ...current.emptyEnds,
+  ]),
   spyOn(search, 'cancelDelayed').mockImplementation(async (_, { name }, { ends }, isDryRun) => {
     current.actions.push(`cancel the delayed copies of ${ends[0].offset} records in ${name}`)
     return isDryRun ? 0 : current.delayed
@@ -60,7 +65,10 @@ class Rig {
   late: PlainRecord[] = []
   delayed = 0
   losses: object[] = []
-  resultSources = ['t']
+  resultSource = 't'
+  /** Further entries of the metadata, each as the topic, the kind of its copies and their source. */
+  entries: [string, CopyKind, string][] = []
+  emptyEnds: ReturnType<typeof endsAt> = []
   /** The replies that replace those to a command, a read or a write of this kind. */
   readonly replies: Record<string, object> = {}
   ended: Extract<ErasureCommand, { kind: 'order-erasure' }>['ended']
@@ -95,9 +103,12 @@ class Rig {
       (name) => ({ id: name, name, createdAt: 1, partitions: [{ partition: 0 }] }) as unknown as TopicImage,
     )
     const find = (name: string): TopicImage | null => topics.find((one) => one.name === name) ?? null
-    const copySources = CopySources.empty
-      .apply({ kind: 'copy-sources-added', topicId: 'd' as TopicId, copies: 'records', sources: ['t'] })
-      .apply({ kind: 'copy-sources-added', topicId: 'r' as TopicId, copies: 'results', sources: this.resultSources })
+    const entries: Rig['entries'] = [['d', 'records', 't'], ['r', 'results', this.resultSource], ...this.entries]
+    const copySources = entries.reduce(
+      (all, [name, copies, source]) =>
+        all.apply({ kind: 'copy-sources-added', topicId: name as TopicId, copies, sources: [source] }),
+      CopySources.empty,
+    )
     const image = {
       topics: () => topics,
       topicNamed: find,
@@ -226,12 +237,12 @@ test('keeps the key of a result whose id another job has reused', async () => {
 
 test('lists the jobs of results from before level 14, also for their later copies', async () => {
   const first = Object.assign(start({ t: SOURCE, r: [resultOf('job0', 0), resultOf('job1', 1)] }), {
-    resultSources: ['*'],
+    resultSource: '*',
   })
   expect(await first.run()).toEqual(['stop t 1', 'delete t:q:job1 at 1', 'order results r 2+job', 'order source t 2'])
   expect(first.ended!.untraced).toEqual([{ topic: 'r', copies: 'results' }])
   const orders = [{ keys: [fingerprintOf('t/0/1/job1')] }] as unknown as Erasure['orders']
-  const later = Object.assign(start({ r: [resultOf('job1', 1)] }), { resultSources: ['*'] })
+  const later = Object.assign(start({ r: [resultOf('job1', 1)] }), { resultSource: '*' })
   expect(await later.run({ round: 1, orders })).toEqual(['delete t:q:job1 at 0', 'order results r 1+job'])
 })
 
@@ -240,7 +251,7 @@ test.each([
   ['t:q:job', ['order results r 1']],
 ])('a topic of unknown sources that has the result %s gets the orders %j', async (key, orders) => {
   const rig = start({ r: [recordOf(key, { 'job-position': '0-0', 'job-key-hash': 'hash-of-bob' })] })
-  expect(await Object.assign(rig, { resultSources: ['*'] }).run()).toEqual(['order source t 2', ...orders])
+  expect(await Object.assign(rig, { resultSource: '*' }).run()).toEqual(['order source t 2', ...orders])
 })
 
 test.each<[Rig['replies'], string | null]>([
@@ -267,4 +278,40 @@ test('is repeated if a result has been stored since the search', async () => {
   const rig = Object.assign(start({ r: [ANN_RESULT] }), { late: [ANN_RESULT] })
   expect(await rig.run().catch(String)).toContain('just stored')
   expect(rig.actions.filter((action) => /^(delete|order)/.test(action))).toEqual([])
+})
+
+test('cancels the delayed copies of results, but no delayed record of the source', async () => {
+  const cancelledIn = async (entries: Rig['entries']): Promise<string[]> => {
+    const rig = Object.assign(start(), { entries })
+    await rig.run()
+    return rig.actions.filter((action) => action.startsWith('cancel')).map((action) => action.at(-1)!)
+  }
+  expect(await cancelledIn([])).toEqual(['d'])
+  expect(
+    await cancelledIn([
+      ['r', 'records', 'other'],
+      ['t', 'records', 'other'],
+      ['t', 'results', 't'],
+    ]),
+  ).toEqual(['d', 'r'])
+})
+
+test('orders the copies of a topic that also has an empty partition', async () => {
+  const rig = Object.assign(start({ d: [deathOf('bob', 't', 0)] }), {
+    emptyEnds: [{ partition: 1, offset: 0, epoch: 1 }],
+  })
+  expect(await rig.run()).toContain('order copies d 1')
+})
+
+test('orders the copies again once it knows more of their origins', async () => {
+  const orders = [{ name: 'copies/d/0', ends: endsAt(1) }] as unknown as Erasure['orders']
+  expect(await start({ d: [deathOf('ann', 't', 1)] }).run({ round: 1, orders })).toContain('order copies d 1')
+})
+
+test('lists the jobs of records and of dead letters in as many orders as they need', async () => {
+  const t = Array(ORDER_FINGERPRINTS_MAX).fill(recordOf('ann'))
+  const rig = start({ t, d: [deathOf('ann', 't', 1)] })
+  rig.entries = [['r', 'results', '*']]
+  const orders = (await rig.run({ ends: endsAt(t.length) })).filter((action) => action.startsWith('order results'))
+  expect(orders.map((action) => action.split('+job').length - 1)).toEqual([ORDER_FINGERPRINTS_MAX, 1])
 })

@@ -1,9 +1,15 @@
 // Tests the boundaries of what an erasure selects. A mistake here erases a wrong record.
 
 import { expect, test } from 'bun:test'
-import type { ErasureOrderDraft } from '../../../../src/core/cluster/metadata/index.ts'
+import type { ErasureOrderDraft, OrderInForce } from '../../../../src/core/cluster/metadata/index.ts'
 import type { TopicId } from '../../../../src/core/foundation/base/index.ts'
-import { createOrderTest, createSalt, Fingerprinter } from '../../../../src/core/services/erasure/selection.ts'
+import {
+  combineOrders,
+  createOrderTest,
+  ErasureSelector,
+  createSalt,
+  Fingerprinter,
+} from '../../../../src/core/services/erasure/selection.ts'
 import { RecordFieldSpans, setRecordHeaders } from '../../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
 
@@ -35,8 +41,7 @@ interface Case {
   readonly copy?: string
 }
 
-function isErased(order: Pick<ErasureOrderDraft, 'erases' | 'keys' | 'reused'>, given: Case): boolean {
-  const { key = 'ann', partition = 0, offset = 0, epoch = 5, headers = {}, copy } = given
+function recordOf({ key = 'ann', offset = 0, headers = {}, copy }: Case): RecordFieldSpans {
   const record = Object.assign(new RecordFieldSpans(), { offset })
   if (key !== null) Object.assign(record, { key: Buffer.from(key), keyStart: 0, keyEnd: key.length })
   const [kind, ...values] = copy?.split(' ') ?? []
@@ -45,8 +50,13 @@ function isErased(order: Pick<ErasureOrderDraft, 'erases' | 'keys' | 'reused'>, 
     values.map((value, i) => [`naru-${kind}-${['topic', 'partition', 'offset'][i]}`, value]),
   )
   setRecordHeaders(record, Object.entries(headers))
+  return record
+}
+
+function isErased(order: Pick<ErasureOrderDraft, 'erases' | 'keys' | 'reused'>, given: Case): boolean {
+  const { partition = 0, epoch = 5 } = given
   const draft = { name: 'order', topicId: 'id' as TopicId, topic: 't', ends: ENDS, ...order }
-  return createOrderTest(bunCodec, ERASURE, draft, partition)?.(record, epoch) ?? false
+  return createOrderTest(bunCodec, ERASURE, draft, partition)?.(recordOf(given), epoch) ?? false
 }
 
 test('a fingerprint depends on the salt and the whole key, but not on earlier keys', () => {
@@ -150,6 +160,40 @@ test.each<[key: string, origins: string, expected: boolean]>([
   expect(isErased({ erases: 'results' }, { key, headers })).toBe(expected)
 })
 
+const RESULT = { key: 't:q:job', headers: { 'job-position': '0-9', 'job-key-hash': 'hash-of-ann' } }
+
 test('the order for delayed records selects none by their key', () => {
-  expect(isErased({ erases: 'delayed' }, {})).toBe(false)
+  expect([{}, RESULT].map((record) => isErased({ erases: 'delayed' }, record))).toEqual([false, false])
+})
+
+test.each<[Case, boolean]>([
+  [{}, false],
+  [{ copy: 'retry t 0 9' }, true],
+  [{ copy: 'retry t 0 10' }, false],
+  [RESULT, true],
+])('the delayed record %j is a copy: %p', (record, expected) => {
+  expect(new ErasureSelector(bunCodec, ERASURE).isDelayedCopy(recordOf(record))).toBe(expected)
+})
+
+test('a pass obeys every later order that covers its partition, each up to its own end', () => {
+  const orderOf = (serial: number, key: string, offset: number, erases = 'source', salt = saltOf(serial)) =>
+    ({
+      erasure: { ...ERASURE, salt, keys: [fingerprintOf(key, salt)] },
+      order: {
+        serial,
+        erases,
+        ends: [
+          { partition: 1, offset: 0, epoch: 5 },
+          { partition: 0, offset, epoch: 5 },
+        ],
+      },
+    }) as unknown as OrderInForce
+  const orders = [orderOf(1, 'ann', 9), orderOf(2, 'bob', 8), orderOf(3, 'cat', 4), orderOf(4, 'dan', 2, 'delayed')]
+  const combined = combineOrders(bunCodec, orders, 0, 1)!
+  expect(combined).toMatchObject({ serial: 4, end: 8, ends: [{ offset: 8 }, { offset: 4 }, { offset: 2 }] })
+  const erasedAt = (offset: number): string[] =>
+    ['ann', 'bob', 'cat', 'dan'].filter((key) => combined.isErased!(recordOf({ key, offset }), 5))
+  expect([0, 4, 8].map(erasedAt)).toEqual([['bob', 'cat'], ['bob'], []])
+  expect(combineOrders(bunCodec, orders, 0, 3)).toMatchObject({ serial: 4, isErased: null })
+  expect([combineOrders(bunCodec, orders, 0, 4), combineOrders(bunCodec, orders, 1, 0)]).toEqual([null, null])
 })
