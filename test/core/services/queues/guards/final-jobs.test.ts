@@ -31,6 +31,14 @@ function lookUp(rig: GuardRig, offset: number) {
   return found
 }
 
+/** Returns the offsets that a waiting receiver gets well before its deadline. */
+function receivedSoon(rig: GuardRig, waiting: ReturnType<GuardRig['receiving']>): number[] {
+  let offsets: number[] = []
+  void waiting.then((delivery) => (offsets = offsetsOf(decodeDelivery(delivery))))
+  rig.pass(300)
+  return offsets
+}
+
 /** Makes a topic reject deletions until the mocks are restored. */
 function rejectDeletions({ broker: { keys } }: GuardRig, topic: string): void {
   const put = keys.put.bind(keys)
@@ -78,11 +86,18 @@ test('a final job that keeps returning after its deadline takes turns like any o
   expect(values.filter((value) => value !== 'final')).toEqual(['a', 'b', 'c'])
 })
 
-test('an overdue final job is delivered once, and not before an earlier job with its key', () => {
-  const rig = start({ order: 'key' }, finalJob(), { key: 'k', value: 'first' }, { ...finalJob(), key: 'k' }, 'other')
+test('an overdue final job does not displace an earlier job with its key', () => {
+  const rig = start({ order: 'key' }, { key: 'k', value: 'first' }, { ...finalJob(), key: 'k' })
   rig.settle(rig.receive(5, { perKeyMax: 2 }), postponeBy(1_000))
   rig.pass(3_000)
-  expect(offsetsOf(rig.receive(5))).toEqual([0, 1, 3])
+  expect(offsetsOf(rig.receive(1))).toEqual([0])
+})
+
+test('an overdue final job is delivered once', () => {
+  const rig = start({}, finalJob(), 'other')
+  rig.settle(rig.receive(5), postponeBy(1_000))
+  rig.pass(3_000)
+  expect(offsetsOf(rig.receive(5))).toEqual([0, 1])
 })
 
 test.each([
@@ -91,9 +106,9 @@ test.each([
 ])('the postponement of a %s job frees its token %#', (_, record, count) => {
   const rig = start({ ratePerS: 0.1 }, record, 'a', 'b')
   const postponed = rig.receive(1, { waitMs: 20_000 })
-  const waiting = rig.receiving(5, { waitMs: 1_000 })
+  const waiting = rig.receiving(5, { waitMs: 5_000 })
   rig.settle(postponed, postponeBy(60_000))
-  expect(decodeDelivery(rig.run(waiting))).toHaveLength(count)
+  expect(receivedSoon(rig, waiting)).toHaveLength(count)
   // The receipt is no longer valid.
   rig.settle(postponed, postponeBy(60_000))
   expect(rig.receive(5)).toEqual([])
@@ -126,10 +141,10 @@ test('a redriven job is not delivered and shows no failure until that is deleted
   rig.pass(100)
   expect(offsetsOf(rig.receive(5))).toEqual([1])
   expect(lookUp(rig, 0)).toMatchObject({ job: { state: 'waiting' }, result: null })
-  const waiting = rig.receiving(5, { waitMs: 500 })
+  const waiting = rig.receiving(5, { waitMs: 5_000 })
   rig.pass(100)
   gate.resolve()
-  expect(offsetsOf(decodeDelivery(rig.run(waiting)))).toEqual([0])
+  expect(receivedSoon(rig, waiting)).toEqual([0])
 })
 
 test.each([STORED, { progress: 'p' }])('a redrive deletes the progress of its jobs in a queue with %j', (settings) => {
@@ -166,7 +181,9 @@ test('a final job is delivered only after the whole of its redrive', () => {
   const rig = start(STORED, finalJob(), ...Array.from({ length: 600 }, String))
   kill(rig, 601)
   const redriving = redrive(rig)
-  for (let isFound = false; !isFound;) isFound = offsetsOf(rig.receive(1_000, { waitMs: 1_000 })).includes(0)
+  const startedAt = rig.clock.now()
+  for (let isFound = false; !isFound;) isFound = offsetsOf(rig.receive(1_000, { waitMs: 20_000 })).includes(0)
+  expect(rig.clock.now() - startedAt).toBeLessThan(5_000)
   expect(rig.values('r').filter((text) => text === '')).toHaveLength(601)
   expect(rig.run(redriving)).toMatchObject({ count: 601 })
 })
@@ -222,4 +239,48 @@ test('a count of final jobs says if the backlog was too long to search', () => {
   rig.receive(1)
   rig.fail('reads')
   expect(count()).toEqual({ count: 1, isComplete: false })
+})
+
+test('an overdue final job does not overtake a more urgent level, and is delivered once', () => {
+  const rig = new GuardRig().start().create('jobs', 3, { priorities: 3 }).put({ order: 'key', merge: true })
+  rig.produce('jobs', [finalJob()], { partition: null, jobOptions: { priority: 3 } })
+  rig.settle(rig.receive(1), postponeBy(1_000))
+  rig.produce('jobs', ['urgent'], { partition: null, jobOptions: { priority: 1 } })
+  rig.settle(rig.receive(1), postponeBy(1_000))
+  rig.pass(3_000)
+  expect([1, 5, 5].map((count) => rig.receive(count).map(({ value }) => value))).toEqual([['urgent'], ['final'], []])
+})
+
+test('a final job that died after its deadline does not overtake the deletion of its failure', () => {
+  const rig = start(STORED, finalJob())
+  kill(rig, 1)
+  rejectDeletions(rig, 'p')
+  rig.pass(2_000)
+  void redrive(rig)
+  rig.pass(100)
+  expect(rig.receive(1)).toEqual([])
+})
+
+test('a redrive deletes a report whose write was still in flight', () => {
+  const rig = start({ progress: 'p' }, 'a')
+  const { keys } = rig.broker
+  const [put, gate] = [keys.put.bind(keys), Promise.withResolvers<void>()]
+  spyOn(keys, 'put').mockImplementation((write) => gate.promise.then(() => put(write)))
+  kill(rig, 1)
+  void redrive(rig)
+  rig.pass(100)
+  gate.resolve()
+  rig.pass(100)
+  expect(rig.values('p')).toEqual([expect.stringContaining('90'), ''])
+})
+
+test('a former coordinator deletes no progress', () => {
+  const rig = start({ progress: 'p' }, 'a')
+  kill(rig, 1)
+  const { coordinator, queue } = rig
+  spyOn(coordinator, 'submit').mockResolvedValue({ kind: 'closing' })
+  expect(rig.run(coordinator.progressWriter.deleteReports(coordinator, queue, [{ partition: 0, offset: 0 }]))).toBe(
+    false,
+  )
+  expect(rig.values('p')).not.toContain('')
 })
