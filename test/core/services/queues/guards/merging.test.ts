@@ -3,6 +3,7 @@
 import { afterEach, expect, mock, spyOn, test } from 'bun:test'
 import type { QueueSettings } from '../../../../../src/core/services/queues/index.ts'
 import { JobMerger } from '../../../../../src/core/services/queues/delivery/job-merger.ts'
+import { JobResultWriter } from '../../../../../src/core/services/queues/results/job-result-writer.ts'
 import type { ReadableEnds } from '../../../../../src/core/services/queues/scheduling/merge-marks.ts'
 import { RecordFieldSpans, setRecordHeaders } from '../../../../../src/core/storage/record/index.ts'
 import { loseAllUnsynced } from '../../../../sim/disk.ts'
@@ -230,4 +231,65 @@ test('merges the jobs that do not fit in one read', () => {
   const rig = start()
   for (let i = 0; i < 8; i++) rig.produce('jobs', [{ key: 'job', value: 'x'.repeat(700_000) }])
   expect(runAll(rig)).toHaveLength(1)
+})
+
+/** Receives a job, and makes the queue track the other jobs of its key. */
+function receiveAndTrack(rig: QueueRig): ReceivedQueueRecord[] {
+  return [...rig.receive(1), ...rig.receive(1)]
+}
+
+test('only a job that has never been delivered is a candidate', () => {
+  const rig = start().add(4)
+  rig.settle(rig.receive(1), REJECT)
+  rig.settle(receiveAndTrack(rig))
+  const { merges } = rig.coordinator.turnsOf(rig.queue)
+  const candidates = (): number[] => [0, 1, 2].filter((offset) => merges.isCandidate({ partition: 0, offset }))
+  expect(candidates()).toEqual([2])
+  rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))
+  expect(candidates()).toEqual([2])
+})
+
+test('covered jobs complete while the in-flight limit holds the queue', () => {
+  const rig = start().add(3)
+  const running = receiveAndTrack(rig)
+  expect(rig.add(1, () => 'other').receive(1)).toHaveLength(1)
+  rig.put({ inFlightMax: 1 })
+  rig.settle(running)
+  expect([rig.receive(1), rig.describe().totals!.merged]).toEqual([[], 2])
+})
+
+test('a mark lasts until the queue has reached its end in every level', () => {
+  const rig = new QueueRig().start().create('jobs', 2, { priorities: 2 }).put(MERGE)
+  for (const priority of [1, 2])
+    rig.produce('jobs', [{ key: 'job', value: `${priority}` }], { partition: null, jobOptions: { priority } })
+  expect(drain(rig)).toEqual(['1'])
+})
+
+test('a covered job stays cancelled if the result of its cancellation was stored first', () => {
+  const rig = start({ results: 'r' }).create('r', 1, { keyIndex: 'on' }).add(2)
+  const running = rig.receive(1)
+  const writer = Reflect.get(JobResultWriter.prototype, 'storeMerged')
+  spyOn(JobResultWriter.prototype, 'storeMerged').mockImplementationOnce(async function (
+    this: JobResultWriter,
+    queue,
+    topic,
+    jobs,
+  ) {
+    await this.storeCancellation(queue, topic, jobs[0])
+    return writer.call(this, queue, topic, jobs) as never
+  })
+  rig.settle(running)
+  runAll(rig)
+  expect([rig.describe().totals!.merged, JSON.parse(rig.values('r')[1]).reason]).toEqual([undefined, 'cancelled'])
+})
+
+test('a covered job gets no result if it is purged while it is being compared', () => {
+  const rig = start({ results: 'r' }).create('r', 1, { keyIndex: 'on' }).add(2)
+  rig.settle(rig.receive(1))
+  const store = rig.coordinator.storeMergedResults.bind(rig.coordinator)
+  spyOn(rig.coordinator, 'storeMergedResults').mockImplementationOnce(async (queue, jobs) => {
+    await rig.broker.queues.purge(JOBS_QUEUE)
+    return store(queue, jobs)
+  })
+  expect([rig.receive(1, { waitMs: 1_000 }), rig.values('r').length]).toEqual([[], 1])
 })

@@ -117,3 +117,31 @@ test('passes the jobs that a trim has removed from a level before they were read
   expect(rig.receive(1)).toEqual([])
   expect(rig.describe().places.find(({ partition }) => partition === 1)).toMatchObject({ nextOffset: 4 })
 })
+
+test('serves a later level if the jobs of an urgent one do not arrive', () => {
+  const rig = LevelRig.with().send(3, 1)
+  rig.settle(rig.receive(1), RELEASE)
+  spyOn(QueueRecordPrefetcher.prototype, 'findUnread').mockResolvedValue(null)
+  expect(rig.send(1, 1).take(1)).toBe('3')
+})
+
+test('does not wait for another broker if a level has a ready job or nothing unread', () => {
+  const rig = LevelRig.with({ order: 'key' }).send(3, 2, 'key')
+  rig.settle([...rig.receive(1), ...rig.receive(1)])
+  const wait = spyOn(QueueRecordPrefetcher.prototype, 'waitForRemoteRecords')
+  expect([rig.take(1), wait.mock.calls.length]).toEqual(['3', 0])
+})
+
+test('receivers that share a round get the levels in their order', () => {
+  const rig = LevelRig.with({ paused: true }).send(1, 1).send(3, 3).send(2, 3)
+  const waiting = Array.from({ length: 7 }, () => rig.receiving(1, { waitMs: 1_000 }))
+  rig.put({ paused: false })
+  const priorities = rig.run(Promise.all(waiting)).map((reply) => 'parts' in reply && reply.parts.at(0)?.priority)
+  expect(priorities.join('')).toBe('1222333')
+})
+
+test('reads a level that is not known to have unread jobs, if no other has any', () => {
+  const rig = LevelRig.with().send(1, 1).send(1, 1)
+  spyOn(QueueRecordPrefetcher.prototype, 'hasUnreadIn').mockReturnValue(false)
+  expect(rig.receive(9)).toHaveLength(2)
+})
