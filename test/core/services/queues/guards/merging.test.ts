@@ -293,3 +293,38 @@ test('a covered job gets no result if it is purged while it is being compared', 
   })
   expect([rig.receive(1, { waitMs: 1_000 }), rig.values('r').length]).toEqual([[], 1])
 })
+
+test('a covered job runs if it cannot be read for its result', () => {
+  const rig = start({ results: 'r' }).create('r', 1, { keyIndex: 'on' }).add(2)
+  rig.settle(rig.receive(1))
+  const { host, coordinator } = rig
+  const store = coordinator.storeMergedResults.bind(coordinator)
+  spyOn(coordinator, 'storeMergedResults').mockImplementationOnce((queue, jobs) => {
+    rig.fail('reads', host)
+    return store(queue, jobs).finally(() => mock.restore())
+  })
+  expect(offsetsOf(rig.receive(1, { waitMs: 5_000 }))).toEqual([1])
+})
+
+test('a comparison is discarded if the queue was reloaded meanwhile', () => {
+  const rig = start().add(2)
+  rig.settle(rig.receive(1))
+  const { coordinator } = rig
+  const store = spyOn(coordinator, 'storeMergedResults').mockImplementationOnce((_, jobs) => {
+    spyOn(coordinator, 'queue').mockReturnValueOnce(null)
+    return Promise.resolve(jobs)
+  })
+  expect([rig.receive(1), store.mock.calls.length]).toEqual([[], 2])
+})
+
+test("a covered job names the run by its position if the run's id has a result from the same offset of another level", () => {
+  const rig = new QueueRig().start().create('jobs', 3, { priorities: 3 }).create('r', 1, { keyIndex: 'on' })
+  rig.put({ ...MERGE, results: 'r' })
+  for (const priority of [1, 3]) {
+    const records = ['reused', `covered-${priority}`].map((id) => ({ key: 'k', value: id, headers: { 'job-id': id } }))
+    rig.produce('jobs', records, { partition: null, jobOptions: { priority } })
+    expect(offsetsOf(runAll(rig))).toEqual([0])
+  }
+  const named = rig.values('r').map((text) => JSON.parse(text).mergedInto)
+  expect(named).toEqual([undefined, 'reused', expect.stringMatching(/^2-0-\d+$/)])
+})
