@@ -208,3 +208,37 @@ test('a report is copied to the other levels, but not to a job that has been del
   rig.produce('jobs', [at('low', 3), at('middle', 2), at('run', 1)])
   expect(reportAll(rig, rig.receive(1), 1)).toEqual(['low', 'middle', 'run'])
 })
+
+test('stores a report of 1,024 bytes, and drops a larger one', () => {
+  const { rig, jobs } = start()
+  const [largest, larger] = [1_022, 1_023].map((length) => rig.run(report(rig, jobs, `"${'x'.repeat(length)}"`)))
+  expect([largest, larger]).toEqual([{ lost: [] }, { lost: [], progressObstacle: expect.stringContaining('1025') }])
+  expect(storedValues(rig)).toHaveLength(1)
+})
+
+test('a report that replaces a waiting one takes no more room', () =>
+  withLimits({ PROGRESS_PENDING_BYTES_MAX: 2 * REPORT_MEMORY_BYTES }, () => {
+    const { rig, jobs } = start()
+    const resume = holdNext(rig, 'put')
+    for (const text of ['1', '2', '3']) rig.run(report(rig, jobs, text))
+    resume()
+    rig.pass(100)
+    expect(storedValues(rig)).toEqual([1, 3])
+  }))
+
+test.each<[string, (rig: GuardRig) => unknown]>([
+  ['is not progress', (rig) => rig.produce('p', [{ key: 'jobs:q:run', value: '{"value":"other"}' }])],
+  ['cannot be read', (rig) => rig.fail('reads')],
+])('writes nothing, and says why, if a record %s', (obstacle, prepare) => {
+  const { rig, jobs } = startMerging(named('run'))
+  prepare(rig)
+  const put = spyOn(rig.broker.keys, 'put')
+  expect(rig.run(report(rig, jobs, '1'))).toMatchObject({ progressObstacle: expect.stringContaining(obstacle) })
+  expect(put).not.toBeCalled()
+})
+
+test('confirms a report whose key has changed only once it is written', () => {
+  const { rig, jobs } = start()
+  spyOn(rig.broker.keys, 'put').mockResolvedValueOnce({ kind: 'precondition-failed' } as never)
+  expect([rig.run(report(rig, jobs, '1')), storedValues(rig)]).toEqual([{ lost: [] }, [1]])
+})
