@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { cachingCronEvaluator } from '../../../src/edge/host/cron/cron-times.ts'
-import { BrokerProcess, createScratchFolder } from '../../support/broker-process.ts'
+import { BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { sampleRepetitions } from '../../support/repetitions.ts'
 
 /** The encodings of the Encoding Standard that extend ASCII. */
@@ -47,5 +47,28 @@ test('schedules in every time zone, in winter and in summer', async () => {
     const { nextTimes } = await broker.setUp<{ nextTimes: number[] }>('PUT', '/v1/schedules/one', schedule)
     const july = cachingCronEvaluator.next(cron, timeZone, from)!
     expect(nextTimes.slice(0, 2), timeZone).toEqual([july, cachingCronEvaluator.next(cron, timeZone, july)!])
+  }
+})
+
+test('names the source files and lines in the stack trace of a crash', async () => {
+  const preload = join(folder, 'fail-on-signal.js')
+  await Bun.write(
+    preload,
+    `process.on('SIGUSR2', () => {
+      const now = performance.now
+      performance.now = () => {
+        performance.now = now
+        throw new Error('planted')
+      }
+    })`,
+  )
+  const environment = { BUN_OPTIONS: `--preload ${preload}` }
+  const crashing = await BrokerProcess.start({ data: join(folder, 'crashing'), environment })
+  try {
+    process.kill(crashing.pid, 'SIGUSR2')
+    await waitUntil(() => crashing.output.includes('planted'))
+    expect(crashing.output).toMatch(/planted.*\(src\/[\w/-]+\.ts:\d+:\d+\)/s)
+  } finally {
+    await crashing.kill()
   }
 })
