@@ -143,7 +143,7 @@ const VERSION_SCENARIOS = ['bulk-keys', 'small-reads', 'polls', 'compression', '
 const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, 'allocation', 'keyed-batches', ...Object.keys(FEATURE_SCENARIOS)]
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
 const TARGET_DEFAULTS = {
-  only: ['single', 'jobs', 'kafka-consumers', 'balanced', 'replicated-jobs', 'start'],
+  only: ['single', 'jobs', 'kafka-consumers', 'balanced', 'replicated-jobs', 'defaults', 'start'],
   peers: [],
 }
 const SHORT_DEFAULTS = { only: ['small-reads', 'polls', 'record-keys', 'sqs'], peers: [], warmup: 1.5, seconds: 0.25 }

@@ -1,38 +1,15 @@
-// The performance targets relative to earlier versions, and their table for `scripts/bench --targets`.
+// The performance targets relative to the previous version, and their table for `scripts/bench --targets`.
 
 import { median, type Results, type Row } from './results.ts'
 import { formatTable, NUMBER_FORMAT } from './tables.ts'
 
-/** A bound on the ratio to the earlier version, or on the value itself. The row says whether higher is better. */
-type Target = { readonly ratio: number } | { readonly value: number }
-
-const CPU = 'server CPU µs per record'
-const DRAIN = { [CPU]: { ratio: 0.5 }, 'bytes between brokers per byte': { value: 2 } }
-const CLUSTER_WORKER = { 'jobs/s': { ratio: 1.5 }, 'syncs per 1,000 jobs': { ratio: 0.5 } }
-
-/** The targets by the label and the unit of the row. Every other row must not be worse. */
-export const TARGETS: Readonly<Record<string, Readonly<Record<string, Target>>>> = {
-  // Relative to 0.7.0.
-  'Drain by polls': DRAIN,
-  'Drain by pages': DRAIN,
-  'Drain by polls, with keep': DRAIN,
-  'Drain by pages, with keep': DRAIN,
-  'Kafka records with one binary header': { [CPU]: { ratio: 0.5 } },
-  'Kafka records with three text headers': { [CPU]: { ratio: 0.67 } },
-  'Keys written in batches of 1,000': { [CPU]: { ratio: 0.5 } },
-  'Keys written in batches of 8,000': { [CPU]: { ratio: 0.2 } },
-  // Relative to 0.5.0.
-  'Three replicas, one worker, coordinator on the leader': CLUSTER_WORKER,
-  'Three replicas, one worker, coordinator elsewhere': CLUSTER_WORKER,
-  'A trickle to 500 partitions': { [CPU]: { ratio: 0.5 }, 'consumer bytes per record': { value: 1_000 } },
-  'Four groups': { [CPU]: { ratio: 0.6 } },
-  'Four groups, zstd': { [CPU]: { ratio: 0.6 } },
-  'Single records, synced, 32 connections': { 'records/s': { ratio: 1.15 } },
-  'Single records, unsynced, 32 connections': { 'records/s': { ratio: 1.15 } },
-  'Single jobs, one broker': { 'operations/s': { ratio: 1.15 } },
-  'One worker, 10 jobs at a time, synced': { 'jobs/s': { ratio: 1.15 } },
-  'One worker, 100 jobs at a time, synced': { 'jobs/s': { ratio: 1.15 } },
-  'Idle memory': { 'MiB resident': { ratio: 1 } },
+/**
+ * The bounds on the ratio to 0.9.0, by the label and the unit of the row. The row says whether higher is better. Every
+ * other row must not be worse.
+ */
+export const TARGETS: Readonly<Record<string, Readonly<Record<string, number>>>> = {
+  'One awaited send at a time, one broker': { 'sends/s': 2 },
+  '300 sends a second at random times, one broker': { 'server CPU µs per record': 1.15 },
 }
 
 /** A row without a target is worse if every round is worse by more than this share. */
@@ -69,7 +46,5 @@ function judgeRow({ section, label, unit, better, samples }: Row, other: readonl
       'Not worse',
       ratios.some((one) => direction * (one - 1) >= -NOISE),
     )
-  return 'ratio' in target
-    ? cells(`${sign} ${target.ratio}×`, direction * (Number(ratio) - target.ratio) >= 0)
-    : cells(`${sign} ${target.value}`, direction * (median(own) - target.value) >= 0)
+  return cells(`${sign} ${target}×`, direction * (Number(ratio) - target) >= 0)
 }

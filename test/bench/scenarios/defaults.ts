@@ -39,7 +39,7 @@ export async function compareDefaults(run: ComparisonRun, size: 1 | 3): Promise<
     [...clients, { ...clients[0], name: 'Naru, plain `fetch`', usesFetch: true }],
     async (client, timing) => rateAndCpu(await measure(client, 'awaited-sends', timing)),
   )
-  await run.interleaveRates([rate('One worker', 'jobs/s')], clients, async (client, timing) => {
+  await run.interleaveRates([rate('One worker with default options', 'jobs/s')], clients, async (client, timing) => {
     const records = Math.ceil(JOBS_PER_S * (timing.seconds + timing.warmupSeconds))
     return rateAndCpu(await measure(client, 'full-queue', { ...timing, records }))
   })
