@@ -46,9 +46,6 @@ export async function comparePythonDefaults(run: ComparisonRun): Promise<void> {
       { ...rate(`From a send to its handler on an idle queue, ${where}`, 'median ms'), better: 'lower' },
     ]
     run.addRows(metrics, samples, programs, ({ name }) => name)
-    // Celery has no buffered sends.
-    const buffered = new Map([[programs[0], samples.get(programs[0])!.map((round) => round.slice(metrics.length))]])
-    run.addRows([rate(`Buffered sends, ${where}`, 'records/s')], buffered, [programs[0]], ({ name }) => name)
     await run.stopDeployments()
   }
 }

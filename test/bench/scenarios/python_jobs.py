@@ -2,7 +2,7 @@
 
 It sends the jobs one at a time, and then starts a worker process. Each handler appends its time to a file, so that the
 rate excludes the start of the worker. The result lists the jobs per second and the sends per second. If CONCURRENCY is
-`default`, it also has the median milliseconds from a send to its handler, and for Naru the rate of buffered sends.
+`default`, it also has the median milliseconds from a send to its handler.
 """
 
 import json
@@ -21,7 +21,6 @@ LINE_BYTES = 21
 TIMEOUT_S = 120
 IDLE_S = 0.02
 IDLE_JOBS = 50
-BUFFERED_RECORDS_PER_JOB = 200
 times_path = Path(f"{result}.times")
 times = os.open(times_path, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 
@@ -50,19 +49,6 @@ def prepare_celery():
     pool = [] if is_default else ["-P", "solo" if concurrency == "1" else "prefork", "-c", concurrency]
     flags = ["--without-gossip", "--without-mingle", "--without-heartbeat", "--loglevel=ERROR"]
     return lambda: task.delay(PAYLOAD), lambda: app.worker_main(["worker", *pool, *flags])
-
-
-def measure_buffered_sends():
-    from naru_client import Producer
-
-    records = jobs * BUFFERED_RECORDS_PER_JOB
-    with Producer(brokers=url) as producer:
-        producer.send(queue, PAYLOAD)
-        started = time.monotonic()
-        for _ in range(records):
-            producer.add(queue, PAYLOAD)
-        producer.flush()
-        return records / (time.monotonic() - started)
 
 
 def measure(send):
@@ -94,8 +80,6 @@ def measure(send):
     figures = [jobs * 1e9 / (ends[jobs] - ends[0]), send_rate]
     if is_default:
         figures.append(statistics.median(ends[jobs + 1 + i] - start for i, start in enumerate(idle_starts)) / 1e6)
-    if is_default and system == "naru":
-        figures.append(measure_buffered_sends())
     return figures
 
 
