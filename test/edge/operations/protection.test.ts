@@ -210,7 +210,6 @@ test('tells a key that may see the topic, but not delete it, about the protectio
 
 test('moves the messages of a protected SQS queue only to another protected one', () => {
   const rig = new FrontEndRig().start()
-  const arnOf = (name: string): string => `arn:aws:sqs:local:000000000000:${name}`
   rig.sqs('CreateQueue', { QueueName: 'dead' })
   const RedrivePolicy = JSON.stringify({ deadLetterTargetArn: arnOf('dead'), maxReceiveCount: 1 })
   rig.sqs('CreateQueue', { QueueName: 'live', Attributes: { RedrivePolicy } })
@@ -224,6 +223,117 @@ test('moves the messages of a protected SQS queue only to another protected one'
     rig.sqs('SetQueueAttributes', { QueueUrl, Attributes: { RedrivePolicy: policy } })
   expect(JSON.stringify(setPolicy(''))).toContain('protected=data')
   expect(setPolicy(RedrivePolicy).ok).toBe(true)
+})
+
+const arnOf = (name: string): string => `arn:aws:sqs:local:000000000000:${name}`
+const policyOf = (target: string, maxReceiveCount = 1): object => ({
+  RedrivePolicy: JSON.stringify({ deadLetterTargetArn: arnOf(target), maxReceiveCount }),
+})
+const createSqs = (rig: FrontEndRig, QueueName: string, Attributes = {}) =>
+  rig.sqs('CreateQueue', { QueueName, Attributes })
+const urlOf = (rig: FrontEndRig, QueueName: string): object => ({
+  QueueUrl: rig.sqs('GetQueueUrl', { QueueName }).QueueUrl,
+})
+const redirect = (rig: FrontEndRig, name: string, target: string, count?: number) =>
+  rig.sqs('SetQueueAttributes', { ...urlOf(rig, name), Attributes: policyOf(target, count) })
+const putQueue = (rig: FrontEndRig, settings: object, queue = 's') =>
+  rig.http('PUT', `topics/s/queues/${queue}`, settings)
+const alterSink = (rig: FrontEndRig, config: object) => rig.http('PATCH', 'topics/sink', { config })
+
+type Step = (rig: FrontEndRig) => unknown
+
+/** The ways to leave the only copies of the jobs of `s` in `sink`. The optional step precedes the protection. */
+const ROUTES: Record<string, readonly [change: Step, prepare?: Step]> = {
+  'a first redrive policy': [(rig) => redirect(rig, 's', 'sink')],
+  'a lower maxReceiveCount': [(rig) => redirect(rig, 's', 'sink'), (rig) => redirect(rig, 's', 'sink', 1_000)],
+  'a first deadLetter': [(rig) => putQueue(rig, { deadLetter: 'sink', attemptsMax: 1 })],
+  'a first attemptsMax': [(rig) => putQueue(rig, { attemptsMax: 1 }), (rig) => putQueue(rig, { deadLetter: 'sink' })],
+  'a new queue': [(rig) => putQueue(rig, { keepDead: false, deadLetter: 'sink' }, 'new')],
+  'a policy of its dead-letter queue': [
+    (rig) => redirect(rig, 'middle', 'sink'),
+    (rig) => redirect(rig, 's', 'middle'),
+  ],
+  'a dead-letter queue that has a policy': [
+    (rig) => redirect(rig, 's', 'middle'),
+    (rig) => redirect(rig, 'middle', 'sink'),
+  ],
+}
+
+/** The states of `sink`, and whether it keeps a job for as long as `s` does. */
+const SINKS: Record<string, readonly [Step, boolean]> = {
+  'the same retention': [() => {}, true],
+  'a longer retention': [(rig) => alterSink(rig, { retentionMs: -1 }), true],
+  'a shorter retention': [(rig) => alterSink(rig, { retentionMs: 60_000 }), false],
+  'a shorter retention and the protection': [(rig) => alterSink(rig, { retentionMs: 60_000, ...DATA }), false],
+  'a size limit': [(rig) => alterSink(rig, { retentionBytes: 1 << 20 }), false],
+  'a queue that deletes what it skips': [(rig) => rig.http('PUT', 'topics/sink/queues/sink', { tags: ['a'] }), false],
+}
+
+function startWithSink(...steps: (Step | undefined)[]): FrontEndRig {
+  const rig = new FrontEndRig().start()
+  for (const name of ['s', 'middle', 'sink']) createSqs(rig, name)
+  for (const step of steps) expect(step?.(rig) ?? { ok: true }).toMatchObject({ ok: true })
+  rig.http('PATCH', 'topics/s', { config: DATA })
+  return rig
+}
+
+test.each(Object.keys(ROUTES))('%s leaves the only copies only in a topic that keeps them as long', (route) => {
+  const [change, prepare] = ROUTES[route]
+  for (const [sink, [shape, isSafe]] of Object.entries(SINKS)) {
+    const rig = startWithSink(shape, prepare)
+    const reply = JSON.stringify(change(rig))
+    expect([sink, reply]).toEqual([sink, expect.stringMatching(isSafe ? /"ok":true/ : /protected=data.*only copies/)])
+    if (!isSafe) continue
+    const weakenings = [
+      alterSink(rig, { retentionMs: 60_000 }),
+      rig.sqs('PurgeQueue', urlOf(rig, 'sink')),
+      rig.sqs('DeleteQueue', urlOf(rig, 'sink')),
+    ]
+    for (const refusal of weakenings) expect(JSON.stringify(refusal)).toContain('protected=data')
+  }
+})
+
+test.each<[string, Step]>([
+  ['turns keepDead off', (rig) => putQueue(rig, { keepDead: true, deadLetter: 'sink' })],
+  ['turns deleteDone on', (rig) => putQueue(rig, { deleteDone: false })],
+  ['replaces a native deadLetter', (rig) => putQueue(rig, { deadLetter: 'middle' })],
+])('refuses a redrive policy that %s', (_, prepare) => {
+  expect(JSON.stringify(redirect(startWithSink(prepare), 's', 'sink'))).toContain('protected=data')
+})
+
+test.each([
+  ['60', null],
+  ['345600', 'sink'],
+])('if a deleted dead-letter queue returns with a retention of %s s, the dead letters go to %p', (seconds, target) => {
+  const rig = startWithSink(
+    (one) => redirect(one, 's', 'sink'),
+    (one) => one.sqs('DeleteQueue', urlOf(one, 'sink')),
+  )
+  rig.pass(61_000)
+  createSqs(rig, 'sink', { MessageRetentionPeriod: seconds })
+  expect(rig.http('GET', 'topics/s/queues/s').deadLetter).toBe(target)
+})
+
+test.each<[object, boolean]>([
+  [{}, false],
+  [{ keep: 'both' }, false],
+  [{ retentionMs: -1 }, true],
+])('the jobs that keep=both holds may die into a topic with %j: %p', (config, isSafe) => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', 'topics/sink', { config })
+  rig.http('PUT', 'topics/s', { config: { keep: 'both', ...DATA } })
+  expect(putQueue(rig, { keepDead: false, deadLetter: 'sink' }, 'new').ok).toBe(true)
+  putQueue(rig, { keepDead: false, deadLetter: null })
+  expect(putQueue(rig, { deadLetter: 'sink' }).ok).toBe(isSafe)
+})
+
+test('refuses a move task to a protected queue with a shorter retention', () => {
+  const rig = startWithSink(
+    (one) => redirect(one, 'middle', 's'),
+    (one) => alterSink(one, { retentionMs: 60_000, ...DATA }),
+  )
+  const reply = rig.sqs('StartMessageMoveTask', { SourceArn: arnOf('s'), DestinationArn: arnOf('sink') })
+  expect(JSON.stringify(reply)).toContain('protected=data')
 })
 
 test('refuses the deletions of SQS clients', () => {

@@ -90,6 +90,7 @@ const PROTECTED_ACTIONS = [
   'change-setting',
   'delete-copies',
   'weaken-copies',
+  'expose-copies',
   'unprotect',
 ] as const
 export type ProtectedAction = (typeof PROTECTED_ACTIONS)[number]

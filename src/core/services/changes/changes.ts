@@ -97,22 +97,27 @@ export class ChangeService {
     const { config: defaults } = this.#context.topicDefaults
     const deletes =
       reply.kind === 'retiring' ||
+      reply.kind === 'deleted' ||
       (reply.kind === 'created' && findWeakenedSetting({}, reply.topic.config, defaults) !== null) ||
       (reply.kind === 'altered' && findWeakenedSetting(before!.config, reply.topic.config, defaults) !== null)
     return deletes ? this.#checkOnlyCopies(reply.topic.name) : null
   }
 
-  /** A dead-letter topic has the protection of a topic whose queue keeps no dead jobs. */
+  /** A dead-letter topic has the protection of a topic whose queue keeps no dead jobs, and passes it on in the same way. */
   async #checkOnlyCopies(name: string): Promise<ProtectionRefusal | null> {
     const image = this.#context.image()
     if (![...image.topics()].some(({ config }) => protectsData(config))) return null
-    const { uses, isComplete } = await this.survey.collect(name)
-    const source =
-      uses.find(({ hasOnlyCopies, topic = '' }) => hasOnlyCopies && protectsData(image.topicNamed(topic)?.config ?? {}))
-        ?.topic ?? (isComplete ? undefined : this.#findProtectedSource(name))
-    return source === undefined
-      ? null
-      : { kind: 'topic-protected', name: source, action: 'weaken-copies', subject: name }
+    const holders = new Set([name])
+    for (const holder of holders) {
+      const { uses, isComplete } = await this.survey.collect(holder)
+      const sources = uses.flatMap(({ hasOnlyCopies, topic = '' }) => (hasOnlyCopies ? topic : []))
+      const source =
+        sources.find((one) => protectsData(image.topicNamed(one)?.config ?? {})) ??
+        (isComplete ? undefined : this.#findProtectedSource(holder))
+      if (source !== undefined) return { kind: 'topic-protected', name: source, action: 'weaken-copies', subject: name }
+      for (const one of sources) holders.add(one)
+    }
+    return null
   }
 
   /** Returns a protected topic whose dead letters the topic may have, as far as the metadata says. */

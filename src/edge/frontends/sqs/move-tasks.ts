@@ -3,7 +3,7 @@
 
 import { limits } from '../../../core/foundation/base/index.ts'
 import { protectsData, type SqsMoveTask } from '../../../core/cluster/metadata/index.ts'
-import { checkProtection } from '../../operations/index.ts'
+import { checkCopyTarget, checkProtection } from '../../operations/index.ts'
 import { invalidParameter, SqsError } from './errors.ts'
 import type { Parameters } from './parameters.ts'
 import { alterQueue, countMessages, findSourcesInEffect, sourcesOf } from './queue-actions.ts'
@@ -27,8 +27,10 @@ export async function startMessageMoveTask(call: SqsCall, parameters: Parameters
       call.arnOf(destination.name),
       'It must be another queue of the same type as the source.',
     )
-  if (destination !== null && !protectsData(destination.config)) {
-    const refusal = await checkProtection(call.broker, source.name, 'move-messages', destination.name)
+  if (destination !== null) {
+    const refusal = await (protectsData(destination.config)
+      ? checkCopyTarget(call.broker, source.name, destination.name)
+      : checkProtection(call.broker, source.name, 'move-messages', destination.name))
     if (refusal !== null) throw SqsError.of(refusal)
   }
   const move: SqsMoveTask = {

@@ -2,9 +2,11 @@
 
 import { limits } from '../../../core/foundation/base/index.ts'
 import { FEATURE_LEVELS, hasFeature, type TopicCommand, type TopicImage } from '../../../core/cluster/metadata/index.ts'
-import { refusalToProblem, scheduleRefusalToProblem } from '../../wire/index.ts'
+import { type Problem, queueRefusalToProblem, refusalToProblem, scheduleRefusalToProblem } from '../../wire/index.ts'
 import {
   checkProtection,
+  checkQueueProtection,
+  SQS_DELETION_SETTINGS,
   reportDeletedJobs,
   changeTopic,
   describeChanges,
@@ -91,7 +93,11 @@ export async function createQueue(call: SqsCall, parameters: Parameters): Promis
   if (!queue.sqs.isComplete) {
     await configure(call, queue, redrivePolicyOf(queue.sqs.attributes))
     await alterQueue(call, queue, { isComplete: true })
-    for (const source of sourcesOf(call, name)) await configure(call, source, redrivePolicyOf(source.sqs.attributes))
+    for (const source of sourcesOf(call, name)) {
+      const policy = redrivePolicyOf(source.sqs.attributes)
+      // A protected source keeps its messages if this queue would delete them sooner.
+      if ((await checkRedrivePolicy(call, source, policy)) === null) await configure(call, source, policy)
+    }
   }
   return { QueueUrl: call.urlOf(name) }
 }
@@ -375,18 +381,27 @@ export async function setQueueAttributes(call: SqsCall, parameters: Parameters):
   return null
 }
 
+/** Checks `protected=data` against the settings in effect, which the native API may have changed. */
+async function checkRedrivePolicy(
+  call: SqsCall,
+  queue: SqsQueue,
+  policy: ReturnType<typeof redrivePolicyOf>,
+): Promise<Problem | null> {
+  const { broker } = call
+  if ((await checkProtection(broker, queue.name, 'change-setting')) === null) return null
+  const described = await broker.queues.describe(addressOf(queue))
+  if ('kind' in described) return queueRefusalToProblem(described, queue.name)
+  const after = { ...described.settings, ...SQS_DELETION_SETTINGS, ...redriveSettingsFor(call, policy) }
+  return checkQueueProtection(broker, queue.name, described.settings, after, 'RedrivePolicy')
+}
+
 /** The same policy again is a change if the native API has altered the settings that implement it. */
 async function setRedrivePolicy(
   call: SqsCall,
   queue: SqsQueue,
   policy: ReturnType<typeof redrivePolicyOf>,
 ): Promise<void> {
-  // The dead-letter queue has the only copies of the dead messages, and is protected only while the policy names it.
-  const target = redrivePolicyOf(queue.sqs.attributes)?.target
-  const isRedirected = target !== undefined && target !== policy?.target
-  const refusal = isRedirected
-    ? await checkProtection(call.broker, queue.name, 'change-setting', 'RedrivePolicy')
-    : null
+  const refusal = await checkRedrivePolicy(call, queue, policy)
   if (refusal !== null) throw SqsError.of(refusal)
   const before = call.watch?.isExact === true ? await call.deps.queues.count(addressOf(queue)) : null
   const replaced = await configure(call, queue, policy)

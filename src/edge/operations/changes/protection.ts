@@ -1,8 +1,13 @@
 // The deletions that `protected=data` refuses, and the notice about those that nothing has refused.
 
-import type { ProtectedAction } from '../../../core/cluster/metadata/index.ts'
+import {
+  isCompacted,
+  type ProtectedAction,
+  retentionPeriodMs,
+  retentionSizeBytes,
+} from '../../../core/cluster/metadata/index.ts'
 import { type QueueSettings, selectsMore } from '../../../core/services/queues/index.ts'
-import { type Problem, refusalToProblem } from '../../wire/index.ts'
+import { Problem, queueRefusalToProblem, refusalToProblem } from '../../wire/index.ts'
 import { type Broker, coreOf } from '../broker.ts'
 
 /** Returns the error for a deletion in bulk, or null if the topic allows it. */
@@ -14,6 +19,83 @@ export async function checkProtection(
 ): Promise<Problem | null> {
   const refusal = await coreOf(broker).changes.checkProtection(topic, action, subject)
   return refusal && refusalToProblem(refusal)
+}
+
+/** Returns the error for new settings by which a queue of a protected topic could lose jobs. `before` is null for a new queue. */
+export async function checkQueueProtection(
+  broker: Broker,
+  topic: string,
+  before: QueueSettings | null,
+  after: QueueSettings,
+  shownSetting?: string,
+): Promise<Problem | null> {
+  const setting = findDeletingSetting(before, after)
+  if (setting !== null) return checkProtection(broker, topic, 'change-setting', shownSetting ?? setting)
+  const target = findNewCopyTarget(before, after)
+  return target === null ? null : checkCopyTarget(broker, topic, target, before === null)
+}
+
+/** Returns the dead-letter topic, if the change gives it the only copies of jobs that the queue would have kept. */
+function findNewCopyTarget(before: QueueSettings | null, after: QueueSettings): string | null {
+  if (after.keepDead) return null
+  const attemptsOf = ({ attemptsMax }: QueueSettings): number => (attemptsMax === 0 ? Infinity : attemptsMax)
+  const isNew = before?.deadLetter !== after.deadLetter || attemptsOf(after) < attemptsOf(before)
+  return isNew ? after.deadLetter : null
+}
+
+/**
+ * Returns an error if `topic` is protected, and `target` or a topic to which it passes the only copies of its dead jobs
+ * could delete a job sooner. The target's own protection is no proof, because anybody can protect a short-lived topic.
+ */
+export async function checkCopyTarget(
+  broker: Broker,
+  topic: string,
+  target: string,
+  isNewQueue = false,
+): Promise<Problem | null> {
+  const { changes } = coreOf(broker)
+  const refusal = await changes.checkProtection(topic, 'expose-copies', target)
+  if (refusal === null) return null
+  const source = changes.stateOf(topic)
+  // `keep` has held nothing for a new queue, and holds nothing in a topic without a queue.
+  const periodMs = retentionPeriodMs(isNewQueue ? { ...source, keep: 'recent' } : source)
+  const holders = new Set([target])
+  for (const name of holders) {
+    const settings = await listQueueSettings(broker, name)
+    if (settings instanceof Problem) return settings
+    const state = changes.stateOf(name)
+    const dropsSkipped = ({ deleteDone, tags, merge }: QueueSettings): boolean =>
+      (deleteDone || state.keep === 'unfinished') && (tags.length > 0 || merge)
+    const isHeld = settings.some(({ tags }) => tags.length === 0)
+    const deletesSooner =
+      retentionPeriodMs(isHeld ? state : { ...state, keep: 'recent' }) < periodMs ||
+      retentionSizeBytes(state) < retentionSizeBytes(source) ||
+      isCompacted(state) ||
+      settings.some(dropsSkipped)
+    if (deletesSooner) return refusalToProblem({ ...refusal, action: 'expose-copies', subject: target })
+    for (const { keepDead, deadLetter } of settings)
+      if (!keepDead && deadLetter !== null && deadLetter !== topic) holders.add(deadLetter)
+  }
+  return null
+}
+
+async function listQueueSettings(broker: Broker, name: string): Promise<QueueSettings[] | Problem> {
+  const { changes, queues } = coreOf(broker)
+  if (broker.image.topicNamed(name) === null) return []
+  const { uses, isComplete } = await changes.survey.collect(name)
+  if (!isComplete)
+    return new Problem(
+      'loading',
+      `It is unknown whether a dead-letter topic keeps the jobs of a topic with protected=data for long enough. ` +
+        'Try again when all its partitions and all coordinators are available.',
+    )
+  const all: QueueSettings[] = []
+  for (const use of uses.filter(({ kind }) => kind === 'queue')) {
+    const described = await queues.describe({ topic: name, queue: use.name! })
+    if ('kind' in described) return queueRefusalToProblem(described, name)
+    all.push(described.settings)
+  }
+  return all
 }
 
 /** Returns a setting by which a queue would drop jobs or delete records in bulk. `before` is null for a new queue. */

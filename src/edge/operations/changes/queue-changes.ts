@@ -28,7 +28,7 @@ import {
   type QueueRequest,
   validateQueueSettings,
 } from './queue-topics.ts'
-import { checkProtection, findDeletingSetting, reportDeletedJobs } from './protection.ts'
+import { checkProtection, checkQueueProtection, reportDeletedJobs } from './protection.ts'
 
 type PutRequest = Parameters<QueueService['put']>[0]
 
@@ -106,10 +106,8 @@ async function checkQueueChange(
   if (command.kind === 'order') return null
   if (command.kind !== 'put') return checkProtection(broker, topic, command.kind)
   if ('kind' in preview) return protectsData(broker.image.topicNamed(topic)?.config ?? {}) ? preview : null
-  const shared = checkProgressTopic(preview.queue.settings)
-  if (shared !== null) return shared
-  const setting = findDeletingSetting(preview.before, preview.queue.settings)
-  return setting === null ? null : checkProtection(broker, topic, 'change-setting', setting)
+  const { before, queue } = preview
+  return checkProgressTopic(queue.settings) ?? checkQueueProtection(broker, topic, before, queue.settings)
 }
 
 /** A final job otherwise always runs, even if its batch was purged, so nobody expects it to vanish. */

@@ -56,9 +56,8 @@ async function planCommand(broker: Broker, command: PreviewableTopicCommand, opt
   const { changes } = coreOf(broker)
   const plan = await changes.planCommand(command, options)
   const refusal =
-    plan.reply.kind === 'deleted'
-      ? changes.checkCopies(command.name, plan.usage!)
-      : await changes.checkInheritedProtection(plan.before, plan.reply)
+    (plan.reply.kind === 'deleted' ? changes.checkCopies(command.name, plan.usage!) : null) ??
+    (await changes.checkInheritedProtection(plan.before, plan.reply))
   return refusal === null ? plan : { ...plan, reply: refusal, effects: [], isRefused: true }
 }
 

@@ -19,6 +19,9 @@ export type QueueCountResult =
     }
   | QueueServiceRefusal
 
+/** An SQS queue keeps neither deleted messages nor dead ones. */
+export const SQS_DELETION_SETTINGS = { deleteDone: true, keepDead: false } as const
+
 /** Creates or updates a queue with the settings that make it behave like an SQS queue. */
 export async function configureQueue(
   queues: QueueService,
@@ -30,8 +33,7 @@ export async function configureQueue(
       backoffMs: [0],
       attemptsMax,
       deadLetter,
-      deleteDone: true,
-      keepDead: false,
+      ...SQS_DELETION_SETTINGS,
       redeliverAlone: false,
       ...(isFifo && { order: 'key' }),
       ...(isFair && { fair: true }),

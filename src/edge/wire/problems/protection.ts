@@ -15,6 +15,9 @@ const REFUSED: Readonly<Record<ProtectedAction, (subject: string) => string>> = 
   'delete-copies': (topic) =>
     `topic "${topic}", which has the results, progress or dead letters of its queues, cannot be deleted`,
   'weaken-copies': (topic) => `topic "${topic}", which has the only copies of its dead jobs, refuses deletions too`,
+  'expose-copies': (topic) =>
+    `its jobs cannot have their only copies in topic "${topic}", which could delete them sooner. Give that topic and ` +
+    'its own dead-letter topics a retention that is no shorter, and no queue that deletes the records that it skips',
   unprotect: () => 'that setting cannot be weakened by this request',
 }
 

@@ -63,7 +63,8 @@ test.each([
   ['created', {}, false],
   ['altered', { retentionMs: 4 }, true],
   ['altered', { retentionMs: 5 }, false],
-  ['deleted', { retentionMs: 1 }, false],
+  ['deleted', {}, true],
+  ['exists', { retentionMs: 1 }, false],
 ])('the reply %s with %j for the only copies is refused: %p', async (kind, config, isRefused) => {
   const reply = { kind, topic: topicOf('dead', config) } as TopicReply
   const refusal = await start(ONLY_COPIES).checkInheritedProtection(topicOf('dead', { retentionMs: 5 }), reply)
