@@ -1245,6 +1245,10 @@ export type ErasureRequest = {
      * Use `base64url` for keys that are not text. Default: `utf8`.
      */
     keyEncoding?: 'utf8' | 'base64url';
+    /**
+     * Also erases the copies in these topics that cannot be traced, which an `incomplete` receipt reports. They may belong to other keys.
+     */
+    untracedIn?: Array<string>;
 };
 
 export type ErasureList = {

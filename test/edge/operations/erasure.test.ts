@@ -71,6 +71,14 @@ class ErasureRig extends FrontEndRig {
     return receipt
   }
 
+  /** Repeats an erasure with the options that its receipt prints. */
+  followRemedy(topic: string, ...keys: string[]) {
+    const printed: string = this.receipt(topic).remaining.join()
+    const untracedIn = Array.from(printed.matchAll(/`--untraced-in (\S+)`/g), ([, name]) => name)
+    this.call('POST', `topics/${topic}/erasures`, { keys, untracedIn })
+    expect(this.settled(topic)).toMatchObject({ state: 'complete', remaining: [] })
+  }
+
   /** Returns once the first round has given its orders. No log obeys them until the returned function is called. */
   eraseWithoutRewrites(topic: string, ...keys: string[]): () => void {
     const plans = spyOn(ErasureService.prototype, 'planFor').mockReturnValue(null)
@@ -446,10 +454,55 @@ test.each<[string, (rig: ErasureRig) => unknown]>([
   const remaining = [expect.stringMatching(/^Topic "r" has results .* repeat this erasure/)]
   expect(rig.settled('t')).toMatchObject({ state: 'incomplete', completedAt: expect.any(Number), remaining })
   expect(markersIn(rig.values('r'))).toEqual(['<ann1>', '<bob1>', '<cat1>'])
-  rig.erase('r', ...rig.records('r').flatMap((own) => own.map(({ key }) => key!)))
-  rig.erase('t', 'cat')
+  rig.followRemedy('t', 'cat')
   expect(rig.stored).not.toContain('<cat1>')
 })
+
+test.each([
+  [DAY_MS, (now: number) => `by about ${new Date(now + DAY_MS + 60_000).toISOString().slice(0, 14)}`],
+  [-1, () => 'never removes them'],
+])(
+  'with a retention of %d, the receipt describes the untraceable results, and its remedy erases only those',
+  (retentionMs, expiry) => {
+    const rig = startBeforeUpgrade()
+    const expected = expiry(rig.clock.now())
+    rig.call('PATCH', 'topics/r', { config: { retentionMs, segmentMs: 60_000 } })
+    rig.call('POST', 'topics/t/trim', { partition: 0, beforeOffset: 2 })
+    rig.raiseLevelTo(FEATURE_LEVELS.erasure)
+    rig.add('t', 'dan1').work('t/q', 'ack')
+    rig.call('POST', 'topics/t/erasures', { keys: ['cat'] })
+    const [text] = rig.settled('t').remaining
+    for (const part of ['(2)', 'other people', expected]) expect(text).toContain(part)
+    expect(text).not.toContain('cat')
+    rig.followRemedy('t', 'cat')
+    expect(rig.stored).not.toContain('<cat1>')
+    expect(markersIn(rig.values('r'))).toEqual(['<bob1>', '<dan1>'])
+  },
+)
+
+test.each<[string, string, (rig: ErasureRig) => unknown]>([
+  ['d', 'complete', (rig) => rig.trim('d')],
+  ['d', 'complete', (rig) => rig.call('DELETE', 'topics/d')],
+  ['t.q.dead', 'complete', (rig) => rig.call('DELETE', 'topics/t/queues/q') && rig.trim('t.q.dead')],
+  ['d', 'incomplete', (rig) => rig.call('DELETE', 'topics/t/queues/q') && rig.call('DELETE', 'topics/d')],
+])(
+  'the untraceable copies of another pipeline with the dead-letter topic %s leave an erasure %s',
+  (deadLetter, state, change) => {
+    const rig = start({}, { raisePolicy: 'hold' })
+    rig.raiseLevelTo(FEATURE_LEVELS.erasure - 1)
+    using _earlier = spyOn(copyOrigins, 'withEarlierOrigins').mockImplementation((_record, changes) => changes)
+    rig.call('PUT', 'topics/t/queues/q', { attemptsMax: 1, deadLetter })
+    rig.add('t', 'ann1 ann2').work('t/q', 'nack')
+    rig.call('PUT', `topics/${deadLetter}/queues/q`, { results: 'r', attemptsMax: 1, from: 'earliest' })
+    rig.work(`${deadLetter}/q`, 'ack', 1)
+    rig.work(`${deadLetter}/q`, 'nack')
+    rig.add('plain', 'ann3')
+    change(rig)
+    rig.raiseLevelTo(FEATURE_LEVELS.erasure)
+    for (const topic of ['plain', 't']) rig.call('POST', `topics/${topic}/erasures`, { keys: ['ann'] })
+    expect([rig.settled('plain').state, rig.settled('t').state]).toEqual([state, 'incomplete'])
+  },
+)
 
 test.each<[string, string, (rig: ErasureRig) => unknown]>([
   ['exists', 'complete', () => {}],
@@ -472,6 +525,11 @@ test.each<[string, string, (rig: ErasureRig) => unknown]>([
     expect(rig.settled('t')).toMatchObject({ state, remaining })
     expect(markersIn(rig.values(topic))).toEqual([...(state === 'complete' ? [] : ['<ann1>']), '<ann2>', '<bob1>'])
     if (how === 'nack') rig.erase('t', 'dan')
+    if (state === 'complete') continue
+    rig.call('POST', 'topics/t/erasures', { keys: ['ann'] })
+    rig.settled('t')
+    rig.followRemedy('t', 'ann')
+    expect(markersIn(rig.values(topic))).toEqual(how === 'nack' ? ['<bob1>'] : [])
   }
 })
 
@@ -535,6 +593,27 @@ test.each([
   expect(rig.call('GET', 'topics/t/queues/q')).toMatchObject({ backlog: 0, cancelled: 1, completed: 1, lost: 0 })
   expect(rig.call('GET', 'topics/t/queues/q/job?record=0:1').job.ending).toMatchObject({ cause: 'erased' })
   expect(rig.read('t').records).toMatchObject(['ann', 'bob'].map((key) => ({ key, value: null })))
+})
+
+test('a push queue sends no request for the tombstone of an erasure', () => {
+  const rig = start({ cleanup: 'compact' })
+  rig.call('PUT', 'topics/t/queues/p', {
+    push: { url: 'https://example.com/jobs', headers: { authorization: 'Bearer a' } },
+  })
+  rig.add('t', 'ann1').pass(1_000)
+  rig.erase('t', 'ann')
+  rig.add('t', 'bob1').pass(1_000)
+  expect(rig.pushed).toHaveLength(2)
+  expect(rig.call('GET', 'topics/t/queues/p')).toMatchObject({ backlog: 0, cancelled: 1, completed: 2, lost: 0 })
+})
+
+test('an SQS queue delivers no message for the tombstone of an erasure', () => {
+  const rig = new ErasureRig().start()
+  const { QueueUrl } = rig.sqs('CreateQueue', { QueueName: 's' })
+  rig.call('PATCH', 'topics/s', { config: { cleanup: 'both' } })
+  expect(rig.add('s', 'ann1 bob1').erase('s', 'ann').remaining).toEqual([expect.stringContaining('tombstone')])
+  const { Messages } = rig.add('s', 'bob2').sqs('ReceiveMessage', { QueueUrl, MaxNumberOfMessages: 10 })
+  expect(Messages).toMatchObject(['<bob1>', '<bob2>'].map((value) => ({ Body: JSON.stringify(value) })))
 })
 
 test('a queue on the results gets no job for an erased result or its tombstone', () => {
@@ -609,6 +688,21 @@ test('needs read and delete on every topic that it changes', () => {
   }
   expect(rig.broker.image.erasures.size).toBe(0)
   expect(isAllowed(['t', both], ['t.q.dead', both])).toBe(true)
+})
+
+test('a refusal names every topic that lacks a permission, and counts those that the caller cannot know', () => {
+  const rig = start()
+  rig.call('PUT', 'topics/t/queues/q', { attemptsMax: 1, results: 'r', deadLetter: 'd' })
+  rig.add('t', 'ann1').work('t/q', 'nack')
+  rig.call('PUT', 'topics/d/queues/q', { attemptsMax: 1, results: 'seen', deadLetter: 'secret', from: 'earliest' })
+  rig.work('d/q', 'nack')
+  const own: Grant = { topics: ['t'], actions: ['read', 'delete'] }
+  const request = (untracedIn?: string[]) => rig.http('POST', 'topics/t/erasures', { keys: ['ann'], untracedIn })
+  rig.serve([own, { topics: ['seen'], actions: ['describe'] }])
+  expect(request().detail).toEndWith('on: seen, r, d, and on further topics that you may not see (1).')
+  rig.serve([{ ...own, topics: ['t', 'r', 'd', 'seen', 'secret', 'missing'] }])
+  expect([request(['other']).code, request(['missing']).code]).toEqual(['not-allowed', 'unknown-topic'])
+  expect(rig.broker.image.erasures.size).toBe(0)
 })
 
 test('the next backup lacks the records, and so does the restore of an older point', () => {

@@ -1,11 +1,13 @@
 // Handles the copies from before feature level 14. The metadata does not name their topics, a result lacks the hash of
 // its job's key, and a dead letter of a dead letter names only the latter. Such a copy is traced through the record that
-// it names. If that record is gone, the copy is an orphan: it stays, and the erasure ends as incomplete.
+// it names. If that record is gone, the copy is an orphan: it stays, and the erasure ends as incomplete, unless the
+// request has asked for the orphans of that topic too.
 
 import {
   type ClusterImage,
   type CopyKind,
   type CopySourcesRecord,
+  ORDER_FINGERPRINTS_MAX,
   type TopicImage,
   UNKNOWN_SOURCE,
 } from '../../cluster/metadata/index.ts'
@@ -20,17 +22,35 @@ import {
   type RecordPlace,
 } from '../redelivery/index.ts'
 import { type ErasureContext, Obstacle } from './context.ts'
+import type { CopyChains } from './copy-chains.ts'
 import type { ErasureSelector } from './selection.ts'
 import { confirmEnds, findRecords } from './topic-search.ts'
 
 /** The record through which a copy is traced. With `job`, it must have that id. */
 type Link = CopyOrigin & { readonly job?: string }
 
+/** A copy that is an orphan if the record of its link is gone. */
+interface Suspect {
+  readonly link: Link
+  readonly appendedAt: number
+  /** The fingerprint of its job, if it is a result without a hash. Any other copy is selected by its link. */
+  readonly job: string | null
+}
+
 export interface OrphanSearch {
-  readonly source: string
   readonly selector: ErasureSelector
-  /** The topics that may have dead letters or retries of the source. */
-  readonly copyTopics: ReadonlySet<string>
+  readonly chains: CopyChains
+  /** The fingerprints of the jobs whose results the erasure removes anyway. */
+  readonly jobs: ReadonlySet<string>
+  /** How many more such fingerprints it may store. */
+  readonly jobsMax: number
+}
+
+export interface Orphans {
+  readonly count: number
+  readonly newestAt: number
+  /** The fingerprints that select them, or null if an erasure has no room for so many. */
+  readonly selection: { readonly jobs: Set<string>; readonly origins: Set<string> } | null
 }
 
 const COPY_KINDS = ['records', 'results'] as const
@@ -72,17 +92,44 @@ export async function probeOlderTopics(context: ErasureContext, source: string):
   return entries
 }
 
-/** Whether a topic has an orphan that may belong to the keys. Call it before the records of the keys are rewritten. */
-export async function hasOrphans(
+/** Finds the orphans in a topic that may belong to the keys. Call it before the records of the keys are rewritten. */
+export async function findOrphans(
   context: ErasureContext,
   topic: TopicImage,
   copies: CopyKind,
-  { source, selector, copyTopics }: OrphanSearch,
-): Promise<boolean> {
+  search: OrphanSearch,
+): Promise<Orphans> {
+  const { selector, chains, jobsMax } = search
+  const [jobs, origins] = [new Set<string>(), new Set<string>()]
+  // The other half of the origins is for the copies that can be traced.
+  const hasRoom = (): boolean => jobs.size <= jobsMax && origins.size <= ORDER_FINGERPRINTS_MAX / 2
+  let [count, newestAt] = [0, 0]
+  for await (const suspects of findSuspects(context, topic, copies, search)) {
+    const gone = await listGone(context, suspects)
+    const name = gone.at(0)?.link.topic
+    if (name === undefined || (name !== NO_RECORD.topic && !(await chains.mayDescend(name)))) continue
+    for (const { link, appendedAt, job } of gone) {
+      count++
+      newestAt = Math.max(newestAt, appendedAt)
+      if (!hasRoom()) continue
+      if (job === null) origins.add(selector.fingerprints.ofPosition(link.topic, link.partition, link.offset))
+      else jobs.add(job)
+    }
+  }
+  return { count, newestAt, selection: hasRoom() ? { jobs, origins } : null }
+}
+
+/** Yields the copies that only another record can trace, in groups whose links name one partition. */
+async function* findSuspects(
+  context: ErasureContext,
+  topic: TopicImage,
+  copies: CopyKind,
+  { selector, chains: { source, copyTopics }, jobs }: OrphanSearch,
+): AsyncGenerator<Suspect[]> {
   const image = context.image()
   const isOlder = isOlderTopic(image, topic)
   const hasOlderSource = [...copyTopics].some((name) => isOlderName(image, name))
-  if (!isOlder && !hasOlderSource && !image.copySources.of(topic.id, copies).has(UNKNOWN_SOURCE)) return false
+  if (!isOlder && !hasOlderSource && !image.copySources.of(topic.id, copies).has(UNKNOWN_SOURCE)) return
   /** A deleted topic may have had dead letters of the source. */
   const mayHaveHadCopies = (name: string): boolean => copyTopics.has(name) || image.topicNamed(name) === null
   const mayHideSource = ({ topic: name }: CopyOrigin): boolean =>
@@ -94,36 +141,36 @@ export async function hasOrphans(
     return origins.length > Number(isRecent) && mayHideSource(origins[0]) ? origins[0] : null
   }
   const linkOfResult = (record: RecordFieldSpans, place: RecordPlace, isRecent: boolean): Link | null => {
+    if (selector.isResult(record, jobs, place)) return null
     const origin = readResultOrigin(record)
     if (origin === null) return !isRecent && readUnplacedResultTopic(record) === source ? NO_RECORD : null
     if (origin.keyHash === null) return origin.topic === source || mayHaveHadCopies(origin.topic) ? origin : null
-    const first = selector.isResult(record, null, place) ? undefined : origin.earlier.at(0)
+    const first = origin.earlier.at(0)
     return first !== undefined && selector.hasKeyHash(first) && mayHideSource(first) ? first : null
   }
-  const links: Link[] = []
+  const suspects: Suspect[] = []
   const selects = (record: RecordFieldSpans, place: RecordPlace, appendedAt: number): boolean => {
     if (topic.name === source && selector.hasKey(record)) return false
     const isRecent = appendedAt > image.levelRaisedAt
     const link = (copies === 'records' ? linkOfCopy : linkOfResult)(record, place, isRecent)
-    if (link !== null) links.push(link)
+    if (link !== null)
+      suspects.push({ link, appendedAt, job: copies === 'results' ? selector.identifyOlderResult(record) : null })
     return link !== null
   }
   for await (const _ of findRecords(context, topic, await confirmEnds(context, topic), selects))
-    for (const same of Map.groupBy(links.splice(0), (one) => `${one.topic}/${one.partition}`).values())
-      if (await isAnyGone(context, same)) return true
-  return false
+    yield* Map.groupBy(suspects.splice(0), ({ link }) => `${link.topic}/${link.partition}`).values()
 }
 
-/** Whether one of the records is gone. They all belong to one partition. */
-async function isAnyGone({ fetchPath, image, codec }: ErasureContext, links: readonly Link[]): Promise<boolean> {
-  const [{ topic: name, partition }] = links
+/** Lists the copies whose record is gone. Their links all name one partition. */
+async function listGone({ fetchPath, image, codec }: ErasureContext, suspects: Suspect[]): Promise<Suspect[]> {
+  const { topic: name, partition } = suspects[0].link
   const topic = image().topicNamed(name)
-  if (topic === null || !topic.partitions.some((one) => one.partition === partition)) return true
+  if (topic === null || !topic.partitions.some((one) => one.partition === partition)) return suspects
   const endOffset = (await fetchPath.statuses(topic)).get(partition)?.endOffset ?? Infinity
-  if (links.some(({ offset }) => offset >= endOffset)) return true
+  const offsets = suspects.map(({ link }) => link.offset).filter((offset) => offset < endOffset)
   const jobs = new Map<number, string>()
   const reader = new RecordReader()
-  for (let left = [...new Set(links.map(({ offset }) => offset))].sort((a, b) => a - b); left.length > 0;) {
+  for (let left = [...new Set(offsets)].sort((a, b) => a - b); left.length > 0;) {
     const route = fetchPath.route(topic.id)
     const bounds = { recordsMax: left.length, bytesMax: limits.BATCH_BYTES_MAX, takesExpired: true }
     const slice = route && (await readRecordsAtOffsets(fetchPath, route, partition, left, bounds))
@@ -137,5 +184,7 @@ async function isAnyGone({ fetchPath, image, codec }: ErasureContext, links: rea
     left = left.filter((offset) => offset >= slice.nextOffset)
     await fetchPath.waiting.yieldToEventLoop()
   }
-  return links.some(({ offset, job }) => !jobs.has(offset) || (job !== undefined && job !== jobs.get(offset)))
+  return suspects.filter(
+    ({ link: { offset, job } }) => !jobs.has(offset) || (job !== undefined && job !== jobs.get(offset)),
+  )
 }

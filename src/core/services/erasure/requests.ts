@@ -37,8 +37,13 @@ export interface ErasureRequest<Denial> {
   readonly keys: readonly Uint8Array[]
   readonly requestedBy: string
   readonly isDryRun: boolean
-  /** Checks the permissions on the further topics that the erasure changes, before anything is changed. */
-  readonly authorize: (topics: readonly string[]) => Denial | null
+  /** The topics in which to erase the copies that cannot be traced, too. */
+  readonly untracedIn?: readonly string[] | undefined
+  /**
+   * Checks the permissions on the further topics that the erasure changes, before anything is changed. `named` are the
+   * topics that the settings of the source's queues name.
+   */
+  readonly authorize: (topics: readonly string[], named: ReadonlySet<string | null>) => Denial | null
 }
 
 export interface ErasurePreview {
@@ -79,12 +84,22 @@ export async function requestErasure<Denial>(
     if (topic.restoreId !== undefined) throw new Obstacle(`Topic "${topic.name}" is being restored.`)
     const selection = await select(context, topic, request.keys)
     const copied = await searchCopies(context, topic, selection)
-    const { topics } = copied
-    const denial = request.authorize(topics.map(({ name }) => name))
+    const untracedIn = [...new Set(request.untracedIn)]
+    const names = [...new Set([...copied.topics.map(({ name }) => name), ...untracedIn])]
+    const denial = request.authorize(names, copied.named)
     if (denial !== null) return { kind: 'denied', denial }
-    if (request.isDryRun) return await preview(context, [topic, ...topics], selection, copied)
+    for (const name of untracedIn) {
+      if (isInternalName(name)) return { kind: 'internal-topic', topic: name }
+      if (image.topicNamed(name) === null) return { kind: 'unknown-topic', topic: name }
+    }
+    const changed = [topic, ...copied.topics, ...untracedIn.map((name) => image.topicNamed(name)!)]
+    if (request.isDryRun)
+      return await preview(context, [...new Map(changed.map((one) => [one.id, one])).values()], selection, copied)
     mayHaveEffect = true
-    return await accept(context, topic, selection, copied, request.requestedBy)
+    return await accept(context, topic, selection, copied, {
+      requestedBy: request.requestedBy,
+      ...(untracedIn.length > 0 && { untracedIn }),
+    })
   } catch (error) {
     if (!(error instanceof Obstacle)) throw error
     return { kind: 'unavailable', why: error.message, mayHaveEffect }
@@ -124,6 +139,8 @@ interface FoundCopies extends Pick<ErasureCounts, 'copies' | 'delayed'> {
   readonly others: readonly TopicImage[]
   /** The entries that the metadata lacks for copies from before feature level 14. */
   readonly probed: readonly CopySourcesRecord[]
+  /** The topics that the source's queues name. */
+  readonly named: ReadonlySet<string | null>
 }
 
 /** Every copy that exists now is older than the request, also if an earlier topic of the same name had its record. */
@@ -157,7 +174,8 @@ async function searchCopies(
     found.delayed += delayed
   }
   const topics = [...new Map(changed.map((topic) => [topic.id, topic])).values()].filter(({ id }) => id !== source.id)
-  return { ...found, topics, probed }
+  const named = new Set(sourceQueues.flatMap(({ deadLetter, results, progress }) => [deadLetter, results, progress]))
+  return { ...found, topics, probed, named }
 }
 
 /** Finds the topics that have had results of a topic's jobs, or are meant to. */
@@ -205,7 +223,7 @@ async function accept(
   topic: TopicImage,
   previewed: ErasureSelection,
   { topics, withDelayed, others, probed }: FoundCopies,
-  requestedBy: string,
+  given: Pick<Erasure, 'requestedBy' | 'untracedIn'>,
 ): Promise<ErasureRequestResult<never>> {
   const { random, image, topicDefaults } = context
   for (const entry of probed) {
@@ -235,7 +253,7 @@ async function accept(
     ...selection,
     id,
     topicId: topic.id,
-    requestedBy,
+    ...given,
     counts,
     hasTombstones,
   })

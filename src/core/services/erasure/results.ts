@@ -51,8 +51,8 @@ export async function eraseResults(
   const selects = (record: RecordFieldSpans, place: RecordPlace): boolean => {
     hasAny ||= readResultOrigin(record)?.topic === source
     if (!selector.isResult(record, allJobs, place)) return false
-    const origin = readResultOrigin(record)!
-    if (origin.keyHash === null) jobs.add(selector.fingerprints.ofJob(origin))
+    const job = selector.identifyOlderResult(record)
+    if (job !== null) jobs.add(job)
     return true
   }
   let count = 0

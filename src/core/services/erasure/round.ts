@@ -10,13 +10,16 @@ import {
   type ErasureOrderDraft,
   OBSTACLES_MAX,
   ORDER_FINGERPRINTS_MAX,
+  resolveTopicConfig,
+  retentionPeriodMs,
   SCHEDULES_TOPIC,
   type TopicImage,
 } from '../../cluster/metadata/index.ts'
 import { firstReusedOffset, limits, type TopicId } from '../../foundation/base/index.ts'
 import type { RecordFieldSpans } from '../../storage/record/index.ts'
 import { catchUp, type ErasureContext, Obstacle } from './context.ts'
-import { hasOrphans, mayHaveOlderResults } from './older-copies.ts'
+import { CopyChains } from './copy-chains.ts'
+import { findOrphans, mayHaveOlderResults, type Orphans } from './older-copies.ts'
 import { eraseResults } from './results.ts'
 import { ErasureSelector } from './selection.ts'
 import {
@@ -30,6 +33,9 @@ import {
   listResultTopics,
   type SearchedTopic,
 } from './topic-search.ts'
+
+/** The latest time that a receipt can print. */
+const DATE_MS_MAX = 8.64e15
 
 export class ErasureRound {
   readonly #context: ErasureContext
@@ -67,6 +73,8 @@ export class ErasureRound {
       orders.push({ name: 'source', topicId, topic: name, erases: 'source', ends })
     }
     const copyTopics = await listCopyTopics(context, name, queues)
+    const chains = new CopyChains(context, name, new Set(copyTopics.map(({ topic }) => topic.name)))
+    if (round === 0) await this.#selectOrphans(chains)
     const copyOrders: ErasureOrderDraft[] = []
     for (const searched of copyTopics) copyOrders.push(...(await this.#searchCopies(searched)))
     const origins = [...this.#selector.origins]
@@ -77,7 +85,7 @@ export class ErasureRound {
     // A job that has just ended may have stored the first result.
     await catchUp(context)
     const resultTopics = this.#listResultTopics(queues)
-    const untraced = round === 0 ? await this.#findOrphans(copyTopics, resultTopics) : this.#erasure.untraced
+    const untraced = round === 0 ? await this.#listUntraced(chains, copyTopics, resultTopics) : this.#erasure.untraced
     const lateOrders = await this.#searchResults(resultTopics)
     const isNew = (order: ErasureOrderDraft): boolean =>
       origins.length > this.#erasure.origins.length ||
@@ -174,19 +182,50 @@ export class ErasureRound {
     return [...this.#context.image().topics()].filter((topic) => own.has(topic) || this.#olderJobs.has(topic.id))
   }
 
-  async #findOrphans(
+  /** Adds the orphans to the erasure, in the topics that the request has named for that. */
+  async #selectOrphans(chains: CopyChains): Promise<void> {
+    for (const name of this.#erasure.untracedIn ?? []) {
+      const topic = this.#context.image().topicNamed(name)
+      if (topic === null) continue
+      for (const copies of chains.copyTopics.has(name) ? (['records', 'results'] as const) : (['results'] as const)) {
+        const { selection } = await this.#findOrphans(chains, topic, copies)
+        for (const origin of selection?.origins ?? []) this.#selector.origins.add(origin)
+        for (const job of selection?.jobs ?? []) this.#olderJobs.getOrInsert(topic.id, new Set()).add(job)
+      }
+    }
+  }
+
+  #findOrphans(chains: CopyChains, topic: TopicImage, copies: CopyKind): Promise<Orphans> {
+    const jobs = new Set(this.#olderJobs.values().flatMap((own) => own))
+    const others = this.#context
+      .image()
+      .erasures.inForce()
+      .flatMap(({ id, orders }) => (id === this.#erasure.id ? [] : orders))
+    const used = others.reduce((sum, { keys = [] }) => sum + keys.length, jobs.size)
+    // Orphans get half of the cluster's room, so that they cannot block other erasures.
+    const jobsMax = Math.max(0, limits.ERASURE_FINGERPRINTS_MAX - used)
+    return findOrphans(this.#context, topic, copies, { selector: this.#selector, chains, jobs, jobsMax })
+  }
+
+  async #listUntraced(
+    chains: CopyChains,
     copyTopics: readonly SearchedTopic[],
     resultTopics: readonly TopicImage[],
   ): Promise<Erasure['untraced']> {
-    const names = new Set(copyTopics.map(({ topic }) => topic.name))
-    const search = { source: this.#erasure.topic, selector: this.#selector, copyTopics: names }
     const searched: [TopicImage, CopyKind][] = [
       ...copyTopics.map(({ topic }): [TopicImage, CopyKind] => [topic, 'records']),
       ...resultTopics.map((topic): [TopicImage, CopyKind] => [topic, 'results']),
     ]
     const untraced: Erasure['untraced'][number][] = []
-    for (const [topic, copies] of searched)
-      if (await hasOrphans(this.#context, topic, copies, search)) untraced.push({ topic: topic.name, copies })
+    for (const [topic, copies] of searched) {
+      const { count, newestAt, selection } = await this.#findOrphans(chains, topic, copies)
+      if (count === 0) continue
+      const { config } = resolveTopicConfig(topic.config, this.#context.topicDefaults)
+      // Retention deletes whole segments.
+      const at = Math.ceil(newestAt + config.segmentMs + retentionPeriodMs({ ...config, keep: 'recent' }))
+      const expiry = at <= DATE_MS_MAX && { expiresAt: at }
+      untraced.push({ topic: topic.name, copies, count, isErasable: selection !== null, ...expiry })
+    }
     return untraced.slice(0, OBSTACLES_MAX)
   }
 

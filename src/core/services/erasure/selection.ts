@@ -3,6 +3,7 @@
 import type { ErasureEnd, ErasureOrderDraft, ErasureSelection, OrderInForce } from '../../cluster/metadata/index.ts'
 import type { Codec } from '../../foundation/ports/index.ts'
 import type { ErasureTest, RecordFieldSpans } from '../../storage/record/index.ts'
+import { readUnplacedResultTopic } from '../queues/index.ts'
 import {
   type CopyOrigin,
   listCopyOrigins,
@@ -114,11 +115,20 @@ export class ErasureSelector {
   /** Whether a record is the result of an erased record or of its copy. `jobs` identifies those from before level 14. */
   isResult(record: RecordFieldSpans, jobs: ReadonlySet<string> | null, place?: RecordPlace): boolean {
     const origin = readResultOrigin(record)
-    if (origin === null) return false
-    if (origin.keyHash === null) return jobs?.has(this.fingerprints.ofJob(origin)) === true
+    if (origin === null || origin.keyHash === null)
+      return jobs !== null && jobs.size > 0 && jobs.has(this.identifyOlderResult(record) ?? '')
     // A later record of the source stays even if it has the headers of a copy, and so does its result.
     const links = origin.topic === this.#selection.topic ? [origin] : origin.earlier
     return links.some((link, at) => this.hasKeyHash(link) && this.#isErased(link, at === 0, record, place))
+  }
+
+  /** Returns the fingerprint that selects a result from before level 14, or null for any other record. */
+  identifyOlderResult(record: RecordFieldSpans): string | null {
+    const origin = readResultOrigin(record)
+    if (origin !== null) return origin.keyHash === null ? this.fingerprints.ofJob(origin) : null
+    // The oldest results state no position.
+    const isUnplaced = readUnplacedResultTopic(record) === this.#selection.topic
+    return isUnplaced ? this.fingerprints.of(record.key, record.keyStart, record.keyEnd) : null
   }
 
   /** Whether a delayed record is the retry of an erased record or of its result. */

@@ -27,6 +27,7 @@ interface EraseOptions extends ReceiptOptions {
   key?: string[]
   keysFile?: string
   base64?: boolean
+  untracedIn?: string[]
   dryRun?: boolean
   yes?: boolean
 }
@@ -39,16 +40,19 @@ const WAIT_OPTION = [
 ] as const
 const WAIT_HELP = '\nWith --wait, exits with code 5 if the erasure is pending, or 3 if it is incomplete.'
 
+const collect = (value: string, earlier: string[] = []): string[] => [...earlier, value]
 const pathOf = (topic: string): string => `/v1/topics/${encodeURIComponent(topic)}/erasures`
 
 export function addErasureCommands(sub: ReturnType<typeof createRemoteSubcommandFactory>): void {
   sub('erase <topic>', 'permanently remove the records of some keys, with their jobs, results and copies')
-    .option('--key <key>', 'a record key to erase (repeatable)', (key: string, keys?: string[]) => [
-      ...(keys ?? []),
-      key,
-    ])
+    .option('--key <key>', 'a record key to erase (repeatable)', collect)
     .option('--keys-file <file>', 'read the keys from a file, one per line, which keeps them out of the shell history')
     .option('--base64', 'the keys are in base64url')
+    .option(
+      '--untraced-in <topic>',
+      'also erase the untraceable copies that a receipt reports in this topic, whoever they belong to (repeatable)',
+      collect,
+    )
     .option('--dry-run', 'only count what would be erased')
     .option(...WAIT_OPTION)
     .option(...SKIP_CONFIRMATION_OPTION)
@@ -68,13 +72,19 @@ async function erase(topic: string, options: EraseOptions): Promise<void> {
       `an erasure can have at most ${limits.ERASURE_KEYS_MAX} keys, but ${keys.length} were given. Split them`,
     )
   const api = new ApiClient(options)
-  const body = { keys, ...(options.base64 === true && { keyEncoding: 'base64url' }) }
+  const body = { keys, untracedIn: options.untracedIn, ...(options.base64 === true && { keyEncoding: 'base64url' }) }
+  const untraced = options.untracedIn?.join(', ')
+  const describe = (previewed: ErasurePreviewView): string =>
+    describePreview(previewed) +
+    (untraced === undefined
+      ? ''
+      : ` It also removes the untraceable copies in ${untraced}, which may belong to other people.`)
   const preview = (): Promise<ErasurePreviewView> => api.call('POST', `${pathOf(topic)}?dryRun=true`, body)
   if (options.dryRun === true)
-    return options.json === true ? printJson(await preview()) : print(`${describePreview(await preview())}\n`)
+    return options.json === true ? printJson(await preview()) : print(`${describe(await preview())}\n`)
   if (options.yes !== true && !isatty(0))
     throw new UsageError('an erasure cannot be undone. Check it with --dry-run, and pass --yes')
-  await confirmByTypingName(options, topic, async () => `${describePreview(await preview())} This cannot be undone.`)
+  await confirmByTypingName(options, topic, async () => `${describe(await preview())} This cannot be undone.`)
   await finish(api, await api.call<ErasureView>('POST', pathOf(topic), body), options)
 }
 

@@ -1,7 +1,12 @@
 // The request for an erasure, its preview and its receipt.
 
 import { z } from '@hono/zod-openapi'
-import { type ClusterImage, type Erasure, ERASURE_FINGERPRINTS_MS } from '../../../core/cluster/metadata/index.ts'
+import {
+  type ClusterImage,
+  type Erasure,
+  ERASURE_FINGERPRINTS_MS,
+  OBSTACLES_MAX,
+} from '../../../core/cluster/metadata/index.ts'
 import { isInternalName, limits } from '../../../core/foundation/base/index.ts'
 
 const count = (about: string): z.ZodInt => z.int().min(0).describe(about)
@@ -17,6 +22,14 @@ export const ErasureRequestSchema = z
       .enum(['utf8', 'base64url'])
       .optional()
       .describe('Use `base64url` for keys that are not text. Default: `utf8`.'),
+    untracedIn: z
+      .array(z.string())
+      .max(OBSTACLES_MAX)
+      .optional()
+      .describe(
+        'Also erases the copies in these topics that cannot be traced, which an `incomplete` receipt reports. ' +
+          'They may belong to other keys.',
+      ),
   })
   .openapi('ErasureRequest')
 
@@ -127,10 +140,22 @@ function* listRemaining(
     yield 'HTTP caches may keep archived records for a year, because of archiveCaching=public. Purge them.'
   if (hasTombstones)
     yield 'The topic has a tombstone for each key, which contains the key and its tags until compaction or retention removes it.'
-  for (const { topic, copies } of untraced)
-    yield copies === 'results'
-      ? `Topic "${topic}" has results from before feature level 14 whose jobs are gone, so they may belong to the keys. ` +
-        `Remove them with \`naru topic erase ${topic}\` or wait for its retention, then repeat this erasure.`
-      : `Topic "${topic}" has dead letters with the keys from before feature level 14, whose first source is unknown. ` +
-        `Remove them with \`naru topic erase ${topic}\` or wait for its retention, then repeat this erasure.`
+  yield* untraced.map(describeUntraced)
+}
+
+function describeUntraced({ topic, copies, count: total, isErasable, expiresAt }: Erasure['untraced'][number]): string {
+  const what =
+    copies === 'results'
+      ? `results from before feature level 14 whose jobs are gone (${total}). They may belong to the keys, or to other people.`
+      : `dead letters with the keys from before feature level 14, whose first source is unknown (${total}). ` +
+        "They may be copies of another topic's records, and belong to other people."
+  const retention =
+    expiresAt === undefined
+      ? 'Retention never removes them by age.'
+      : `Retention removes the last of them by about ${new Date(expiresAt).toISOString()}, unless a reader holds it.`
+  const remedy = isErasable
+    ? `To erase them all now, repeat this erasure with \`--untraced-in ${topic}\`.`
+    : `They are too many for an erasure. To remove them now with all its other records, run \`naru topic delete ${topic}\`, ` +
+      'then repeat this erasure.'
+  return `Topic "${topic}" has ${what} ${retention} ${remedy}`
 }

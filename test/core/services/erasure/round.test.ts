@@ -9,7 +9,7 @@ import {
   type ErasureCommand,
   type TopicImage,
 } from '../../../../src/core/cluster/metadata/index.ts'
-import type { TopicId } from '../../../../src/core/foundation/base/index.ts'
+import { limits, type TopicId } from '../../../../src/core/foundation/base/index.ts'
 import type { ErasureContext } from '../../../../src/core/services/erasure/context.ts'
 import { ErasureRound } from '../../../../src/core/services/erasure/round.ts'
 import { createSalt, Fingerprinter } from '../../../../src/core/services/erasure/selection.ts'
@@ -65,6 +65,7 @@ class Rig {
   late: PlainRecord[] = []
   delayed = 0
   losses: object[] = []
+  otherErasures: object[] = []
   resultSource = 't'
   /** Further entries of the metadata, each as the topic, the kind of its copies and their source. */
   entries: [string, CopyKind, string][] = []
@@ -100,7 +101,7 @@ class Rig {
 
   #createContext(): unknown {
     const topics = Object.keys(this.records).map(
-      (name) => ({ id: name, name, createdAt: 1, partitions: [{ partition: 0 }] }) as unknown as TopicImage,
+      (name) => ({ id: name, name, createdAt: 1, config: {}, partitions: [{ partition: 0 }] }) as unknown as TopicImage,
     )
     const find = (name: string): TopicImage | null => topics.find((one) => one.name === name) ?? null
     const entries: Rig['entries'] = [['d', 'records', 't'], ['r', 'results', this.resultSource], ...this.entries]
@@ -116,9 +117,11 @@ class Rig {
       losses: () => this.losses,
       copySources,
       levelRaisedAt: 0,
+      erasures: { inForce: () => this.otherErasures },
     }
     return {
       codec: bunCodec,
+      topicDefaults: {},
       image: () => image,
       isUpToDate: async () => true,
       schedules: { partitionOf: () => 0 },
@@ -196,7 +199,7 @@ test.each<[string, Rig['records'], number, boolean]>([
   ['a result that does not count', { r: [resultOf('job1', 1, 'ann', { 'job-cancelled': 'true' })] }, 0, false],
 ])('a later round that finds %s is the last only if that is nothing', async (_, records, delayed, isLastRound) => {
   const rig = Object.assign(start(records), { delayed })
-  const untraced = [{ topic: 'r', copies: 'results' }] as const
+  const untraced = [{ topic: 'r', copies: 'results', count: 1, isErasable: true }] as const
   expect((await rig.run({ round: 1, untraced })).includes('order delayed __schedules 0')).toBe(isLastRound)
   expect(rig.ended).toMatchObject({ isLastRound, untraced, counts: { records: 0, results: 0 } })
 })
@@ -240,10 +243,20 @@ test('lists the jobs of results from before level 14, also for their later copie
     resultSource: '*',
   })
   expect(await first.run()).toEqual(['stop t 1', 'delete t:q:job1 at 1', 'order results r 2+job', 'order source t 2'])
-  expect(first.ended!.untraced).toEqual([{ topic: 'r', copies: 'results' }])
+  expect(first.ended!.untraced).toMatchObject([{ topic: 'r', copies: 'results', count: 1 }])
   const orders = [{ keys: [fingerprintOf('t/0/1/job1')] }] as unknown as Erasure['orders']
   const later = Object.assign(start({ r: [resultOf('job1', 1)] }), { resultSource: '*' })
   expect(await later.run({ round: 1, orders })).toEqual(['delete t:q:job1 at 0', 'order results r 1+job'])
+})
+
+test.each([
+  [2, ['delete t:q:job0 at 0', 'delete t:q:job1 at 1', 'order results r 2+job+job'], []],
+  [1, ['order results r 2'], [{ topic: 'r', count: 2, isErasable: false }]],
+])('with room for %d fingerprints, a request for two untraced results leads to %j', async (room, actions, untraced) => {
+  const rig = Object.assign(start({ r: [resultOf('job0', 0), resultOf('job1', 1)] }), { resultSource: '*' })
+  rig.otherErasures = [{ id: 'other', orders: [{ keys: Array(limits.ERASURE_FINGERPRINTS_MAX - room) }] }]
+  expect((await rig.run({ untracedIn: ['r'] })).filter((action) => !action.includes('source'))).toEqual(actions)
+  expect(rig.ended!.untraced).toMatchObject(untraced)
 })
 
 test.each([

@@ -84,6 +84,8 @@ const ERASURE_REQUEST_SCHEMA = {
   counts: isErasureCounts,
   /** Whether the request has written tombstones, which contain the keys. */
   hasTombstones: isBoolean,
+  /** The topics in which the erasure also removes the copies that it cannot trace, whoever they belong to. */
+  untracedIn: optional(listOf(isResourceName, OBSTACLES_MAX)),
 }
 
 const isConfirmationList = listOf(objectWith({ nodeId: isCount, at: isCount }), 1_000)
@@ -102,7 +104,18 @@ const ERASURE_SCHEMA = {
   /** Whether the latest search has found nothing, so that the current orders are the last. */
   isLastRound: isBoolean,
   /** The topics with copies that may belong to the keys, but cannot be traced. They make the erasure incomplete. */
-  untraced: listOf(objectWith({ topic: isResourceName, copies: oneOf('records', 'results') }), OBSTACLES_MAX),
+  untraced: listOf(
+    objectWith({
+      topic: isResourceName,
+      copies: oneOf('records', 'results'),
+      count: isCount,
+      /** Whether a request with `untracedIn` has room for their fingerprints. */
+      isErasable: isBoolean,
+      /** When retention deletes the last of them, unless a reader holds it. Absent if it never does. */
+      expiresAt: optional(isCount),
+    }),
+    OBSTACLES_MAX,
+  ),
   completion: optional(
     objectWith({
       at: isCount,

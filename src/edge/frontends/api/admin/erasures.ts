@@ -79,7 +79,8 @@ export const erasureOperations: readonly ControlOperation[] = [
 async function eraseKeys({ broker }: ControlPathDeps, call: ChangeRequestContext): Promise<Response> {
   const { caller, topic, isDryRun } = call
   const given = parseJsonWithSchema(ErasureRequestSchema, call.body)
-  const keys = given instanceof Problem ? given : decodeKeys(given.keys, given.keyEncoding === 'base64url')
+  if (given instanceof Problem) return problemResponse(given)
+  const keys = decodeKeys(given.keys, given.keyEncoding === 'base64url')
   if (keys instanceof Problem) return problemResponse(keys)
   // A dry run reads the whole topic.
   disableIdleTimeout(call)
@@ -88,9 +89,8 @@ async function eraseKeys({ broker }: ControlPathDeps, call: ChangeRequestContext
     keys,
     isDryRun,
     requestedBy: caller.principal.slice(0, 512),
-    authorize: (topics) =>
-      authorizePart(caller, 'eraseKeys', 'readCopies', { topics }) ??
-      authorizePart(caller, 'eraseKeys', 'deleteCopies', { topics }),
+    untracedIn: given.untracedIn,
+    authorize: (topics, named) => authorizeCopyTopics(caller, topics, named),
   })
   if (result.kind === 'denied') return problemResponse(result.denial)
   if (result.kind === 'previewed') {
@@ -100,6 +100,31 @@ async function eraseKeys({ broker }: ControlPathDeps, call: ChangeRequestContext
   if (result.kind !== 'accepted') return problemResponse(erasureProblem(result))
   const receipt = erasureView(broker.image, result.erasure, (name) => caller.mayOnTopic('describe', name))
   return withAuditDetails(jsonResponse(receipt, 202), { result: { id: receipt.id, keyCount: receipt.keyCount } })
+}
+
+/**
+ * Refuses with all the topics on which the caller lacks a permission, so that one new grant is enough. It only counts
+ * those that the caller can neither describe nor find in the settings of the source's queues.
+ */
+function authorizeCopyTopics(
+  caller: ChangeRequestContext['caller'],
+  topics: readonly string[],
+  named: ReadonlySet<string | null>,
+): Problem | null {
+  const refusalOf = (name: string): Problem | null =>
+    authorizePart(caller, 'eraseKeys', 'readCopies', { topics: [name] }) ??
+    authorizePart(caller, 'eraseKeys', 'deleteCopies', { topics: [name] })
+  const denied = topics.filter((name) => refusalOf(name) !== null)
+  if (denied.length === 0) return null
+  const visible = denied.filter((name) => named.has(name) || caller.mayOnTopic('describe', name))
+  const shown = visible.length > 0 ? visible : [denied[0]]
+  const first = refusalOf(shown[0])!
+  if (first.code !== 'not-allowed') return first
+  const hidden = denied.length - shown.length
+  const detail =
+    `${first.detail.replace(/\.?$/, '.')} The erasure needs read and delete on: ${shown.join(', ')}` +
+    (hidden > 0 ? `, and on further topics that you may not see (${hidden}).` : '.')
+  return new Problem(first.code, detail, first.numbers, first.outcome, first.headers)
 }
 
 /** An error names only the position of a key, because clients log errors. */
