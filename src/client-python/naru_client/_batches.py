@@ -134,8 +134,12 @@ def _invalid(message: str) -> NaruError:
 
 
 def is_final_job(job: Job) -> bool:
-    """The dead-letter copy of a final job waits for nothing, because its batch may be the reason why it has died."""
-    return AFTER_HEADER in job.headers and job.headers.get("naru-dead-topic", job.topic) == job.topic
+    """A header that is not a JSON object is an application's own.
+
+    The dead-letter copy of a final job waits for nothing, because its batch may be the reason why it has died.
+    """
+    names_batch = job.headers.get(AFTER_HEADER, "").lstrip().startswith("{")
+    return names_batch and job.headers.get("naru-dead-topic", job.topic) == job.topic
 
 
 async def collect_batch(brokers: Brokers, job: Job, redriven_at: int | None) -> list[BatchResult]:

@@ -15,9 +15,14 @@ const CONCURRENT_READS_MAX = 16
 
 export type ResultReader = (batch: JobBatch, id: string) => Promise<JobResult | null>
 
-/** The dead-letter copy of a final job waits for nothing, because its batch may be the reason why it has died. */
+/**
+ * A header that is not a JSON object is an application's own. The dead-letter copy of a final job waits for nothing,
+ * because its batch may be the reason why it has died.
+ */
 export function isFinalJob({ headers, topic }: Job): boolean {
-  return headers?.[JOB_AFTER_HEADER] !== undefined && (headers['naru-dead-topic'] ?? topic) === topic
+  return (
+    headers?.[JOB_AFTER_HEADER]?.trimStart().startsWith('{') === true && (headers['naru-dead-topic'] ?? topic) === topic
+  )
 }
 
 /**

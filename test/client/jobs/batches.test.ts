@@ -142,6 +142,7 @@ test.each(['typescript', 'python asyncio'] as const)(
     await sendBatch(stage, kind, key, { jobs: ['c', 'd'], final: 'overdue', finalTopic, deadlineMs: 2_000 })
     await sendBatch(stage, kind, key, { jobs: [], final: 'empty', finalTopic })
     await stage.send(['invalid'], { headers: { 'naru-job-after': '{}' } }, finalTopic)
+    await stage.send(['own header'], { headers: { 'naru-job-after': 'job-7' } }, finalTopic)
     const { records } = await stage.brokers.call<{ records: { receipt: string }[] }>(
       'POST',
       `${stage.queuePath}/receive?limit=4&lease=5m&wait=60s`,
@@ -151,11 +152,12 @@ test.each(['typescript', 'python asyncio'] as const)(
     void stage.work(kind, 'jobs', key, finalTopic)
     await stage.until(async () => {
       const { completed, dead, waiting } = await stage.describeQueue(finalQueue)
-      return completed === 2 && dead === 1 && waiting === 1
+      return completed === 3 && dead === 1 && waiting === 1
     })
     expect(stage.calls('run').toSorted((a, b) => a.value.localeCompare(b.value))).toMatchObject([
       { value: 'empty', batch: [] },
       { value: 'overdue', attempt: 1, batch: [{ status: 'missing' }, { status: 'completed' }] },
+      { value: 'own header' },
     ])
   },
 )
