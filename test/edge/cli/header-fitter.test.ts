@@ -9,3 +9,12 @@ test.each([
   const fitter = new HeaderFitter()
   expect([fitter.fit(Buffer.from(line)), fitter.repeatingCount]).toEqual([line, count])
 })
+
+test.each(['naru-dead-topic', 'naru-retry-topic', 'naru-copy-trail'])(
+  'removes %s from a record that has no room for it',
+  (name) => {
+    const own = Object.fromEntries(Array.from({ length: 64 }, (_, i) => [`h${i}`, 'x']))
+    const line = JSON.stringify({ value: 1, headers: { ...own, [name]: 'orders' } })
+    expect(JSON.parse(String(new HeaderFitter().fit(Buffer.from(line)))).headers).toEqual(own)
+  },
+)

@@ -12,7 +12,7 @@ const LAST_FIELD = new RegExp(`^((?:${STRING}:${STRING},?)*)\\}(?:${STRING}|[^"}
 /** The headers that brokers add, starting with the least useful in a copy. */
 const REMOVABLE = [
   /^naru-(cancelled-in|scheduled-at|due-at|schedule)$/,
-  /^naru-(dead-|retry-|writer$)/,
+  /^naru-(dead-|retry-|copy-trail$|writer$)/,
   /^trace(parent|state)$/,
 ]
 
