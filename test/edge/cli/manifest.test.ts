@@ -136,6 +136,8 @@ test.each([
   ['retentionBytes: 5GiB', '', {}],
   ['protected: on', '', { protected: 'on' }],
   ['protected: off', '', {}],
+  ['priorities: 1', '', { priorities: 1 }],
+  ['priorities: 3', '', { priorities: 3 }],
   ['keyIndex: on', '', {}],
 ])('a topic with {%s} that is declared with {%s} gets the settings %j', (stored, declared, expected) => {
   const [step] = planChanges(readTopic(`config: {${declared}}`), readTopic(`config: {${stored}}`))

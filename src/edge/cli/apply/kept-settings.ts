@@ -30,7 +30,7 @@ export function isDeclarable(name: string): boolean {
 /** Whether a manifest for version 0.6.0 cannot declare the value. Its omission therefore does not ask for a reset. */
 function isNewerThanManifests(name: string, value: unknown): boolean {
   if (name === 'recordBytesMax') return Number(value) > limits.RECORD_BYTES_MAX
-  if (name === 'priorities') return Number(value) > 1
+  if (name === 'priorities') return true
   return name === 'protected' && value !== 'off'
 }
 
