@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The twin of worker.ts for `naru work`. Its argument is `run` or `dead`.
 value=$(cat)
+! { true >&3; } 2> /dev/null || { echo 'descriptor 3 is open, unlike in earlier versions' >&2; exit 65; }
 is_first() { [ ! -e "$value" ] && touch "$value"; }
 crash() { kill -KILL "$(cat pid)"; exit 1; }
 log() {

@@ -20,7 +20,7 @@ import { childEnvironment } from '../../host/index.ts'
 import { profileKeyFile } from '../profile.ts'
 import { failureReasonOf } from './failure-reason.ts'
 import { JobOutput } from './job-output.ts'
-import { PROGRESS_DESCRIPTOR, readProgress } from './job-progress.ts'
+import { PROGRESS_DESCRIPTOR, PROGRESS_STDIO, readProgress } from './job-progress.ts'
 
 export interface JobCommand {
   readonly argv: readonly string[]
@@ -136,7 +136,7 @@ function spawnJobProcess({ argv, deadReason }: JobCommand, job: Job, cleanup: Di
   const input = value instanceof Uint8Array ? value : new TextEncoder().encode(typeof value === 'string' ? value : '')
   try {
     return Bun.spawn([...argv], {
-      stdio: [input, job.storesResults ? 'pipe' : 'inherit', 'pipe', 'pipe'],
+      stdio: [input, job.storesResults ? 'pipe' : 'inherit', 'pipe', ...PROGRESS_STDIO],
       // A terminal sends Ctrl-C to its foreground process group. Start the command in a separate process group, so that
       // it can finish its job.
       detached: true,

@@ -4,8 +4,10 @@ import { connect, type NetConnectOpts } from 'node:net'
 import { limits } from '../../../core/foundation/base/index.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 
-/** The command's descriptor, which follows standard error. */
-export const PROGRESS_DESCRIPTOR = 3
+/** The highest descriptor that every shell can name. Many programs write to descriptor 3, or read it, if it is open. */
+export const PROGRESS_DESCRIPTOR = 9
+/** The entries of `stdio` after standard error. Bun leaves an ignored descriptor closed. */
+export const PROGRESS_STDIO = [...Array<'ignore'>(PROGRESS_DESCRIPTOR - 3).fill('ignore'), 'pipe'] as const
 
 /** Reports the last complete line of each chunk: as JSON if it is valid JSON, and otherwise as text. */
 export function readProgress(fd: number, report: (value: unknown) => void): Disposable {
