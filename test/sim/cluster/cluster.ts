@@ -299,7 +299,11 @@ export class ClusterSimulation {
     this.#nemesis.heal()
     lastingCut?.heal()
     this.#impairment?.heal()
-    this.#erasures?.settle()
+    if (this.#erasures !== null) {
+      // A client that is between two steps can still request an erasure.
+      this.until('the clients end', CONVERGENCE_TIMEOUT_MS, () => this.#working === 0)
+      this.#erasures.settle()
+    }
     const rest = new ConvergenceChecker(this)
     do {
       this.until(
