@@ -88,3 +88,13 @@ test.each<[Headers, string, string[]]>([
     sources,
   })
 })
+
+test('a key at the start of its buffer has a hash', () => {
+  const record = Object.assign(recordOf({}), { key: Buffer.from('k'), keyStart: 0, keyEnd: 1 })
+  expect(describeLineage(bunCodec, record, PLACE).headers).toEqual([['job-key-hash', hashOf('k')]])
+})
+
+test('a death that changes several headers keeps the earlier death', () => {
+  const changes = withEarlierOrigins(recordOf(originOf('dead', 'a')), Object.entries(originOf('dead', 'b')), PLACE)
+  expect(changes).toContainEqual(['naru-dead-earlier', 'a/4/5'])
+})
