@@ -47,7 +47,7 @@ import { ClusterInvariantError, ReplicationInvariantChecker } from './replicatio
 import { RelayClients } from './relay-clients.ts'
 import { ResizeClients } from './resize-clients.ts'
 import { FREQUENT_CLEANUP, KeptJobClients } from './kept-job-clients.ts'
-import { ERASURE_LIMITS, ErasureClients } from './erasure-clients.ts'
+import { ERASURE_LIMITS, ERASURE_TIMEOUT_MS, ErasureClients } from './erasure-clients.ts'
 
 export interface ClusterSimResult {
   readonly seed: number
@@ -301,7 +301,7 @@ export class ClusterSimulation {
     this.#impairment?.heal()
     if (this.#erasures !== null) {
       // A client that is between two steps can still request an erasure.
-      this.until('the clients end', CONVERGENCE_TIMEOUT_MS, () => this.#working === 0)
+      this.until('the clients end', ERASURE_TIMEOUT_MS, () => this.#working === 0)
       this.#erasures.settle()
     }
     const rest = new ConvergenceChecker(this)

@@ -43,7 +43,7 @@ export const ERASURE_LIMITS = { ARCHIVE_UPLOAD_MS_MAX: 90_000 }
 const LATE_PUT_MS = 70_000
 const KEY_COUNT = 12
 const ERASURES_MAX = 6
-const COMPLETION_TIMEOUT_MS = 10 * 60_000
+export const ERASURE_TIMEOUT_MS = 10 * 60_000
 const MARKER = /mark<\d+>/g
 const MARKER_OUTSIDE_TAGS = /(?<!tag-)mark<\d+>/g
 const encoder = new TextEncoder()
@@ -273,7 +273,7 @@ export class ErasureClients {
   /** Runs the remaining jobs, and waits for the erasures. Call it before the replicas are compared. */
   settle(): void {
     const cluster = this.#cluster
-    const deadlineMs = cluster.world.now + COMPLETION_TIMEOUT_MS
+    const deadlineMs = cluster.world.now + ERASURE_TIMEOUT_MS
     const pending = (): string[] =>
       (cluster.image?.erasures.list() ?? []).flatMap(({ id, completion, obstacles }) =>
         completion ? [] : `${id} ${obstacles.join(' ')}`,
