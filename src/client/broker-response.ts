@@ -57,7 +57,9 @@ export function judgeResponse(
   const { ok, status, headers } = response
   if (!ok && isProblem(error)) return { kind: 'problem', problem: error }
   if (status === TOO_LARGE && request.headers.has('content-type')) return { kind: 'too-large' }
-  if (status === NOT_MODIFIED && request.headers.has('if-none-match')) return { kind: 'success', data: null }
+  // nginx also turns its own page into a 304 for a write with `If-None-Match: *`, which a broker never answers so.
+  if (status === NOT_MODIFIED && request.method === 'GET' && request.headers.has('if-none-match'))
+    return { kind: 'success', data: null }
   const route = routeOf(request, baseUrl)
   if (ok && error === undefined) {
     // A load balancer may answer health checks itself.

@@ -38,6 +38,7 @@ test.each([
   ['success', KEY, 304, '', { sent: { 'if-none-match': '"1"' } }],
   ['foreign', KEY, 502, '', { sent: { 'if-none-match': '"1"' } }],
   ['foreign', KEY, 304, ''],
+  ...['PUT topics/t/keys/k', WRITE].map((call) => ['foreign', call, 304, '', { sent: { 'if-none-match': '*' } }]),
   ['success', KEY, 200, BYTES, { received: { 'naru-offset': '1' } }],
   ['foreign', KEY, 404, 'page', { received: { 'naru-offset': '1' } }],
   ['foreign', KEY, 200, BYTES, { received: { 'content-type': 'text/event-stream' } }],

@@ -111,7 +111,7 @@ class Brokers:
                 # A large upload can delay the health check too, which must not abort every attempt.
                 detects_hang = self._urls != [url] and not (is_uncertain and len(body or b"") > LARGE_BODY_BYTES)
                 response = await self._attempt(url, request, body, deadline, detects_hang)
-                if is_success(request.method, request.path, response, request.may_choose_format):
+                if is_success(request.method, request.path, response, request.may_choose_format, request.headers):
                     self._failing_since, self._is_outage_reported = None, False
                     self._leaders.note_hint(request.path, response.headers.get("Naru-Leader"))
                     return response

@@ -7,7 +7,7 @@ media type therefore prove nothing, and only the content counts.
 import functools
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -57,10 +57,14 @@ def required_field_of(route: str) -> str | None:
     return listed[1] if (listed := _LIST_ROUTE.search(route)) else None
 
 
-def is_success(method: str, path: str, response: Response, may_choose_format: bool) -> bool:
+def is_success(
+    method: str, path: str, response: Response, may_choose_format: bool, header_names: Iterable[str] = ()
+) -> bool:
     """`may_choose_format` is set if the request may have asked for something other than JSON."""
     if response.status >= 300:
-        return response.status == 304
+        # nginx also turns its own page into a 304 for a write with `If-None-Match: *`, which a broker never answers so.
+        is_conditional_read = method in ("GET", "HEAD") and "if-none-match" in map(str.lower, header_names)
+        return response.status == 304 and is_conditional_read
     if method == "HEAD" or not path.startswith("/v1/"):
         return True
     segments = path.partition("?")[0].split("/")[2:]

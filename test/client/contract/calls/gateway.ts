@@ -24,6 +24,7 @@ export const FAULTS = {
   'redirect to a sign-in page': ({ response }) => response.writeHead(302, { location: '/sign-in' }).end(),
   'redirect with 301': ({ response, movedUrl }) => response.writeHead(301, { location: movedUrl }).end(),
   'redirect with 307': ({ response, movedUrl }) => response.writeHead(307, { location: movedUrl }).end(),
+  '304': ({ response }) => response.writeHead(304, PAGE_HEADERS).end(),
   '413': ({ response }) => response.writeHead(413, PAGE_HEADERS).end(PAGE),
   async '502'({ response, forward }) {
     ;(await forward()).destroy()
