@@ -134,6 +134,16 @@ class _Send:
     def is_overdue(self) -> bool:
         return self.deadline - monotonic() < (1 - PATIENCE_SHARE) * self.timeout_s
 
+    @property
+    def can_halve(self) -> bool:
+        """Whether an unbuffered request may be split. No attempt may have stored any of its records."""
+        return len(self.records) > 1 and not self.may_be_stored and None not in self.stored
+
+    def halve(self) -> None:
+        middle = len(self.records) // 2
+        self.later_parts.appendleft(self.records[middle:])
+        self.records, self.id = self.records[:middle], None
+
     def fail(self, error: Exception) -> None:
         if self.on_settled is not None:
             self.records += [record for part in self.later_parts for record in part]
@@ -302,6 +312,8 @@ class SendQueue:
             self._sends_max = len(batch) // 2
         elif first.on_settled and is_content_rejected(error) and not (first.id and first.may_be_stored):
             _drop_refused_records(first, error)
+        elif error.code == "body-too-large" and first.can_halve:
+            first.halve()
         else:
             for send in batch:
                 send.fail(error)
@@ -333,7 +345,5 @@ def _drop_refused_records(send: _Send, error: NaruError) -> None:
     named = error.problem.get("record", 0 if len(send.records) == 1 else None)
     if named in range(len(send.records)):
         send.drop(lambda index, one: index == named or (error.code == "key-required" and not one.has_key), error)
-        return
-    middle = len(send.records) // 2
-    send.later_parts.appendleft(send.records[middle:])
-    send.records, send.id = send.records[:middle], None
+    else:
+        send.halve()

@@ -110,6 +110,19 @@ for (const runtime of Object.keys(RUNTIMES) as Runtime[]) {
       }
     }
 
+    if (runtime === 'python')
+      test.concurrent.each([20, 150])("a batch of %d records that exceeds a proxy's limit is split", async (count) => {
+        const topic = await createTopic()
+        const records = range(count).map((value) => ({ $record: { value } }))
+        const { url } = gateway.openLane({ bodyBytesMax: 400 })
+        const result = await actors.python.call(
+          { brokers: url },
+          { name: 'Producer.send_batch', args: [topic, records] },
+        )
+        expect(result).toMatchObject({ value: range(count).map((offset) => ({ offset })) })
+        expect(await fixture.broker.readValues(topic)).toEqual(range(count))
+      })
+
     test.concurrent('a refused send does not fail the flush of the records that were added beside it', async () => {
       const [actor, topic] = [actors[runtime], await createTopic({ cleanup: 'compact' })]
       const results = await actor.callAll({ brokers: fixture.url }, [
