@@ -253,6 +253,10 @@ const ROUTES: Record<string, readonly [change: Step, prepare?: Step]> = {
     (rig) => redirect(rig, 'middle', 'sink'),
     (rig) => redirect(rig, 's', 'middle'),
   ],
+  'a new dead-letter queue that has a policy': [
+    (rig) => createSqs(rig, 'later', { MessageRetentionPeriod: '1209600', ...policyOf('sink') }),
+    (rig) => putQueue(rig, { deadLetter: 'later', attemptsMax: 1 }),
+  ],
   'a dead-letter queue that has a policy': [
     (rig) => redirect(rig, 's', 'middle'),
     (rig) => redirect(rig, 'middle', 'sink'),
@@ -334,6 +338,19 @@ test('refuses a move task to a protected queue with a shorter retention', () => 
   )
   const reply = rig.sqs('StartMessageMoveTask', { SourceArn: arnOf('s'), DestinationArn: arnOf('sink') })
   expect(JSON.stringify(reply)).toContain('protected=data')
+})
+
+test('a move task may return messages from a longer retention, unless another protected source needs it', () => {
+  const rig = startWithSink(
+    (one) => alterSink(one, { retentionMs: -1 }),
+    (one) => redirect(one, 's', 'sink'),
+    (one) => redirect(one, 'middle', 'sink'),
+  )
+  const move = () => rig.sqs('StartMessageMoveTask', { SourceArn: arnOf('sink'), DestinationArn: arnOf('s') })
+  rig.http('PATCH', 'topics/middle', { config: { retentionMs: -1, ...DATA } })
+  expect(JSON.stringify(move())).toContain('protected=data')
+  rig.http('PATCH', 'topics/middle', { config: { protected: 'off' } })
+  expect(move().ok).toBe(true)
 })
 
 test('refuses the deletions of SQS clients', () => {

@@ -89,7 +89,7 @@ export class ChangeService {
     if (protectsData(image().topicNamed(name)?.config ?? {}))
       return { kind: 'topic-protected', name, action, ...(subject !== undefined && { subject }) }
     // Some clients trim every few seconds, so a trim asks the brokers only about a topic that can have dead letters.
-    return action === 'trim' && this.#findProtectedSource(name) === undefined ? null : this.#checkOnlyCopies(name)
+    return action === 'trim' && this.#listProtectedSources(name).length === 0 ? null : this.#checkOnlyCopies(name)
   }
 
   /** Refuses a change that the controller would accept, if it deletes the only copies of protected dead jobs. */
@@ -103,31 +103,37 @@ export class ChangeService {
     return deletes ? this.#checkOnlyCopies(reply.topic.name) : null
   }
 
-  /** A dead-letter topic has the protection of a topic whose queue keeps no dead jobs, and passes it on in the same way. */
   async #checkOnlyCopies(name: string): Promise<ProtectionRefusal | null> {
+    for await (const source of this.findProtectors(name))
+      return { kind: 'topic-protected', name: source, action: 'weaken-copies', subject: name }
+    return null
+  }
+
+  /**
+   * Yields the topics whose protection a topic inherits, nearest first. A dead-letter topic has the protection of a topic
+   * whose queue keeps no dead jobs, and passes it on in the same way.
+   */
+  async *findProtectors(name: string): AsyncGenerator<string> {
     const image = this.#context.image()
-    if (![...image.topics()].some(({ config }) => protectsData(config))) return null
+    if (![...image.topics()].some(({ config }) => protectsData(config))) return
     const holders = new Set([name])
     for (const holder of holders) {
       const { uses, isComplete } = await this.survey.collect(holder)
       const sources = uses.flatMap(({ hasOnlyCopies, topic = '' }) => (hasOnlyCopies ? topic : []))
-      const source =
-        sources.find((one) => protectsData(image.topicNamed(one)?.config ?? {})) ??
-        (isComplete ? undefined : this.#findProtectedSource(holder))
-      if (source !== undefined) return { kind: 'topic-protected', name: source, action: 'weaken-copies', subject: name }
+      yield* sources.filter((one) => protectsData(image.topicNamed(one)?.config ?? {}))
+      if (!isComplete) yield* this.#listProtectedSources(holder)
       for (const one of sources) holders.add(one)
     }
-    return null
   }
 
-  /** Returns a protected topic whose dead letters the topic may have, as far as the metadata says. */
-  #findProtectedSource(name: string): string | undefined {
+  /** Lists the protected topics whose dead letters the topic may have, as far as the metadata says. */
+  #listProtectedSources(name: string): string[] {
     const image = this.#context.image()
     const topic = image.topicNamed(name)
-    if (topic === null) return undefined
-    return [...image.topics()].find(
-      (source) => protectsData(source.config) && image.copySources.mayHave(topic, 'records', source.name),
-    )?.name
+    if (topic === null) return []
+    return [...image.topics()]
+      .filter((source) => protectsData(source.config) && image.copySources.mayHave(topic, 'records', source.name))
+      .map((source) => source.name)
   }
 
   /** Refuses the deletion of a topic that has the results, progress or dead letters of protected data, or may have them. */

@@ -4,6 +4,7 @@ import { limits } from '../../../core/foundation/base/index.ts'
 import { FEATURE_LEVELS, hasFeature, type TopicCommand, type TopicImage } from '../../../core/cluster/metadata/index.ts'
 import { type Problem, queueRefusalToProblem, refusalToProblem, scheduleRefusalToProblem } from '../../wire/index.ts'
 import {
+  checkCopyTarget,
   checkProtection,
   checkQueueProtection,
   SQS_DELETION_SETTINGS,
@@ -78,6 +79,7 @@ export async function createQueue(call: SqsCall, parameters: Parameters): Promis
   call.requireFeatureLevel(FEATURE_LEVELS.sqs, 'The SQS API')
   checkFeatureLevel(call, name, attributes)
   await checkDeadLetterQueue(call, name, attributes)
+  await checkFirstRedrivePolicy(call, name, attributes)
   // Another broker may be creating the same queue.
   call.watch?.claim({})
   const topic = call.broker.image.topicNamed(name) ?? (await createTopic(call, name, attributes, tags))
@@ -379,6 +381,14 @@ export async function setQueueAttributes(call: SqsCall, parameters: Parameters):
   if (fifoDelayMsOf(altered) < fifoDelayMsOf(queue))
     await call.retry(true, async () => expectReply(await call.deps.queues.retryNow(addressOf(queue)), 'done', queue))
   return null
+}
+
+/** A queue that does not exist yet may already be named as the dead-letter topic of a protected one. */
+async function checkFirstRedrivePolicy({ broker }: SqsCall, name: string, attributes: QueueAttributes): Promise<void> {
+  const policy = redrivePolicyOf(attributes)
+  if (policy === null || isSqsQueue(broker.image.topicNamed(name))) return
+  const refusal = await checkCopyTarget(broker, name, policy.target, true)
+  if (refusal !== null) throw SqsError.of(refusal)
 }
 
 /** Checks `protected=data` against the settings in effect, which the native API may have changed. */

@@ -45,7 +45,8 @@ function findNewCopyTarget(before: QueueSettings | null, after: QueueSettings): 
 
 /**
  * Returns an error if `topic` is protected, and `target` or a topic to which it passes the only copies of its dead jobs
- * could delete a job sooner. The target's own protection is no proof, because anybody can protect a short-lived topic.
+ * could delete a job sooner than `topic`, and sooner than a topic whose protection applies to it. The target's own
+ * protection is no proof, because anybody can protect a short-lived topic.
  */
 export async function checkCopyTarget(
   broker: Broker,
@@ -57,8 +58,12 @@ export async function checkCopyTarget(
   const refusal = await changes.checkProtection(topic, 'expose-copies', target)
   if (refusal === null) return null
   const source = changes.stateOf(topic)
+  const inherited = refusal.name === topic ? [] : await Array.fromAsync(changes.findProtectors(topic))
+  const protectors = [refusal.name, ...inherited].map((name) => changes.stateOf(name))
   // `keep` has held nothing for a new queue, and holds nothing in a topic without a queue.
-  const periodMs = retentionPeriodMs(isNewQueue ? { ...source, keep: 'recent' } : source)
+  const ownPeriodMs = retentionPeriodMs(isNewQueue ? { ...source, keep: 'recent' } : source)
+  const periodMs = Math.min(ownPeriodMs, Math.max(...protectors.map(retentionPeriodMs)))
+  const sizeBytes = Math.min(retentionSizeBytes(source), Math.max(...protectors.map(retentionSizeBytes)))
   const holders = new Set([target])
   for (const name of holders) {
     const settings = await listQueueSettings(broker, name)
@@ -69,7 +74,7 @@ export async function checkCopyTarget(
     const isHeld = settings.some(({ tags }) => tags.length === 0)
     const deletesSooner =
       retentionPeriodMs(isHeld ? state : { ...state, keep: 'recent' }) < periodMs ||
-      retentionSizeBytes(state) < retentionSizeBytes(source) ||
+      retentionSizeBytes(state) < sizeBytes ||
       isCompacted(state) ||
       settings.some(dropsSkipped)
     if (deletesSooner) return refusalToProblem({ ...refusal, action: 'expose-copies', subject: target })
