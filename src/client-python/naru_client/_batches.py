@@ -4,6 +4,7 @@ import asyncio
 import dataclasses
 import json
 import re
+import re
 import secrets
 import time
 from collections.abc import Callable, Iterable
@@ -17,6 +18,8 @@ from ._job import BatchResult, Job
 from ._records import Duration, ProducerRecord, encode_duration, encode_json, encode_record
 
 AFTER_HEADER = "naru-job-after"
+# It also matches a batch with a mistake, whose final job must not run at once.
+_NAMES_BATCH = re.compile(r'\s*\{.*"(results|deadlineMs)"', re.DOTALL)
 ID_HEADER = "job-id"
 JOBS_MAX = 1_000
 ID_CHARS_MAX = 200
@@ -134,11 +137,11 @@ def _invalid(message: str) -> NaruError:
 
 
 def is_final_job(job: Job) -> bool:
-    """A header that is not a JSON object is an application's own.
+    """A header that names no batch is an application's own.
 
     The dead-letter copy of a final job waits for nothing, because its batch may be the reason why it has died.
     """
-    names_batch = job.headers.get(AFTER_HEADER, "").lstrip().startswith("{")
+    names_batch = _NAMES_BATCH.match(job.headers.get(AFTER_HEADER, "")) is not None
     return names_batch and job.headers.get("naru-dead-topic", job.topic) == job.topic
 
 

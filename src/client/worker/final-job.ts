@@ -12,17 +12,17 @@ const CHECK_INTERVAL_MS_MAX = 60_000
 /** A final job waits for this share of its age, so that it is never much later than its batch. */
 const CHECK_INTERVAL_PER_AGE = 0.1
 const CONCURRENT_READS_MAX = 16
+/** It also matches a batch with a mistake, whose final job must not run at once. */
+const NAMES_BATCH = /^\s*\{.*"(results|deadlineMs)"/s
 
 export type ResultReader = (batch: JobBatch, id: string) => Promise<JobResult | null>
 
 /**
- * A header that is not a JSON object is an application's own. The dead-letter copy of a final job waits for nothing,
+ * A header that names no batch is an application's own. The dead-letter copy of a final job waits for nothing,
  * because its batch may be the reason why it has died.
  */
 export function isFinalJob({ headers, topic }: Job): boolean {
-  return (
-    headers?.[JOB_AFTER_HEADER]?.trimStart().startsWith('{') === true && (headers['naru-dead-topic'] ?? topic) === topic
-  )
+  return NAMES_BATCH.test(headers?.[JOB_AFTER_HEADER] ?? '') && (headers?.['naru-dead-topic'] ?? topic) === topic
 }
 
 /**
