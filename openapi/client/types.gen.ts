@@ -1140,6 +1140,23 @@ export type ErasurePreview = {
      * The size of those topics. Each replica reads them once, and the next backup copies them again.
      */
     bytes: number;
+    /**
+     * What the erasure would also remove from each topic in `untracedIn`.
+     */
+    untraced: Array<{
+        /**
+         * Topic name.
+         */
+        topic: string;
+        /**
+         * Number of untraceable copies, which may belong to other people.
+         */
+        count: number;
+        /**
+         * Some of the topics that had the records of these copies.
+         */
+        sources: Array<string>;
+    }>;
 };
 
 export type Erasure = {

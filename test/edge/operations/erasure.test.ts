@@ -474,6 +474,8 @@ test.each([
     const [text] = rig.settled('t').remaining
     for (const part of ['(2)', 'other people', expected]) expect(text).toContain(part)
     expect(text).not.toContain('cat')
+    const preview = rig.call('POST', 'topics/t/erasures?dryRun=true', { keys: ['cat'], untracedIn: ['r'] })
+    expect(preview.untraced).toEqual([{ topic: 'r', count: 2, sources: ['t'] }])
     rig.followRemedy('t', 'cat')
     expect(rig.stored).not.toContain('<cat1>')
     expect(markersIn(rig.values('r'))).toEqual(['<bob1>', '<dan1>'])
@@ -527,7 +529,9 @@ test.each<[string, string, (rig: ErasureRig) => unknown]>([
     if (how === 'nack') rig.erase('t', 'dan')
     if (state === 'complete') continue
     rig.call('POST', 'topics/t/erasures', { keys: ['ann'] })
-    rig.settled('t')
+    const [, count] = /\((\d+)\)/.exec(rig.settled('t').remaining[0])!
+    const preview = rig.call('POST', 'topics/t/erasures?dryRun=true', { keys: ['ann'], untracedIn: [topic] })
+    expect(preview.untraced).toEqual([{ topic, count: Number(count), sources: ['d'] }])
     rig.followRemedy('t', 'ann')
     expect(markersIn(rig.values(topic))).toEqual(how === 'nack' ? ['<bob1>'] : [])
   }

@@ -49,11 +49,14 @@ export interface OrphanSearch {
 export interface Orphans {
   readonly count: number
   readonly newestAt: number
+  /** Some of the topics that had their records. */
+  readonly sources: ReadonlySet<string>
   /** The fingerprints that select them, or null if an erasure has no room for so many. */
   readonly selection: { readonly jobs: Set<string>; readonly origins: Set<string> } | null
 }
 
 const COPY_KINDS = ['records', 'results'] as const
+const SHOWN_SOURCES_MAX = 10
 /** The link of a result that states no position. No topic has this name. */
 const NO_RECORD: Link = { topic: '', partition: 0, offset: 0 }
 
@@ -92,6 +95,11 @@ export async function probeOlderTopics(context: ErasureContext, source: string):
   return entries
 }
 
+/** Lists the kinds of copies whose orphans an erasure removes from a topic that its request names for that. */
+export function listOrphanKinds({ copyTopics }: CopyChains, name: string): readonly CopyKind[] {
+  return copyTopics.has(name) ? COPY_KINDS : ['results']
+}
+
 /** Finds the orphans in a topic that may belong to the keys. Call it before the records of the keys are rewritten. */
 export async function findOrphans(
   context: ErasureContext,
@@ -103,11 +111,13 @@ export async function findOrphans(
   const [jobs, origins] = [new Set<string>(), new Set<string>()]
   // The other half of the origins is for the copies that can be traced.
   const hasRoom = (): boolean => jobs.size <= jobsMax && origins.size <= ORDER_FINGERPRINTS_MAX / 2
+  const sources = new Set<string>()
   let [count, newestAt] = [0, 0]
   for await (const suspects of findSuspects(context, topic, copies, search)) {
     const gone = await listGone(context, suspects)
     const name = gone.at(0)?.link.topic
     if (name === undefined || (name !== NO_RECORD.topic && !(await chains.mayDescend(name)))) continue
+    if (sources.size < SHOWN_SOURCES_MAX) sources.add(name === NO_RECORD.topic ? chains.source : name)
     for (const { link, appendedAt, job } of gone) {
       count++
       newestAt = Math.max(newestAt, appendedAt)
@@ -116,7 +126,7 @@ export async function findOrphans(
       else jobs.add(job)
     }
   }
-  return { count, newestAt, selection: hasRoom() ? { jobs, origins } : null }
+  return { count, newestAt, sources, selection: hasRoom() ? { jobs, origins } : null }
 }
 
 /** Yields the copies that only another record can trace, in groups whose links name one partition. */

@@ -20,7 +20,8 @@ import type { RecordFieldSpans } from '../../storage/record/index.ts'
 import { createErasureTombstone } from '../queues/index.ts'
 import { hashJobKey, listResultLinks } from '../redelivery/index.ts'
 import { catchUp, type ErasureContext, Obstacle } from './context.ts'
-import { probeOlderTopics } from './older-copies.ts'
+import { CopyChains } from './copy-chains.ts'
+import { findOrphans, listOrphanKinds, probeOlderTopics } from './older-copies.ts'
 import { createSalt, ErasureSelector, Fingerprinter, withAllPositions } from './selection.ts'
 import {
   cancelDelayed,
@@ -54,6 +55,8 @@ export interface ErasurePreview {
   readonly topics: readonly string[]
   /** The size of those topics, which each replica reads and the next backup copies again. */
   readonly bytes: number
+  /** For each topic in `untracedIn`, its untraceable copies, and some of the topics that had their records. */
+  readonly untraced: readonly { readonly topic: string; readonly count: number; readonly sources: readonly string[] }[]
 }
 
 export type ErasureRefusal =
@@ -93,8 +96,11 @@ export async function requestErasure<Denial>(
       if (image.topicNamed(name) === null) return { kind: 'unknown-topic', topic: name }
     }
     const changed = [topic, ...copied.topics, ...untracedIn.map((name) => image.topicNamed(name)!)]
-    if (request.isDryRun)
-      return await preview(context, [...new Map(changed.map((one) => [one.id, one])).values()], selection, copied)
+    if (request.isDryRun) {
+      const topics = [...new Map(changed.map((one) => [one.id, one])).values()]
+      const untraced = await previewUntraced(context, topics, untracedIn, selection, copied)
+      return { ...(await preview(context, topics, selection, copied)), untraced }
+    }
     mayHaveEffect = true
     return await accept(context, topic, selection, copied, {
       requestedBy: request.requestedBy,
@@ -133,7 +139,9 @@ async function select(
 interface FoundCopies extends Pick<ErasureCounts, 'copies' | 'delayed'> {
   /** The topics that have copies of the records, or may have the results of their jobs. */
   readonly topics: readonly TopicImage[]
-  /** Those of them that have delayed copies. */
+  /** The topics that were searched for copies. */
+  readonly copyTopics: ReadonlySet<string>
+  /** Those of `topics` that have delayed copies. */
   readonly withDelayed: readonly TopicImage[]
   /** The further topics that have had copies from the source. Their files may have some that no read returns. */
   readonly others: readonly TopicImage[]
@@ -156,7 +164,8 @@ async function searchCopies(
   const copySources = probed.reduce((all, entry) => all.apply(entry), context.image().copySources)
   const changed = await findResultTopics(context, { topic: source, queues: sourceQueues }, copySources)
   const found = { copies: 0, delayed: 0, withDelayed: [] as TopicImage[], others: [] as TopicImage[] }
-  for (const searched of await listCopyTopics(context, source.name, sourceQueues, copySources)) {
+  const searchedTopics = await listCopyTopics(context, source.name, sourceQueues, copySources)
+  for (const searched of searchedTopics) {
     const { topic } = searched
     const delayed = await cancelDelayed(context, topic, selection, true)
     let copies = 0
@@ -175,7 +184,7 @@ async function searchCopies(
   }
   const topics = [...new Map(changed.map((topic) => [topic.id, topic])).values()].filter(({ id }) => id !== source.id)
   const named = new Set(sourceQueues.flatMap(({ deadLetter, results, progress }) => [deadLetter, results, progress]))
-  return { ...found, topics, probed, named }
+  return { ...found, topics, copyTopics: new Set(searchedTopics.map(({ topic }) => topic.name)), probed, named }
 }
 
 /** Finds the topics that have had results of a topic's jobs, or are meant to. */
@@ -206,7 +215,7 @@ async function preview(
   topics: readonly TopicImage[],
   selection: ErasureSelection,
   { copies, delayed }: Pick<ErasureCounts, 'copies' | 'delayed'>,
-): Promise<ErasurePreview> {
+): Promise<Omit<ErasurePreview, 'untraced'>> {
   const selector = new ErasureSelector(context.codec, selection)
   let records = 0
   for await (const page of findRecords(context, topics[0], selection.ends, (record) => selector.hasKey(record)))
@@ -216,6 +225,28 @@ async function preview(
     for (const status of (await context.fetchPath.statuses(topic)).values()) bytes += status.bytes
   const counts = { records, copies, delayed: delayed + (await cancelDelayed(context, topics[0], selection, true)) }
   return { kind: 'previewed', keyCount: selection.keys.length, counts, topics: topics.map(({ name }) => name), bytes }
+}
+
+async function previewUntraced(
+  context: ErasureContext,
+  topics: readonly TopicImage[],
+  names: readonly string[],
+  selection: ErasureSelection,
+  { copyTopics }: FoundCopies,
+): Promise<ErasurePreview['untraced']> {
+  const chains = new CopyChains(context, selection.topic, copyTopics)
+  const selector = new ErasureSelector(context.codec, withAllPositions(selection))
+  const untraced: ErasurePreview['untraced'][number][] = []
+  for (const topic of topics.filter(({ name }) => names.includes(name))) {
+    let [count, sources] = [0, new Set<string>()]
+    for (const copies of listOrphanKinds(chains, topic.name)) {
+      const orphans = await findOrphans(context, topic, copies, { selector, chains, jobs: new Set(), jobsMax: 0 })
+      count += orphans.count
+      sources = sources.union(orphans.sources)
+    }
+    untraced.push({ topic: topic.name, count, sources: [...sources] })
+  }
+  return untraced
 }
 
 async function accept(

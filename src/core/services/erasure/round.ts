@@ -19,7 +19,7 @@ import { firstReusedOffset, limits, type TopicId } from '../../foundation/base/i
 import type { RecordFieldSpans } from '../../storage/record/index.ts'
 import { catchUp, type ErasureContext, Obstacle } from './context.ts'
 import { CopyChains } from './copy-chains.ts'
-import { findOrphans, mayHaveOlderResults, type Orphans } from './older-copies.ts'
+import { findOrphans, listOrphanKinds, mayHaveOlderResults, type Orphans } from './older-copies.ts'
 import { eraseResults } from './results.ts'
 import { ErasureSelector } from './selection.ts'
 import {
@@ -187,7 +187,7 @@ export class ErasureRound {
     for (const name of this.#erasure.untracedIn ?? []) {
       const topic = this.#context.image().topicNamed(name)
       if (topic === null) continue
-      for (const copies of chains.copyTopics.has(name) ? (['records', 'results'] as const) : (['results'] as const)) {
+      for (const copies of listOrphanKinds(chains, name)) {
         const { selection } = await this.#findOrphans(chains, topic, copies)
         for (const origin of selection?.origins ?? []) this.#selector.origins.add(origin)
         for (const job of selection?.jobs ?? []) this.#olderJobs.getOrInsert(topic.id, new Set()).add(job)

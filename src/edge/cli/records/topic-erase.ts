@@ -73,18 +73,12 @@ async function erase(topic: string, options: EraseOptions): Promise<void> {
     )
   const api = new ApiClient(options)
   const body = { keys, untracedIn: options.untracedIn, ...(options.base64 === true && { keyEncoding: 'base64url' }) }
-  const untraced = options.untracedIn?.join(', ')
-  const describe = (previewed: ErasurePreviewView): string =>
-    describePreview(previewed) +
-    (untraced === undefined
-      ? ''
-      : ` It also removes the untraceable copies in ${untraced}, which may belong to other people.`)
   const preview = (): Promise<ErasurePreviewView> => api.call('POST', `${pathOf(topic)}?dryRun=true`, body)
   if (options.dryRun === true)
-    return options.json === true ? printJson(await preview()) : print(`${describe(await preview())}\n`)
+    return options.json === true ? printJson(await preview()) : print(`${describePreview(await preview())}\n`)
   if (options.yes !== true && !isatty(0))
     throw new UsageError('an erasure cannot be undone. Check it with --dry-run, and pass --yes')
-  await confirmByTypingName(options, topic, async () => `${describe(await preview())} This cannot be undone.`)
+  await confirmByTypingName(options, topic, async () => `${describePreview(await preview())} This cannot be undone.`)
   await finish(api, await api.call<ErasureView>('POST', pathOf(topic), body), options)
 }
 
@@ -98,11 +92,17 @@ async function readKeys(path: string): Promise<string[]> {
   }
 }
 
-function describePreview({ keyCount, counts, topics, bytes }: ErasurePreviewView): string {
+function describePreview({ keyCount, counts, topics, bytes, untraced }: ErasurePreviewView): string {
+  const others = untraced.map(({ topic, count, sources }) =>
+    count === 0
+      ? `\nTopic ${topic} has no untraceable copies.`
+      : `\nUntraceable copies in ${topic}: ${count}, of records in ${escapeControlChars(sources.join(', '))}. ` +
+        'It removes them too, although they may belong to other people.',
+  )
   return (
     `Keys: ${keyCount}. Records: ${counts.records}. Delayed records: ${counts.delayed}. Dead letters and retries: ${counts.copies}.\n` +
     `The erasure removes them with their jobs and results. Each replica reads ${topics.join(', ')} (${formatBytes(bytes)}), ` +
-    'and the next backup copies that again.'
+    `and the next backup copies that again.${others.join('')}`
   )
 }
 

@@ -51,6 +51,15 @@ export const ErasurePreviewSchema = z
       .describe('What the erasure would remove, apart from the jobs and results of these records.'),
     topics: z.array(z.string()).describe('The topics that the erasure would change.'),
     bytes: count('The size of those topics. Each replica reads them once, and the next backup copies them again.'),
+    untraced: z
+      .array(
+        z.object({
+          topic,
+          count: count('Number of untraceable copies, which may belong to other people.'),
+          sources: z.array(z.string()).describe('Some of the topics that had the records of these copies.'),
+        }),
+      )
+      .describe('What the erasure would also remove from each topic in `untracedIn`.'),
   })
   .openapi('ErasurePreview')
 
@@ -154,7 +163,7 @@ function describeUntraced({ topic, copies, count: total, isErasable, expiresAt }
       ? 'Retention never removes them by age.'
       : `Retention removes the last of them by about ${new Date(expiresAt).toISOString()}, unless a reader holds it.`
   const remedy = isErasable
-    ? `To erase them all now, repeat this erasure with \`--untraced-in ${topic}\`.`
+    ? `To erase them all now, repeat this erasure with \`--untraced-in ${topic}\`. A dry run shows where they came from.`
     : `They are too many for an erasure. To remove them now with all its other records, run \`naru topic delete ${topic}\`, ` +
       'then repeat this erasure.'
   return `Topic "${topic}" has ${what} ${retention} ${remedy}`
