@@ -4,6 +4,7 @@
 
 import { Backoff, isBugInjected, SQS_ID_HEADER, JOB_OPTION_HEADERS } from '../../../foundation/base/index.ts'
 import type { Clock, EventLogger } from '../../../foundation/ports/index.ts'
+import { readRecordHeader, type RecordFieldSpans } from '../../../storage/record/index.ts'
 import type { DeadLetterRecordSet, QueueState } from '../machine/state/queue.ts'
 import type { QueueId } from '../machine/commands.ts'
 import { DeadRecordGrouper, type DeadRecordGrouperContext } from './dead-record-grouper.ts'
@@ -138,7 +139,7 @@ export class DeadLetterWriter {
         const { offset } = record
         const { attempts, reason } = records.get(offset)!
         const position = { topic: route.topic.name, partition, offset, queue: name }
-        const headers = headersOf(position, attempts, reason, nowMs)
+        const headers = [...headersOf(position, attempts, reason, nowMs), ...renameJobLimits(record)]
         if (route.topic.sqs === undefined) return { topic, headers }
         // The copy has another position, so store the id if it is derived from the position.
         const id = sqsMessageIdOf(this.#context.codec, topicId, partition, record, appendedAt)
@@ -195,8 +196,13 @@ function headersOf(
     ['naru-dead-at', String(now)],
     // Null removes the reason that an earlier dead-letter copy carried.
     ['naru-dead-reason', reason],
-    // The job's limits must not apply to the queue that handles its death.
-    [JOB_OPTION_HEADERS.attemptsMax, null],
-    [JOB_OPTION_HEADERS.backoffMs, null],
   ]
+}
+
+/** The job's limits must not apply to the queue that handles its death, but whoever sends the job again needs them. */
+function renameJobLimits(record: RecordFieldSpans): RecordCopyHeaders {
+  return [JOB_OPTION_HEADERS.attemptsMax, JOB_OPTION_HEADERS.backoffMs].flatMap((name): RecordCopyHeaders => [
+    [name, null],
+    [name.replace('naru-', 'naru-dead-'), readRecordHeader(record, name)],
+  ])
 }
