@@ -28,7 +28,11 @@ export function addResultCommand(
       if (typeof results !== 'string')
         throw new CommandError(`queue ${queue} has no results topic, or your API key is not allowed to describe it`)
       const text = await waitForValue(api, results, jobResultKey(topic, queue, id), options.wait ?? 0)
-      if (text === null) throw new CommandError('the job has no result yet', EXIT_CODES.tryAgain)
+      if (text === null)
+        throw new CommandError(
+          `the job has no result yet. None will come if it was purged or its result has expired: see naru queue job ${topic} ${queue} ID`,
+          EXIT_CODES.tryAgain,
+        )
       const result = parseJsonLossless(text) as JobResult
       if (options.json === true) await printRecords(`${text}\n`)
       if (result.status === 'failed')
