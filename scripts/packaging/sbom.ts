@@ -34,7 +34,7 @@ function readLockfile(): Lockfile {
   return JSON.parse(text.replace(/,(?=\s*[}\]])/g, '')) as Lockfile
 }
 
-/** Lists the direct and transitive production dependencies, with one component per installed copy of a package. */
+/** Lists the direct and transitive production dependencies, with one component for each version of a package. */
 export function listLibraryComponents({ workspaces, packages }: Lockfile = readLockfile()): SbomComponent[] {
   const found = new Map<string, SbomComponent>()
   const open = Object.keys(workspaces[''].dependencies).map((name) => ({ name, within: '' }))
@@ -46,7 +46,8 @@ export function listLibraryComponents({ workspaces, packages }: Lockfile = readL
     const peers = Object.keys(peerDependencies).filter((name) => !optionalPeers.includes(name))
     open.push(...[...Object.keys(dependencies), ...peers].map((name) => ({ name, within: packageKey })))
   }
-  return [...found.values()].sort((a, b) => (a.purl < b.purl ? -1 : 1))
+  const distinct = new Map(found.values().map((component) => [component.purl, component]))
+  return [...distinct.values()].sort((a, b) => (a.purl < b.purl ? -1 : 1))
 }
 
 /** Lists the Bun runtime of each platform, with the hash that scripts/toolchain/bun.sh verifies. */
