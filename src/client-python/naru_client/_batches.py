@@ -4,7 +4,6 @@ import asyncio
 import dataclasses
 import json
 import re
-import re
 import secrets
 import time
 from collections.abc import Callable, Iterable
@@ -18,8 +17,6 @@ from ._job import BatchResult, Job
 from ._records import Duration, ProducerRecord, encode_duration, encode_json, encode_record
 
 AFTER_HEADER = "naru-job-after"
-# It also matches a batch with a mistake, whose final job must not run at once.
-_NAMES_BATCH = re.compile(r'\s*\{.*"(results|deadlineMs)"', re.DOTALL)
 ID_HEADER = "job-id"
 JOBS_MAX = 1_000
 ID_CHARS_MAX = 200
@@ -141,8 +138,16 @@ def is_final_job(job: Job) -> bool:
 
     The dead-letter copy of a final job waits for nothing, because its batch may be the reason why it has died.
     """
-    names_batch = _NAMES_BATCH.match(job.headers.get(AFTER_HEADER, "")) is not None
-    return names_batch and job.headers.get("naru-dead-topic", job.topic) == job.topic
+    return _names_batch(job.headers.get(AFTER_HEADER)) and job.headers.get("naru-dead-topic", job.topic) == job.topic
+
+
+def _names_batch(header: str | None) -> bool:
+    """It is also true of a batch with a mistake, whose final job must not run at once."""
+    try:
+        fields = header and json.loads(header)
+    except (ValueError, RecursionError):
+        return False
+    return isinstance(fields, dict) and ("results" in fields or "deadlineMs" in fields)
 
 
 async def collect_batch(brokers: Brokers, job: Job, redriven_at: int | None) -> list[BatchResult]:
@@ -176,7 +181,8 @@ def _parse_batch(header: str) -> dict[str, Any]:
             return batch
     except (ValueError, TypeError, KeyError, RecursionError):
         pass
-    raise NonRetryableError(f"the header {AFTER_HEADER} is invalid")
+    needs = f"topic, queue, results, id, deadlineMs and a count of at most {JOBS_MAX}"
+    raise NonRetryableError(f"the header {AFTER_HEADER} is invalid. It needs {needs}")
 
 
 async def _read_results(brokers: Brokers, batch: dict[str, Any], allows_missing: bool) -> list[BatchResult] | None:

@@ -1,6 +1,12 @@
 // Decides whether the final job of a batch may run. It stores nothing, so any worker can repeat the check after a crash.
 
-import { batchJobIdOf, JOB_AFTER_HEADER, type JobBatch, parseJobBatch } from '../../core/foundation/base/index.ts'
+import {
+  batchJobIdOf,
+  JOB_AFTER_HEADER,
+  type JobBatch,
+  limits,
+  parseJobBatch,
+} from '../../core/foundation/base/index.ts'
 import { errorMessageOf } from '../brokers.ts'
 import type { NaruError } from '../naru-error.ts'
 import { followMerge, type JobResult } from '../stored-results.ts'
@@ -12,8 +18,6 @@ const CHECK_INTERVAL_MS_MAX = 60_000
 /** A final job waits for this share of its age, so that it is never much later than its batch. */
 const CHECK_INTERVAL_PER_AGE = 0.1
 const CONCURRENT_READS_MAX = 16
-/** It also matches a batch with a mistake, whose final job must not run at once. */
-const NAMES_BATCH = /^\s*\{.*"(results|deadlineMs)"/s
 
 export type ResultReader = (batch: JobBatch, id: string) => Promise<JobResult | null>
 
@@ -22,7 +26,18 @@ export type ResultReader = (batch: JobBatch, id: string) => Promise<JobResult | 
  * because its batch may be the reason why it has died.
  */
 export function isFinalJob({ headers, topic }: Job): boolean {
-  return NAMES_BATCH.test(headers?.[JOB_AFTER_HEADER] ?? '') && (headers?.['naru-dead-topic'] ?? topic) === topic
+  return namesBatch(headers?.[JOB_AFTER_HEADER]) && (headers?.['naru-dead-topic'] ?? topic) === topic
+}
+
+/** It is also true of a batch with a mistake, whose final job must not run at once. */
+function namesBatch(header: string | undefined): boolean {
+  if (header === undefined) return false
+  try {
+    const fields = JSON.parse(header) as object
+    return 'results' in fields || 'deadlineMs' in fields
+  } catch {
+    return false
+  }
 }
 
 /**
@@ -32,7 +47,10 @@ export function isFinalJob({ headers, topic }: Job): boolean {
  */
 export async function collectBatch(job: Job, read: ResultReader, nowMs = Date.now()): Promise<BatchResult[]> {
   const batch = parseJobBatch(job.headers![JOB_AFTER_HEADER])
-  if (batch === null) throw new NonRetryableError(`the header ${JOB_AFTER_HEADER} is invalid`)
+  if (batch === null)
+    throw new NonRetryableError(
+      `the header ${JOB_AFTER_HEADER} is invalid. It needs topic, queue, results, id, deadlineMs and a count of at most ${limits.JOB_BATCH_JOBS_MAX}`,
+    )
   const ageMs = nowMs - (job.redrivenAt ?? job.appendedAt)
   const isOverdue = ageMs >= batch.deadlineMs
   const results = await readResults(batch, read, isOverdue).catch((cause: NaruError) => {

@@ -142,7 +142,7 @@ test.each(['typescript', 'python asyncio'] as const)(
     await sendBatch(stage, kind, key, { jobs: ['c', 'd'], final: 'overdue', finalTopic, deadlineMs: 2_000 })
     await sendBatch(stage, kind, key, { jobs: [], final: 'empty', finalTopic })
     await stage.send(['invalid'], { headers: { 'naru-job-after': '{"deadlineMs":1}' } }, finalTopic)
-    await stage.send(['own header'], { headers: { 'naru-job-after': '{"job":7}' } }, finalTopic)
+    await stage.send(['own header'], { headers: { 'naru-job-after': '{"job":"results"}' } }, finalTopic)
     const { records } = await stage.brokers.call<{ records: { receipt: string }[] }>(
       'POST',
       `${stage.queuePath}/receive?limit=4&lease=5m&wait=60s`,

@@ -58,6 +58,14 @@ test('a dead-letter copy is a final job only if it is sent back to its topic', (
   ])
 })
 
+test.each([
+  ['{"results":"r"}', true],
+  ['{"deadlineMs":1}', true],
+  ...['job-7', '{550e8400}', '{"then":{"results":1}}', '"results"', 'null', '["results"]'].map((own) => [own, false]),
+])('the header %s makes a final job: %p', (header, isFinal) => {
+  expect(isFinalJob({ ...finalJob(1), headers: { 'naru-job-after': header } })).toBe(isFinal)
+})
+
 test('an invalid header makes a final job dead', async () => {
   const job = { ...finalJob(1), headers: { 'naru-job-after': '{}' } }
   await expect(collectBatch(job, async () => COMPLETED)).rejects.toMatchObject({ name: 'NonRetryableError' })
