@@ -83,6 +83,7 @@ class EncodedBatch:
         # At a less urgent level, the final job would wait behind its batch. The default level is unknown here.
         if final_topic == topic and final.priority is None and any(one.priority is not None for one in records):
             final = dataclasses.replace(final, priority=min(one.priority or 1 for one in records))
+        self._final_topic = final_topic
         self._final = encode_record(dataclasses.replace(final, headers=None), {"topic": final_topic})
 
     @property
@@ -103,6 +104,9 @@ class EncodedBatch:
         topic, queue, deadline_ms = (self._batch[name] for name in ("topic", "queue", "deadlineMs"))
         if results is None:
             settings = await describe("topics", topic, "queues", queue)
+            if "push" in settings and not settings["tags"] and self._final_topic == topic:
+                message = f"The push queue {topic}/{queue} would run the final job at once"
+                raise NaruError("queue-differs", f"{message}. Give that job another topic, which has a worker")
             results = settings.get("results", "")
             if results is None:
                 message = f'A batch needs results, but the queue {topic}/{queue} stores none. Set its "results"'

@@ -147,6 +147,11 @@ export class EncodedBatch {
     const described = await unlessForbidden(
       requestWithRetries(this.#context.brokers, policy, (request) => getQueue({ ...request, path })),
     )
+    if (described?.push !== undefined && described.tags.length === 0 && this.#finalTopic === topic)
+      throw refusal(
+        'queue-differs',
+        `The push queue ${topic}/${queue} would run the final job at once. Give that job another topic, which has a worker.`,
+      )
     if (typeof described?.results === 'string') return described.results
     if (described?.results === null)
       throw refusal(

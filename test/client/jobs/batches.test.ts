@@ -217,6 +217,18 @@ test.each([...PRODUCER_KINDS])('the producer for %s stores nothing of a batch th
   expect(await failureOf(requester, { results, id: 'used', jobs: ['b'] })).toContain('already sent with other jobs')
 })
 
+test.each([...PRODUCER_KINDS])('the producer for %s keeps a final job out of a push queue', async (kind) => {
+  await using stage = world.createStage()
+  const key = await prepare(stage)
+  // A paused queue sends no request.
+  await stage.brokers.call('POST', `${stage.queuePath}/pause`)
+  await stage.createQueue({ push: { url: 'https://jobs.invalid/' } })
+  const batch = { jobs: ['a'], final: 'final' }
+  expect(await sendBatch(stage, kind, key, batch).catch(String)).toContain('would run the final job at once')
+  await stage.brokers.call('PUT', `/v1/topics/${stage.topic}-final`, {})
+  await sendBatch(stage, kind, key, { ...batch, finalTopic: `${stage.topic}-final` })
+})
+
 test('a final job cannot have a key, and the other jobs cannot have ids', async () => {
   await using producer = new Producer({ brokers: world.brokers.urls })
   const batch = { topic: 't', queue: 'q', jobs: [{ value: 1 }], final: { value: 2 } }
