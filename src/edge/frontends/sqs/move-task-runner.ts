@@ -24,7 +24,7 @@ const FAILURE_CHARS_MAX = 500
 /** A moved message is a new message, so it loses its id and its history. */
 const REMOVED_HEADERS = [
   'sqs-id',
-  ...['topic', 'partition', 'offset', 'queue', 'attempts', 'at', 'reason', 'earlier'].map(
+  ...['topic', 'partition', 'offset', 'queue', 'attempts', 'at', 'reason', 'earlier', 'attempts-max', 'backoff-ms'].map(
     (name) => `naru-dead-${name}`,
   ),
 ].map((name) => [name, null] as const)

@@ -201,8 +201,13 @@ function headersOf(
 
 /** The job's limits must not apply to the queue that handles its death, but whoever sends the job again needs them. */
 function renameJobLimits(record: RecordFieldSpans): RecordCopyHeaders {
-  return [JOB_OPTION_HEADERS.attemptsMax, JOB_OPTION_HEADERS.backoffMs].flatMap((name): RecordCopyHeaders => [
-    [name, null],
-    [name.replace('naru-', 'naru-dead-'), readRecordHeader(record, name)],
-  ])
+  return [JOB_OPTION_HEADERS.attemptsMax, JOB_OPTION_HEADERS.backoffMs].flatMap((name): RecordCopyHeaders => {
+    const value = readRecordHeader(record, name)
+    return value === null
+      ? []
+      : [
+          [name, null],
+          [name.replace('naru-', 'naru-dead-'), value],
+        ]
+  })
 }
