@@ -223,7 +223,7 @@ class DelayedRecordSink implements RecordSink {
     const dueMs = deliverAt ?? (delayMs === null ? Number.NaN : nowMs + delayMs)
     const error = validateDeliveryTime(dueMs, nowMs)
     if (dueMs < nowMs - PAST_DELIVERY_TOLERANCE_MS) {
-      const detail = `the delivery time ${new Date(dueMs).toISOString()} is in the past`
+      const detail = `the delivery time ${new Date(dueMs).toISOString()} is in the past. To deliver the record now, omit the time`
       this.pastTimeProblem ??= Problem.at(`/records/${index}`, detail)
     }
     if (error !== null) {
