@@ -9,7 +9,7 @@ import traceback
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
-from naru_client import Admin, NaruError
+from naru_client import Admin, KeyStore, NaruError
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -99,3 +99,10 @@ def test_a_consumer_waits_for_a_fetch_from_a_slow_archive(stage, proxy, monkeypa
     monkeypatch.setattr("naru_client._brokers.SILENCE_TIMEOUT_S", 0.3)
     with consumer:
         assert (next(iter(consumer)).value, proxy.count(path)) == (0, 1)
+
+
+def test_an_interrupted_wait_for_a_key_asks_only_for_the_rest(stage, proxy):
+    stage.create_topic(keyIndex="on")
+    proxy.once("/keys/", lambda: "lose")
+    assert KeyStore(stage.topic, brokers=proxy.url).get("absent", wait_ms=300) is None
+    assert [path.rpartition("wait=")[2] for path in proxy.paths if "/keys/" in path][1:] == ["0ms"]

@@ -9,7 +9,7 @@ import os
 import random
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ssl import SSLContext
 from time import monotonic
 from typing import Any
@@ -67,6 +67,14 @@ class Request:
     may_read_archive: bool = False
     # Selects retryable errors that the caller handles itself.
     is_returned: Callable[[NaruError], bool] = lambda _: False
+    # When the caller's wait ends. Each attempt then asks for the rest of it, in the parameter `wait`.
+    wait_deadline: float | None = None
+
+    def for_next_attempt(self) -> "Request":
+        if self.wait_deadline is None:
+            return self
+        wait_ms = min(max(0, math.ceil((self.wait_deadline - monotonic()) * 1000)), LONG_POLL_MS)
+        return replace(self, query={**self.query, "wait": f"{wait_ms}ms"}, wait_ms=wait_ms)
 
 
 def backoff_delays() -> Iterator[float]:
@@ -110,7 +118,7 @@ class Brokers:
             try:
                 # A large upload can delay the health check too, which must not abort every attempt.
                 detects_hang = self._urls != [url] and not (is_uncertain and len(body or b"") > LARGE_BODY_BYTES)
-                response = await self._attempt(url, request, body, deadline, detects_hang)
+                response = await self._attempt(url, request.for_next_attempt(), body, deadline, detects_hang)
                 if is_success(request.method, request.path, response, request.may_choose_format, request.headers):
                     self._failing_since, self._is_outage_reported = None, False
                     self._leaders.note_hint(request.path, response.headers.get("Naru-Leader"))

@@ -107,11 +107,9 @@ class _KeyStore:
         check_integer("wait_ms", wait_ms, least=0)
         path = self._path_of(key)
         deadline = monotonic() + wait_ms / 1000
+        request = Request("GET", path, query={"keyEncoding": "base64url"}, wait_deadline=deadline)
         while True:
             left_ms = max(0, round((deadline - monotonic()) * 1000))
-            poll_ms = min(left_ms, LONG_POLL_MS)
-            query = {"keyEncoding": "base64url", "wait": f"{poll_ms}ms"}
-            request = Request("GET", path, query=query, wait_ms=poll_ms)
             try:
                 response = await self._brokers.send(request, (left_ms + self._timeout_ms) / 1000)
                 break

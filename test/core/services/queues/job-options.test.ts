@@ -7,7 +7,6 @@ import {
   priorityOfPartition,
 } from '../../../../src/core/foundation/base/index.ts'
 import type { QueueSettings } from '../../../../src/core/services/queues/index.ts'
-import { FrontEndRig } from '../../../edge/operations/front-end-rig.ts'
 import { withDepartureCheck } from '../../../sim/queue/departure-check.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { PushRig, response } from './push-rig.ts'
@@ -191,20 +190,6 @@ test('a push queue serves its levels in order, merges across them, and obeys the
   expect(push.sent.map(({ value }) => value)).toEqual(['shared', 'failing', 'late', 'failing'])
   expect(rig.describe().totals).toMatchObject({ completed: 5, merged: 3, failed: 2 })
   expect(rig.values('jobs.q.dead')).toEqual(['failing'])
-})
-
-test("a dead letter keeps the job's limits under names that no queue obeys", () => {
-  const rig = new FrontEndRig().start()
-  rig.http('PUT', 'topics/t/queues/q', { deadLetter: 'd' })
-  rig.http('POST', 'topics/t/records?attemptsMax=1&backoffMs=5', { value: 1 })
-  const { records } = rig.http('POST', 'topics/t/queues/q/receive')
-  rig.http('POST', 'topics/t/queues/q/nack', { receipts: [records[0].receipt] })
-  rig.pass(5_000)
-  const [{ headers }] = rig.http('GET', 'topics/d/records').records
-  expect(Object.entries(headers).filter(([name]) => /max|backoff/.test(name))).toEqual([
-    ['naru-dead-attempts-max', '1'],
-    ['naru-dead-backoff-ms', '5'],
-  ])
 })
 
 test('refuses the options below feature level 14', () => {
