@@ -194,6 +194,30 @@ forEachTarget((target) => {
     expect(found.text).toMatch(/"cause":"moved"|"job":null/)
   })
 
+  test.each([
+    ['dead', 'FAILED'],
+    ['queue', 'COMPLETED'],
+    ['dead queue', 'COMPLETED'],
+  ])('with protected=data on "%s", a move task back to the source ends as %s', async (names, Status) => {
+    const dead = await sqs.createQueue()
+    const queue = await sqs.createQueue(redrive(dead.arn))
+    await queue.call('SendMessage', { MessageBody: 'm' })
+    await queue.receive({ ...WAIT, VisibilityTimeout: 0 })
+    await dead.receive({ ...WAIT, VisibilityTimeout: 0 })
+    const protect = async (value: string) => {
+      for (const [name, one] of Object.entries({ dead, queue }))
+        if (names.includes(name)) await native('PATCH', one.name, { config: { protected: value } })
+    }
+    await protect('data')
+    await sqs.call('StartMessageMoveTask', { SourceArn: dead.arn })
+    const latest = async () => (await sqs.call('ListMessageMoveTasks', { SourceArn: dead.arn }))['Results'][0]
+    await pollUntilTrue(Date.now() + 60_000, async () => (await latest()).Status !== 'RUNNING')
+    const reason = Status === 'FAILED' && { FailureReason: expect.stringContaining('protected=data') }
+    expect(await latest()).toMatchObject({ Status, ...reason })
+    expect(bodiesOf(await (Status === 'FAILED' ? dead : queue).receive(WAIT))).toEqual(['m'])
+    await protect('off')
+  })
+
   test('a move task outlasts empty receives while messages are left', async () => {
     const dead = await sqs.createQueue()
     const queue = await sqs.createQueue(redrive(dead.arn))

@@ -3,12 +3,13 @@
 // coordinator can continue a task without losing a message.
 
 import type { TopicId } from '../../../core/foundation/base/index.ts'
-import { type ClusterImage, hasFeature, type SqsMoveTask } from '../../../core/cluster/metadata/index.ts'
+import { type ClusterImage, hasFeature, protectsData, type SqsMoveTask } from '../../../core/cluster/metadata/index.ts'
 import type { DeliveryReceipt } from '../../../core/services/queues/index.ts'
 import { RecordFieldSpans, setRecordHeaders } from '../../../core/storage/record/index.ts'
 import { BATCH_ENTRIES_MAX } from './batch.ts'
 import { asSqsError, SqsError } from './errors.ts'
 import { deadLetterSourceOf, type DeliveredRecord, readDelivery } from './message-record.ts'
+import { checkDestination } from './move-tasks.ts'
 import { alterQueue, countMessages } from './queue-actions.ts'
 import { lease } from './receive.ts'
 import { append } from './send.ts'
@@ -140,10 +141,11 @@ async function moveSome(call: SqsCall, source: SqsQueue, move: SqsMoveTask & { m
     offset: record.offset,
     lease,
   }))
+  const checked = new Set<string>()
   let count = 0
   try {
     for (const delivered of leased) {
-      await moveOne(call, source, move, delivered)
+      await moveOne(call, source, move, delivered, checked)
       count++
     }
   } finally {
@@ -160,6 +162,7 @@ async function moveOne(
   source: SqsQueue,
   move: SqsMoveTask,
   { record, partition, appendedAt }: DeliveredRecord,
+  checked: Set<string>,
 ): Promise<void> {
   const name = move.destination ?? deadLetterSourceOf(record)
   if (name === null)
@@ -168,6 +171,10 @@ async function moveOne(
   if (destination === null) throw new SqsError('QueueDoesNotExist')
   if (isFifoName(name) !== isFifoName(source.name))
     throw new SqsError('InvalidParameterValue', `The queue ${name} is of another type.`)
+  // A queue that only inherits the protection may return each message to its source, whose own protection then applies.
+  if (!checked.has(name) && protectsData(call.broker.image.topicById(source.id)?.config ?? {}))
+    await checkDestination(call, source, destination)
+  checked.add(name)
   // The key has two spaces, so it differs from every key of a client. The time distinguishes a reused offset.
   const key = `move ${source.id} ${partition}/${record.offset}@${appendedAt}`
   const moved = Object.assign(copyOf(record), { timestamp: call.broker.nowMs() })

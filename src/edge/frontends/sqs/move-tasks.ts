@@ -27,12 +27,7 @@ export async function startMessageMoveTask(call: SqsCall, parameters: Parameters
       call.arnOf(destination.name),
       'It must be another queue of the same type as the source.',
     )
-  if (destination !== null) {
-    const refusal = await (protectsData(destination.config)
-      ? checkCopyTarget(call.broker, source.name, destination.name)
-      : checkProtection(call.broker, source.name, 'move-messages', destination.name))
-    if (refusal !== null) throw SqsError.of(refusal)
-  }
+  if (destination !== null) await checkDestination(call, source, destination)
   const move: SqsMoveTask = {
     id: crypto.randomUUID(),
     by: call.caller.principal,
@@ -52,6 +47,14 @@ export async function startMessageMoveTask(call: SqsCall, parameters: Parameters
     )
   call.auditDetails = describeMove(move)
   return { TaskHandle: handleOf(source, move) }
+}
+
+/** Refuses a destination that would keep the messages of a protected queue less safely. */
+export async function checkDestination({ broker }: SqsCall, source: SqsQueue, destination: SqsQueue): Promise<void> {
+  const refusal = await (protectsData(destination.config)
+    ? checkCopyTarget(broker, source.name, destination.name)
+    : checkProtection(broker, source.name, 'move-messages', destination.name))
+  if (refusal !== null) throw SqsError.of(refusal)
 }
 
 export async function listMessageMoveTasks(call: SqsCall, parameters: Parameters): Promise<object> {
