@@ -47,7 +47,7 @@ const ALLOWED: Record<string, string> = {
     'addVoter removeVoter upgradeCluster reassignPartition cancelReassignment movePartitionLeader balanceCluster ' +
     'drainBroker undrainBroker forgetBroker replaceBroker verifyArchive verifyTopic restoreArchive createBackupCut ' +
     'updateBackupLease restoreBackupMetadata restoreBackupBatches putAccess createKey alterKey rotateKey removeKey',
-  'is refused unless it returns messages to their source, or to a protected queue': 'moveMessages',
+  'is refused unless the messages keep their protection': 'moveMessages',
   'needs the permission that lifts the protection': 'eraseKeys',
   'ends one job or transaction': 'cancelJob cancelScheduled abortTransaction',
   'moves a reader, as consuming does': 'deleteGroup leaveGroup putGroupOffsets deleteGroupOffsets resetGroupOffsets',
@@ -329,6 +329,16 @@ test.each<[object, boolean]>([
   expect(putQueue(rig, { keepDead: false, deadLetter: 'sink' }, 'new').ok).toBe(true)
   putQueue(rig, { keepDead: false, deadLetter: null })
   expect(putQueue(rig, { deadLetter: 'sink' }).ok).toBe(isSafe)
+})
+
+test('compares the policy of a new dead-letter queue with the protected topic, and not with the defaults', () => {
+  const rig = startWithSink(
+    (one) => alterSink(one, { retentionMs: 8 * 86_400_000 }),
+    (one) => putQueue(one, { deadLetter: 'later', attemptsMax: 1 }),
+  )
+  rig.http('PATCH', 'topics/s', { config: { retentionMs: 14 * 86_400_000 } })
+  const reply = createSqs(rig, 'later', { MessageRetentionPeriod: '1209600', ...policyOf('sink') })
+  expect(JSON.stringify(reply)).toContain('protected=data')
 })
 
 test('refuses a move task to a protected queue with a shorter retention', () => {

@@ -61,7 +61,9 @@ export async function checkCopyTarget(
   const inherited = refusal.name === topic ? [] : await Array.fromAsync(changes.findProtectors(topic))
   const protectors = [refusal.name, ...inherited].map((name) => changes.stateOf(name))
   // `keep` has held nothing for a new queue, and holds nothing in a topic without a queue.
-  const ownPeriodMs = retentionPeriodMs(isNewQueue ? { ...source, keep: 'recent' } : source)
+  const own = isNewQueue ? { ...source, keep: 'recent' as const } : source
+  // A topic that is about to be created may get any retention.
+  const ownPeriodMs = broker.image.topicNamed(topic) === null ? Infinity : retentionPeriodMs(own)
   const periodMs = Math.min(ownPeriodMs, Math.max(...protectors.map(retentionPeriodMs)))
   const sizeBytes = Math.min(retentionSizeBytes(source), Math.max(...protectors.map(retentionSizeBytes)))
   const holders = new Set([target])
