@@ -134,8 +134,8 @@ export class SimGroupConsumer implements ConsumerSelfView {
         transaction: transaction.name,
       }
     }
-    const isBefore = this.options.join.delivery === 'at-most-once'
-    return { kind: 'commit', group, member, generation, offsets: isBefore ? [] : offsets }
+    const commitsNothing = this.options.join.delivery === 'at-most-once' || this.options.style === 'transactor'
+    return { kind: 'commit', group, member, generation, offsets: commitsNothing ? [] : offsets }
   }
 
   async #run(): Promise<void> {

@@ -33,6 +33,10 @@ const EXPECTED_FAULT_KINDS = [
 ].concat(['lost request', 'lost response', 'repeated request'])
 
 describe('consumer group simulation', () => {
+  test('a transactional consumer that is killed before its first transaction rewinds nothing', () => {
+    expect(runGroupSim(1026071884).failure).toBeNull()
+  })
+
   test.each([28684981, 28685519])(
     'a large group with a short rebalanceMs settles once its members keep it (seed %d)',
     (seed) => {
