@@ -88,7 +88,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
   simulation('group', 'sim', 1, '--world group'),
   simulation('queue', 'sim', 1, '--world queue'),
   simulation('cluster', 'sim', 3, '--world cluster'),
-  simulation('services', 'sim', 3, '--world cluster --queues --schedules --push --relays --key-index'),
+  simulation('services', 'sim', 3, '--world cluster --queues --schedules --push --relays --key-index', [799281547]),
   simulation('maintenance', 'maintenance_sim', 3, '--world maintenance'),
   simulation('maintenance_large', 'maintenance_sim', 2, '--world maintenance --large-records', [1, 2]),
   simulation('kafka', 'kafka_sim', 2, '--world cluster --kafka-only'),

@@ -1,7 +1,7 @@
 // Tests fetches from a remote leader. A fetch must return each record once and in order despite link failures, and must
 // not have more bytes in flight than its credit. Malformed peer messages must be rejected.
 
-import { describe, expect, test } from 'bun:test'
+import { describe, expect, spyOn, test } from 'bun:test'
 import { concatBytes, limits } from '../../../../src/core/foundation/base/index.ts'
 import { FetchSession, openFetchOrState } from '../../../../src/core/data/fetch/index.ts'
 import { peerDataCodec } from '../../../../src/core/data/forwarding/message-codec.ts'
@@ -49,6 +49,18 @@ describe('fetching from a remote leader', () => {
     session.close()
     rig.pass(100)
     expect([rig.served.readCount, rig.peers.pendingRequestCount, rig.reads.usedBytes]).toEqual([0, 0, 0])
+  })
+
+  test('a closed session opens no fetch, although a read that was in progress finds that the leader has changed', () => {
+    const rig = new RemotePartitionRig().create('t')
+    write(rig, 0, 5)
+    const session = opened(rig)
+    session.close()
+    spyOn(session.positions[0].reader, 'removal').mockReturnValue({ kind: 'not-leader' })
+    session.host.waiting.wake(session.positions[0].reader.waitList)
+    session.ready()
+    rig.pass(100)
+    expect([rig.reads.fetchCount, rig.reads.usedBytes]).toEqual([0, 0])
   })
 
   test('a remote fetch waits its whole timeout for a leader that has become slow', () => {
