@@ -62,10 +62,15 @@ export class RaftInvariantChecker {
 
   /**
    * Call before the folder of `id` is rolled back. Its term may then decrease, but it must still never vote twice in a
-   * term.
+   * term. The exception is its vote for itself in a term that no other replica has stored, and that it has not led.
+   * Nothing can tell it of that term, and only the ballot that it has lost had counted the vote.
    */
   onRollback(id: ReplicaId, durable: SimRaftLog): void {
     this.ghost(id, durable)
+    const others = [...this.#shown.keys()].filter((other) => other !== id)
+    const knownTerm = Math.max(0, ...others.map((other) => this.#replicaOf(other)?.disk.vote.term ?? 0))
+    for (let term = knownTerm + 1; term <= (this.#shown.get(id) ?? 0); term++)
+      if (this.#votes.get(`${term} ${id}`) === id && !this.#leaders.has(term)) this.#votes.delete(`${term} ${id}`)
     this.#shown.delete(id)
   }
 

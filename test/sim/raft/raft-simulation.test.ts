@@ -33,6 +33,10 @@ const DETECTING_SEEDS: Record<RaftSimInjectedBug, number> = {
 }
 
 describe('Raft cluster simulation', () => {
+  test('a rollback may erase a candidacy of which no other replica has learned', () => {
+    expect(runRaftSim(737332996).failure).toBeNull()
+  })
+
   test('the Raft simulation produces the same trace and result for the same seed, with or without printing', () => {
     for (const seed of [1, 2, 3, 17, 99, 1234]) {
       const traces = [1, 2].map(() => {
