@@ -88,14 +88,16 @@ export class GroupInvariantChecker {
   created(): void {
     this.#picture = { members: new Map(), offsets: new Map() }
     this.#isLoaded = false
+    this.#patience.clear()
     this.#loggedAt.clear()
   }
 
   loaded(): void {
     this.#isLoaded = true
     this.#isDirty = true
-    this.#patience.clear()
-    for (const [key, member] of this.#picture.members) this.#patience.set(key, this.#now() + member.sessionMs)
+    // The machine may already have decided a poll, whose wait extends the session.
+    for (const [key, { sessionMs }] of this.#picture.members)
+      this.#patience.set(key, Math.max(this.#now() + sessionMs, this.#patience.get(key) ?? 0))
     for (const [place, at] of this.#acknowledged) {
       const found = this.#loggedAt.get(place) ?? -1
       assertGroupInvariant(

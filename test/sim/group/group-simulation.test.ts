@@ -33,6 +33,10 @@ const EXPECTED_FAULT_KINDS = [
 ].concat(['lost request', 'lost response', 'repeated request'])
 
 describe('consumer group simulation', () => {
+  test('a poll that is decided right after a reload extends its session', () => {
+    expect(runGroupSim(737333445).failure).toBeNull()
+  })
+
   test('a transactional consumer that is killed before its first transaction rewinds nothing', () => {
     expect(runGroupSim(1026071884).failure).toBeNull()
   })
