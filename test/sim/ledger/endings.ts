@@ -3,7 +3,7 @@
 //   L12  The answer is the job's true ending, or `unknown` for a reason that has occurred. That includes the answer
 //        from a replica that still has a compacted record, and the jobs that reuse the offsets of a lost tail.
 
-import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
+import { hasFeature, NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import type { JobEnding } from '../../../src/core/services/queues/index.ts'
 import { classifyJob } from '../../../src/core/services/queues/inspection/job-ending.ts'
 import { type JobRecord, readJobAt } from '../../../src/core/services/queues/inspection/job-finder.ts'
@@ -245,9 +245,11 @@ class EndingSimulation {
     const unfinished = this.#whose('pending', 'dead')
     if (unfinished.length === 0) return
     const job = this.#random.pick(unfinished)
-    const isErased = job.offset % 2 === 1
+    const isErased = job.offset % 2 === 1 && hasFeature(this.#rig.broker.image, 'erasure')
     const result = this.#rig.run(this.#rig.broker.queues.cancel({ ...JOBS_QUEUE, job, ...(isErased && { isErased }) }))
     if ('isCancelled' in result && result.isCancelled) this.#end([job], isErased ? 'erased' : 'cancelled')
+    // An erased job counts as cancelled. After an overflow of the endings, the queue knows only that much.
+    if (job.fate === 'erased' && this.#reasons.has('overflow')) job.alternatives.add('cancelled')
   }
 
   #retag(tags = this.#random.pick(TAG_SETS)): void {
