@@ -95,7 +95,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
   simulation('ledger', 'keep', 1, '--world ledger'),
   simulation('keep', 'keep', 1, '--world cluster --keep', [11421250]),
   simulation('backup', 'restores', 2, '--world backup --keep', [11421095, 11421182, 28403235, 28403244]),
-  simulation('job_features', 'job_features', 1, '--world cluster --job-features'),
+  simulation('job_features', 'job_features', 1, '--world cluster --job-features', [737332091]),
   simulation('job_restores', 'job_features', 1, '--world backup --job-features'),
   simulation('disaster', 'disasters', 1, '--world disaster'),
   simulation('filters', 'filters', 1, '--world cluster --filters --transactions'),

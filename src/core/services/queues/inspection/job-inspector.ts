@@ -7,7 +7,7 @@ import type { RewindingQueueOperations } from '../delivery/truncation-detector.t
 import type { DeliveryReceipt, QueueId, QueueView } from '../machine/commands.ts'
 import { hasReadLostRecords } from '../machine/decisions/rewinding.ts'
 import { listStaleFailures, redrivenAtOf } from '../machine/state/redrives.ts'
-import type { StoredJobResult } from '../results/job-result-record.ts'
+import { isMergedResult, type StoredJobResult } from '../results/job-result-record.ts'
 import type { UnacknowledgedRecord } from '../machine/stored/records.ts'
 import type { ReceiverTracker } from '../receiver-tracker.ts'
 import type {
@@ -172,6 +172,8 @@ export class JobInspector {
       const progress = delivery && (await finder.readProgress(delivery))
       return { ...found, job, hasOtherResult, progress }
     }
+    if (isProven && isMergedResult(stored))
+      return { ...found, hasOtherResult, job: { ...job, outcome: 'completed', ending: { cause: 'merged' } } }
     const details = await findCompletion(this.#context, view, record)
     return {
       ...found,

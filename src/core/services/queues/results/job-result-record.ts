@@ -114,3 +114,8 @@ export function decodeJobResult(batch: Uint8Array, codec: Codec): StoredJobResul
   const delivery = readRecordHeader(record, DELIVERY_HEADER) ?? undefined
   return { text, isFailure: text.startsWith(FAILURE_PREFIX), storedAt: appendedAtOf(batch, 0), tags, run, delivery }
 }
+
+/** Whether the result is that of a job which another run has covered. */
+export function isMergedResult({ text }: StoredJobResult): boolean {
+  return text.startsWith('{"status":"completed","value":null,"mergedInto":')
+}
