@@ -98,7 +98,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
   simulation('job_features', 'job_features', 1, '--world cluster --job-features', [737332091]),
   simulation('job_restores', 'job_features', 1, '--world backup --job-features'),
   simulation('disaster', 'disasters', 1, '--world disaster'),
-  simulation('filters', 'filters', 1, '--world cluster --filters --transactions'),
+  simulation('filters', 'filters', 1, '--world cluster --filters --transactions', [737332103]),
   simulation('resizes', 'resize', 1, '--world cluster --resizes'),
   simulation('large_records', 'large_records', 1, '--world cluster --large-records --queues'),
   simulation('erasures', 'sim', 2, '--world cluster --erasures'),

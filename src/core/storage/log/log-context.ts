@@ -37,8 +37,8 @@ export interface LogListener {
    * reset to `from`.
    */
   onRefused(from: number): void
-  /** Called when a segment is sealed. All offsets below `end` are written. */
-  onRoll?(end: number): void
+  /** Called when a segment is sealed, unless a failed write or a truncation has ended it. */
+  onRoll?(): void
   /** Called when corruption is found in an open log. */
   onDamaged?(): void
 }

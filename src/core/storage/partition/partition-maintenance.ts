@@ -37,7 +37,6 @@ export class PartitionMaintenance {
   readonly #context: LogContext
   readonly #whenCommitted: WhenCommitted
   readonly #exclusive = new SerialExecutor()
-  #sealedEnd: number
   /** All aborted records below this offset had already been deleted at the previous maintenance run. */
   #settledEnd = 0
   #isClosed = false
@@ -49,12 +48,6 @@ export class PartitionMaintenance {
     this.#keeper = keeper
     this.#context = context
     this.#whenCommitted = whenCommitted
-    this.#sealedEnd = log.segments.list.length > 1 ? log.endOffset : 0
-  }
-
-  /** Called when the log rolls to a new segment. `end` is the offset after the last record of the sealed segment. */
-  rolled(end: number): void {
-    this.#sealedEnd = end
   }
 
   /**
@@ -70,10 +63,12 @@ export class PartitionMaintenance {
     await this.#runExclusive(async () => {
       const { clock, appendedAtMax } = this.#log
       if (this.#keeper.state === null) await this.#keeper.reload()
-      // Retention may delete records only after the producer state derived from them has been saved in a snapshot.
-      const isSaved = this.#keeper.savedEnd >= this.#retentionLimit(config, deletableBelow)
-      const mayDelete = appliesRetention && (isSaved || (await this.#save()))
-      await this.#log.maintain(mayDelete ? deletableBelow : 0, options)
+      const allowedEnd = appliesRetention ? deletableBelow : 0
+      // Retention may delete records only after the producer state derived from them has been saved in a snapshot. If
+      // the log seals a further segment during this run, that segment waits for the snapshot of the next run.
+      let savedEnd = this.#keeper.state?.isEmpty === true ? Infinity : this.#keeper.savedEnd
+      if (savedEnd < this.#retentionLimit(config, allowedEnd)) savedEnd = (await this.#save()) ? allowedEnd : 0
+      await this.#log.maintain(Math.min(allowedEnd, savedEnd), options)
       this.#keeper.expire(clock.stampMs(appendedAtMax) - config.idempotencyMs)
       await this.#saveAfterDeletion()
       if (this.#keeper.transactions.abortedCount > 0) this.#forgetAborted()
@@ -173,15 +168,16 @@ export class PartitionMaintenance {
   }
 
   /**
-   * Returns the offset below which retention may delete records. This is normally the end of the sealed segments. It is
-   * `deletableBelow` if even the last record is about to expire.
+   * Predicts the offset below which retention may delete records. This is normally the end of the sealed segments. It
+   * is `deletableBelow` if even the last record is about to expire.
    */
   #retentionLimit({ cleanup, retentionMs, retentionBytes }: PartitionConfig, deletableBelow: number): number {
     if (cleanup === 'compact') return 0
     const { clock, appendedAtMax } = this.#log
     const ageMs = this.#context.clock.now() - clock.wallMsOf(appendedAtMax)
     if (retentionMs >= 0 && ageMs >= retentionMs - RETENTION_MARGIN_MS) return deletableBelow
-    return retentionMs >= 0 || retentionBytes >= 0 ? Math.min(this.#sealedEnd, deletableBelow) : 0
+    if (retentionMs < 0 && retentionBytes < 0) return 0
+    return Math.min(this.#log.sealedEndBelow(Infinity), deletableBelow)
   }
 
   /** Runs `job` exclusively. Resolves to false if the partition was closed before the job could start. */

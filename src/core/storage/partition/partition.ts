@@ -777,8 +777,7 @@ export class Partition extends ReadablePartition implements LogListener {
     this.#onChange('committed')
   }
 
-  onRoll(end: number): void {
-    this.#housekeeping.rolled(end)
+  onRoll(): void {
     this.keeper.rolled()
     this.keeper.saveCommitted(this.highWatermark)
   }

@@ -1,7 +1,9 @@
-// Tests retention while the end of the log cannot be committed. The sequence numbers of producers must survive, also
-// after a crash.
+// Tests that the sequence numbers of producers survive retention and a crash, even if the end of the log cannot be
+// committed.
 
+import { drainMicrotasks } from 'bun:jsc'
 import { expect, test } from 'bun:test'
+import { loseAllUnsynced } from '../../../sim/disk.ts'
 import { PartitionRig } from './partition-bench.ts'
 
 const PRODUCER = { producerId: 7, producerEpoch: 0 }
@@ -28,3 +30,59 @@ test('producer state survives retention and a crash while the ISR is below its m
   lead(4, 3, [1])
   expect(bench.append(['a'], { ...PRODUCER, baseSequence: 0 })).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
 })
+
+/** The ways in which the only segment stops growing, after which retention by size may delete it. */
+const SEALINGS: Record<string, (bench: PartitionRig) => void> = {
+  'its age': (bench) => bench.clock.pass(2_000),
+  'a later write': (bench) => {
+    bench.clock.pass(2_000)
+    bench.append(['b'])
+  },
+  'a full disk': (bench) => {
+    bench.fill()
+    bench.append(['b'])
+    bench.settle()
+    bench.makeRoom()
+  },
+  'the end of the partition': (bench) => {
+    bench.partition.hasEnded = true
+  },
+}
+
+/** Runs retention twice, and stops after `steps` events. */
+function interruptRetention(cause: string, steps: number): { bench: PartitionRig; hasEnded: boolean } {
+  const bench = new PartitionRig({ retentionBytes: 0, segmentMs: 1_000 }).open()
+  bench.append(['a'], { ...PRODUCER, baseSequence: 0 })
+  bench.settle()
+  SEALINGS[cause](bench)
+  bench.settle()
+  let hasEnded = false
+  void bench.partition
+    .maintain()
+    .then(() => bench.partition.maintain())
+    .then(() => (hasEnded = true))
+  for (let step = 0; step < steps; step++) {
+    if (step > 0) bench.clock.world.step()
+    drainMicrotasks()
+  }
+  return { bench, hasEnded }
+}
+
+test.each(Object.keys(SEALINGS))(
+  'a crash at any step of retention keeps the producers of a segment sealed by %s',
+  (cause) => {
+    for (const outcome of [null, loseAllUnsynced]) {
+      for (let steps = 1; ; steps++) {
+        const { bench, hasEnded } = interruptRetention(cause, steps)
+        bench.crash(outcome)
+        expect(bench.append(['a'], { ...PRODUCER, baseSequence: 0 })).toMatchObject({
+          kind: 'duplicate',
+          baseOffset: 0,
+        })
+        if (!hasEnded) continue
+        expect(bench.partition.startOffset).toBe(1)
+        break
+      }
+    }
+  },
+)

@@ -78,7 +78,7 @@ export class LogAppender implements GroupCommitMember {
     this.#endOffset = end.end
     this.#durableEnd = end.end
     this.#appendedAtMax = end.appendedAtMax
-    this.writer = new SegmentWriter(folder, context, recovered, reader, (sealedEnd) => listener.onRoll?.(sealedEnd))
+    this.writer = new SegmentWriter(folder, context, recovered, reader, () => listener.onRoll?.())
   }
 
   get endOffset(): number {

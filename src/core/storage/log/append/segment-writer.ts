@@ -32,7 +32,7 @@ export class SegmentWriter {
   readonly #space: DiskSpaceMonitor | null
   readonly #epochs: LeaderEpochCache
   readonly #reader: LogReader
-  readonly #onRoll: (sealedEnd: number) => void
+  readonly #onRoll: () => void
   #segments: SegmentSet
   /** The active segment. If null, the next write creates one. */
   #active: Segment | null
@@ -48,7 +48,7 @@ export class SegmentWriter {
     { disk, codec, recent, space, directBytesMin = DIRECT_BYTES }: LogContext,
     { segments, epochs, end }: { segments: SegmentSet; epochs: LeaderEpochCache; end: LogEndPosition },
     reader: LogReader,
-    onRoll: (sealedEnd: number) => void,
+    onRoll: () => void,
   ) {
     this.#folder = folder
     this.#disk = disk
@@ -188,7 +188,7 @@ export class SegmentWriter {
     if (this.#active === null) return
     this.#active.index.persist()
     this.#active = null
-    this.#onRoll(this.written.end)
+    this.#onRoll()
   }
 
   /** Also seals a segment whose age is unreadable, because nothing repairs a first batch that has been deleted. */
