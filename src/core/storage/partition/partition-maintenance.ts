@@ -67,7 +67,8 @@ export class PartitionMaintenance {
       // Retention may delete records only after the producer state derived from them has been saved in a snapshot. If
       // the log seals a further segment during this run, that segment waits for the snapshot of the next run.
       let savedEnd = this.#keeper.state?.isEmpty === true ? Infinity : this.#keeper.savedEnd
-      if (savedEnd < this.#retentionLimit(config, allowedEnd)) savedEnd = (await this.#save()) ? allowedEnd : 0
+      if (savedEnd < this.#retentionLimit(config, allowedEnd))
+        savedEnd = (await this.#save()) ? allowedEnd : this.#keeper.savedEnd
       await this.#log.maintain(Math.min(allowedEnd, savedEnd), options)
       this.#keeper.expire(clock.stampMs(appendedAtMax) - config.idempotencyMs)
       await this.#saveAfterDeletion()

@@ -86,3 +86,31 @@ test.each(Object.keys(SEALINGS))(
     }
   },
 )
+
+test('retention deletes what an earlier snapshot covers while the end of the log cannot be committed', () => {
+  const bench = new PartitionRig(
+    { retentionMs: 100 * RETENTION_MS, segmentMs: 5 * RETENTION_MS },
+    { isAlone: false },
+  ).open()
+  const lead = (partitionEpoch: number, isr: readonly number[]): unknown =>
+    bench.run(bench.partition.becomeLeader({ leaderEpoch: 1, partitionEpoch, replicas: [1, 2], isr, minInSync: 2 }))
+  const commit = (syncedEnd: number): void => {
+    bench.settle()
+    bench.partition.recordFollowerProgress(2, { syncedEnd, startOffset: 0 }, 1)
+  }
+  lead(1, [1, 2])
+  bench.append(['expires'], { ...PRODUCER, baseSequence: 0 })
+  commit(1)
+  bench.clock.pass(98 * RETENTION_MS)
+  for (let i = 0; i < 2; i++) bench.run(bench.partition.maintain())
+  bench.append(['committed'])
+  commit(2)
+  bench.append(['not committed'])
+  bench.settle()
+  SEALINGS['a full disk'](bench)
+  lead(2, [1])
+  bench.clock.pass(3 * RETENTION_MS)
+
+  bench.run(bench.partition.maintain())
+  expect(bench.partition.startOffset).toBe(1)
+})
