@@ -40,7 +40,7 @@ export class ProducerSnapshotStore {
   #offsets: number[] = []
   /** The size of the newest snapshot. */
   newestBytes = 0
-  /** The end offset (exclusive) of the newest snapshot that is known to be synced. */
+  /** The end offset (exclusive) of the newest snapshot that is known to be synced, or 0 if that one is gone. */
   durableOffset = 0
 
   constructor(context: LogContext, folder: string) {
@@ -72,7 +72,7 @@ export class ProducerSnapshotStore {
       if (state !== null) break
       const offset = this.#offsets.pop()!
       if (offset <= log.endOffset) lostOffset = Math.max(lostOffset, offset)
-      this.#files.remove(offset)
+      this.#remove(offset)
     }
     if (lostOffset > 0 && (state?.nextOffset ?? 0) < log.startOffset) {
       const { startOffset } = log
@@ -118,8 +118,7 @@ export class ProducerSnapshotStore {
       this.newestBytes = producerSnapshotSizeBytes(capture)
     }
     if (durably) await this.#sync(this.newestOffset)
-    while (this.#offsets.length > SNAPSHOTS_RETAINED && this.#mayDropOldest(log))
-      this.#files.remove(this.#offsets.shift()!)
+    while (this.#offsets.length > SNAPSHOTS_RETAINED && this.#mayDropOldest(log)) this.#remove(this.#offsets.shift()!)
     return 'saved'
   }
 
@@ -130,7 +129,7 @@ export class ProducerSnapshotStore {
   writePart(offset: number, position: number, bytes: Uint8Array): boolean {
     const { disk } = this.#context
     const path = this.#files.pathOf(offset)
-    if (position === 0) this.#files.remove(offset)
+    if (position === 0) this.#remove(offset)
     try {
       const file = disk.open(path, 'create')
       try {
@@ -199,14 +198,19 @@ export class ProducerSnapshotStore {
   /** Deletes redundant snapshots to free disk space. Returns whether any was deleted. */
   #freeSpace(log: Log): boolean {
     const count = this.#offsets.length
-    while (this.#offsets.length > 0 && this.#mayDropOldest(log)) this.#files.remove(this.#offsets.shift()!)
+    while (this.#offsets.length > 0 && this.#mayDropOldest(log)) this.#remove(this.#offsets.shift()!)
     return this.#offsets.length < count
+  }
+
+  #remove(offset: number): void {
+    this.#files.remove(offset)
+    if (offset === this.durableOffset) this.durableOffset = 0
   }
 
   async #write(capture: ProducerStateSnapshot): Promise<DiskError | null> {
     const { codec, clock } = this.#context
     const path = this.#files.pathOf(capture.nextOffset)
-    this.#files.remove(capture.nextOffset)
+    this.#remove(capture.nextOffset)
     try {
       const file = await this.#files.write(path, async (append) => {
         let writtenBytes = 0

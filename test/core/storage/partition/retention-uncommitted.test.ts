@@ -114,3 +114,24 @@ test('retention deletes what an earlier snapshot covers while the end of the log
   bench.run(bench.partition.maintain())
   expect(bench.partition.startOffset).toBe(1)
 })
+
+test('retention saves the producer state again if later snapshots have replaced the synced one', () => {
+  const bench = new PartitionRig({ retentionBytes: 1e9, segmentMs: 1_000, archive: 'copy' }).open()
+  // A roll writes a snapshot only if the segment is larger than the last one.
+  const values = ['x'.repeat(2_000)]
+  bench.append(values, { ...PRODUCER, baseSequence: 0 })
+  bench.settle()
+  bench.partition.archivedEnd = 1
+  for (let i = 0; i < 5; i++) {
+    bench.clock.pass(2_000)
+    bench.append(values)
+    bench.settle()
+    bench.run(bench.partition.maintain())
+  }
+  bench.partition.configure({ ...bench.partition.config, retentionBytes: 0 })
+  bench.run(bench.partition.maintain())
+
+  bench.crash(loseAllUnsynced)
+  expect(bench.partition.startOffset).toBe(1)
+  expect(bench.append(values, { ...PRODUCER, baseSequence: 0 })).toMatchObject({ kind: 'duplicate', baseOffset: 0 })
+})
