@@ -1,6 +1,8 @@
 // Tests that deduplication state survives compaction. A batch with no remaining records is still recognized by producer
-// id and by Idempotency-Key, after any restart and without a snapshot, until the state expires.
+// id and by Idempotency-Key, after any restart and without a snapshot, until the state expires. Also tests that a
+// sealed segment becomes available to compaction.
 
+import { drainMicrotasks } from 'bun:jsc'
 import { expect, test } from 'bun:test'
 import { keepAllUnsynced, loseAllUnsynced } from '../../../sim/disk.ts'
 import { type KeyedBatchInput, buildKeyedBatch } from '../log/keyed-log-model.ts'
@@ -141,3 +143,27 @@ test('in a compacted log, the lookup of the last N records counts records instea
   expect(lastOf(0)).toBe(60)
   expect(bench.values(lastOf(left.length + 5)).length).toBe(left.length)
 })
+
+test.each(['group', 'os'] as const)(
+  'with flush %s, a sealed segment can be rewritten whenever the next write arrives',
+  (flush) => {
+    for (let steps = 0, hasEnded = false; !hasEnded; steps++) {
+      const bench = new PartitionRig({ cleanup: 'compact', flush, segmentMs: 1_000 }).open()
+      bench.append(['a'])
+      bench.settle()
+      bench.clock.pass(2_000)
+      let isDone = false
+      const maintenance = bench.partition.maintain().then(() => (isDone = true))
+      for (let step = 0; step < steps; step++) {
+        if (step > 0) bench.clock.world.step()
+        drainMicrotasks()
+      }
+      hasEnded = isDone
+      bench.append(['b'])
+      bench.run(maintenance)
+      bench.settle()
+      bench.run(bench.partition.maintain())
+      expect(bench.partition.log.swappableEnd).toBe(1)
+    }
+  },
+)
