@@ -49,7 +49,8 @@ export async function collectBatch(job: Job, read: ResultReader, nowMs = Date.no
   const batch = parseJobBatch(job.headers![JOB_AFTER_HEADER])
   if (batch === null)
     throw new NonRetryableError(
-      `the header ${JOB_AFTER_HEADER} is invalid. It needs topic, queue, results, id, deadlineMs and a count of at most ${limits.JOB_BATCH_JOBS_MAX}`,
+      `the header ${JOB_AFTER_HEADER} is invalid. It needs topic, queue, results, id, deadlineMs ` +
+        `and a count of at most ${limits.JOB_BATCH_JOBS_MAX}`,
     )
   const ageMs = nowMs - (job.redrivenAt ?? job.appendedAt)
   const isOverdue = ageMs >= batch.deadlineMs
