@@ -163,6 +163,7 @@ test('selects each orphan and no other copy, if there is room for all of them', 
   expect(await find('results', results, { jobsMax: 2 })).toEqual({
     count: 2,
     newestAt: LEVEL_RAISED_AT - 1,
+    sources: new Set(['t']),
     selection: { jobs, origins: new Set() },
   })
   expect(await find('results', results, { jobsMax: 1 })).toMatchObject({ count: 2, selection: null })
