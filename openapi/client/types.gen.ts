@@ -17781,6 +17781,10 @@ export type ProduceTopicsData = {
          * How long to wait for all partitions to store the records. The transaction is aborted after this time.
          */
         timeout?: string;
+        /**
+         * With `only`, nothing is stored. A repeat of a committed request gets its response, other records under its `Idempotency-Key` get `key-conflict`, and a key that the broker does not know gets `key-not-found`.
+         */
+        replay?: 'auto' | 'only';
     };
     url: '/v1/records';
 };

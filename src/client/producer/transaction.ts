@@ -106,14 +106,15 @@ export class Transaction<T = unknown> {
 
 /**
  * Commits a transaction, and creates any of `topics` that do not exist. The promise rejects if the broker returns an
- * error for the commit, or if the outcome is still unknown when the delivery timeout expires.
+ * error for the commit, or if the outcome is still unknown when the delivery timeout expires. It resolves to true if an
+ * earlier request with the key had committed the records.
  */
 export async function commitClientTransaction(
   body: Uint8Array,
   topics: ReadonlySet<string>,
   context: TransactionContext,
   key = generateRandomId(),
-): Promise<void> {
+): Promise<boolean> {
   const missing = new Set(context.createsTopics ? topics : [])
   for (;;) {
     try {
@@ -126,16 +127,27 @@ export async function commitClientTransaction(
   }
 }
 
-async function commitWithKey(key: string, body: Uint8Array, context: TransactionContext): Promise<void> {
-  await sendWithRetries({ ...context, bodyBytes: body.length }, 'transaction', (request) =>
-    produceTopics({
+/** Resolves to true if the broker has replayed the response of an earlier request. */
+export async function commitWithKey(
+  key: string,
+  body: Uint8Array,
+  context: TransactionContext,
+  query: { replay?: 'only' } = {},
+): Promise<boolean> {
+  let isReplayed = false
+  await sendWithRetries({ ...context, bodyBytes: body.length }, 'transaction', async (request) => {
+    const exchange = await produceTopics({
       ...request,
+      query,
       headers: { 'Idempotency-Key': key },
       // The body is already serialized, so every retry sends the same bytes.
       body: body as unknown as TopicsBody,
       bodySerializer: null,
-    }),
-  )
+    })
+    isReplayed = exchange.response?.headers.has('idempotency-replayed') === true
+    return exchange
+  })
+  return isReplayed
 }
 
 /**

@@ -39,10 +39,11 @@ options = {names[name]: value for name, value in batch.items() if name in names}
 jobs = (ProducerRecord(value, key=batch.get("key"), priority=batch.get("priority")) for value in batch["jobs"])
 producer = AsyncProducer() if kind == "python asyncio" else Producer()
 sent = producer.send_batch_with_final(topic, "run", jobs, ProducerRecord(batch["final"]), **options)
-print((asyncio.run(sent) if kind == "python asyncio" else sent).id)
+sent = asyncio.run(sent) if kind == "python asyncio" else sent
+print(sent.id + " duplicate" * sent.duplicate)
 `
 
-/** Sends a batch with the producer that belongs to a kind of worker, and returns its id. */
+/** Sends a batch with the producer that belongs to a kind of worker, and returns its id, with a mark if it is a duplicate. */
 async function sendBatch(stage: JobStage, kind: WorkerKind, keyFile: string, batch: Batch): Promise<string> {
   const { jobs, final, id, finalTopic, deadlineMs, results, key, priority } = batch
   const { topic, brokers } = stage
@@ -52,7 +53,8 @@ async function sendBatch(stage: JobStage, kind: WorkerKind, keyFile: string, bat
       jobs: jobs.map((value) => ({ value, key, priority })),
       final: { value: final, topic: finalTopic },
     }
-    return (await producer.sendBatchWithFinal({ topic, queue: 'run', ...records, id, deadlineMs, results })).id
+    const sent = await producer.sendBatchWithFinal({ topic, queue: 'run', ...records, id, deadlineMs, results })
+    return sent.id + (sent.duplicate ? ' duplicate' : '')
   }
   if (kind === 'naru work') {
     const options = {
@@ -67,7 +69,8 @@ async function sendBatch(stage: JobStage, kind: WorkerKind, keyFile: string, bat
     const args = ['--format', 'record', '--queue', 'run', '--final', JSON.stringify({ value: final }), '--json']
     const { code, out, err } = await stage.cli(['produce', topic, ...args, ...flags], lines, keyFile)
     if (code !== 0) throw new Error(err)
-    return (JSON.parse(out) as { batch: string }).batch
+    const sent = JSON.parse(out) as { batch: string; duplicate: boolean }
+    return sent.batch + (sent.duplicate ? ' duplicate' : '')
   }
   const { exitCode, stdout, stderr } =
     await $`${PYTHON} -c ${PYTHON_PRODUCER} ${kind} ${topic} ${JSON.stringify(batch)}`
@@ -122,8 +125,6 @@ test('every kind of worker runs a final job after its batch, through crashes and
     expect(finalsOf(stage).length, kind).toBeGreaterThanOrEqual(2)
     for (const final of finalsOf(stage))
       expect(final, kind).toMatchObject({ batch: expected, headers: { 'job-id': id } })
-    // The results stop a repeat that the idempotency key would not recognize.
-    await sendBatch(stage, sender, key, { ...batch, jobs: ['later'] })
     const { records } = await stage.brokers.call<{ records: unknown[] }>('GET', `/v1/topics/${stage.topic}/records`)
     expect(records, sender).toHaveLength(jobs.length + 1)
   }
@@ -227,6 +228,36 @@ test.each([...PRODUCER_KINDS])('the producer for %s keeps a final job out of a p
   expect(await sendBatch(stage, kind, key, batch).catch(String)).toContain('would run the final job at once')
   await stage.brokers.call('PUT', `/v1/topics/${stage.topic}-final`, {})
   await sendBatch(stage, kind, key, { ...batch, finalTopic: `${stage.topic}-final` })
+})
+
+test.each([...PRODUCER_KINDS])('the producer for %s tells a repeat from other jobs with the same id', async (kind) => {
+  await using stage = world.createStage()
+  const { topic, brokers, queuePath } = stage
+  const results = `${topic}-results`
+  const key = await prepare(stage)
+  // An idempotency key belongs to its API key, so the broker treats the others as it does a repeat after a day.
+  const reader = await stage.createKey(`requester:${topic}:${results}`, `reader:${topic}`)
+  const requester = await stage.createKey(`requester:${topic}:${results}`)
+  const send = (keyFile: string, id: string, change: Partial<Batch> = {}): Promise<string> =>
+    sendBatch(stage, kind, keyFile, { jobs: ['a', 'b'], final: 'final', id, results, ...change }).catch(String)
+  const endings = {
+    waiting: async () => {},
+    cancelled: () =>
+      Promise.all([0, 1].map((n) => brokers.call('POST', `${queuePath}/cancel`, { id: `cancelled.${n}` }))),
+    purged: () => new Admin(stage.connection).purgeQueue(topic, 'run'),
+  }
+  for (const [id, end] of Object.entries(endings)) {
+    expect(await send(key, id)).toBe(id)
+    await end()
+    expect(await send(key, id)).toBe(`${id} duplicate`)
+    expect(await send(key, id, { jobs: ['a', 'c'] })).toContain('already sent with other jobs')
+  }
+  expect(await send(reader, 'cancelled')).toBe('cancelled duplicate')
+  for (const change of [{ jobs: ['a', 'c'] }, { jobs: ['a'] }, { final: 'other' }])
+    expect(await send(reader, 'cancelled', change)).toContain('already sent with other jobs')
+  expect(await send(requester, 'cancelled')).toContain('can no longer be compared')
+  const { records } = await brokers.call<{ records: unknown[] }>('GET', `/v1/topics/${topic}/records`)
+  expect(records).toHaveLength(9)
 })
 
 test('a final job cannot have a key, and the other jobs cannot have ids', async () => {

@@ -31,7 +31,7 @@ export async function produceBatch(
   const { bases, keySource: key } = new ApiClient(options)
   await using producer = new Producer({ brokers: bases, key, recordBytesMax: limits.LARGE_RECORD_BYTES_MAX })
   const batch = { topic, queue, jobs, final, deadlineMs, id: batchId, results }
-  const { id } = await producer.sendBatchWithFinal(batch).catch((error: unknown) => {
+  const { id, duplicate } = await producer.sendBatchWithFinal(batch).catch((error: unknown) => {
     if (error instanceof TypeError) throw new UsageError(error.message)
     if (!(error instanceof NaruError)) throw error
     const message = (error.problem?.detail ?? error.message).replace('Name it in "results"', 'Pass --results')
@@ -39,7 +39,10 @@ export async function produceBatch(
     throw new CommandError(`${message} (${outcome})`, exitCodeForStatus(error.problem?.status))
   })
   const reports = reportInputs(inputs, options)
-  if (options.json === true) return printJson({ done: true, topic, count: jobs.length, batch: id, ...reports })
+  if (options.json === true)
+    return printJson({ done: true, topic, count: jobs.length, batch: id, ...reports, duplicate })
+  if (duplicate)
+    return printSummary(`batch ${id} is a duplicate: it was already committed to ${topic}, so nothing was added`)
   printSummary(`${formatRecordCount(jobs.length)} and a final job committed to ${topic} as batch ${id}`)
 }
 
