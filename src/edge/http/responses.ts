@@ -1,7 +1,7 @@
 // Builds all HTTP responses (JSON, streams and problems) with the common headers. Handlers never construct a `Response`
 // directly.
 
-import { COMMON_RESPONSE_HEADERS, type Problem } from '../wire/index.ts'
+import { COMMON_RESPONSE_HEADERS, type Problem, STREAM_RESPONSE_HEADERS } from '../wire/index.ts'
 import { markCompressibleIfLarge } from './response-compression.ts'
 
 /**
@@ -40,8 +40,8 @@ export function bodyResponse(
   const sent = body as Uint8Array<ArrayBuffer> | ReadableStream<Uint8Array> | null
   const response = new Response(sent, defaultInit)
   response.headers.set('content-type', contentType)
-  // Disable proxy buffering, which would delay a stream until it ends.
-  if (body instanceof ReadableStream) response.headers.set('x-accel-buffering', 'no')
+  if (body instanceof ReadableStream)
+    for (const [name, value] of Object.entries(STREAM_RESPONSE_HEADERS)) response.headers.set(name, value)
   for (const name in more) response.headers.set(name, more[name])
   return response
 }

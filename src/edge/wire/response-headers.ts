@@ -8,3 +8,9 @@ export const COMMON_RESPONSE_HEADERS = {
   'cross-origin-resource-policy': 'same-origin',
   'content-security-policy': "frame-ancestors 'none'",
 } as const
+
+/** Stops a proxy from buffering or compressing a stream, either of which would delay its records. */
+export const STREAM_RESPONSE_HEADERS = {
+  'cache-control': 'no-store, no-transform',
+  'x-accel-buffering': 'no',
+} as const
