@@ -8,6 +8,7 @@
 
 import { type OutputPipeStatus, inspectOutputPipe } from '../../host/index.ts'
 import {
+  CommandError,
   tryPrintInBackground,
   onStdoutClosed,
   escapeRecordsForTerminal,
@@ -116,6 +117,11 @@ class ConsumingMember {
       const polled = await this.#poll(Math.min(left, this.#pollRecords))
       if (polled === null) continue
       const { lines, headers } = polled
+      if (!headers.has('naru-cursor'))
+        throw new CommandError(
+          `the response from ${this.#remote.base} has no Naru-Cursor header, so the group cannot commit its records. ` +
+            'Let the proxy pass the response headers that begin with Naru-.',
+        )
       this.#isBrokerUnavailable = false
       const startMs = performance.now()
       if (!(await this.#whileAlive(() => this.#deliver(lines)))) return
@@ -123,7 +129,7 @@ class ConsumingMember {
       this.#resizePoll(count, performance.now() - startMs)
       const hasWaitedInVain = this.#isSettling && count === 0
       this.#isSettling = lines.length === 0
-      this.#cursor = headers.get('naru-cursor') ?? ''
+      this.#cursor = headers.get('naru-cursor')!
       // The partitions of a resized topic are assigned in sets, each after the commit of the one before.
       const mayGainPartitions =
         coversOnly(this.#cursor, closed) && (!hasWaitedInVain || this.#generation !== headers.get('naru-generation'))

@@ -149,6 +149,8 @@ async function consume(topic: string, options: ConsumeOptions): Promise<void> {
     if (before !== null && parseLimit(options) >= Number(options.from.slice('last:'.length)))
       warn(`for older records, use --until ${before}`)
     const cursor = response.headers.get('naru-cursor')
+    if (left > 0 && cursor === null)
+      warn('later records may be missing, because a proxy has removed the response header Naru-Cursor')
     if (left <= 0 || cursor === null || response.headers.get('naru-state-complete') === 'true') return
     if (response.headers.get('naru-caught-up') === 'true') return warnIfBlockedByTransaction(response.headers)
     // The cursor did not advance, but the broker has not confirmed the end of the topic. Retry with a short wait.
