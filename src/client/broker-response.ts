@@ -2,6 +2,8 @@
 // broker has executed the request. The status and the media type therefore prove nothing, and only the content counts.
 
 import type { Problem } from '../../openapi/client/index.ts'
+import { offsetOfKeyResponse } from '../core/foundation/base/index.ts'
+import { LostWriteError } from './host-fetch.ts'
 
 /** What one request has returned. `data` is the body of a successful response, as text unless it is a key or a stream. */
 export interface Exchange<Data = unknown> {
@@ -16,8 +18,11 @@ export type Verdict =
   | { readonly kind: 'problem'; readonly problem: Problem }
   /** A proxy has refused the body for its size, and has not forwarded it. */
   | { readonly kind: 'too-large' }
-  /** No response of a broker has arrived. The request may have been applied. */
-  | { readonly kind: 'foreign'; readonly cause: unknown }
+  /**
+   * No response of a broker has arrived. The request may have been applied. `isSuspect` is set if the server has reported
+   * no failure, which points to a wrong address, proxy or test double rather than to an outage.
+   */
+  | { readonly kind: 'foreign'; readonly cause: unknown; readonly isSuspect: boolean }
 
 /**
  * A field that the successful response of each route has in every release. A route is the method and the path after
@@ -53,7 +58,7 @@ export function judgeResponse(
   parse: (text: string) => unknown = JSON.parse,
 ): Verdict {
   if (request === undefined || response === undefined || error instanceof Error)
-    return { kind: 'foreign', cause: error }
+    return { kind: 'foreign', cause: error, isSuspect: error instanceof LostWriteError }
   const { ok, status, headers } = response
   if (!ok && isProblem(error)) return { kind: 'problem', problem: error }
   if (status === TOO_LARGE && request.headers.has('content-type')) return { kind: 'too-large' }
@@ -61,6 +66,7 @@ export function judgeResponse(
   if (status === NOT_MODIFIED && request.method === 'GET' && request.headers.has('if-none-match'))
     return { kind: 'success', data: null }
   const route = routeOf(request, baseUrl)
+  let lacks: string | null = null
   if (ok && error === undefined) {
     // A load balancer may answer health checks itself.
     if (route === 'GET ') return { kind: 'success', data }
@@ -68,16 +74,21 @@ export function judgeResponse(
       const body = parseObject(data, parse)
       const field = requiredFieldOf(route)
       if (field === undefined ? Object.keys(body).length > 0 : field in body) return { kind: 'success', data: body }
+      lacks = field === undefined ? 'a JSON object' : `the JSON field "${field}"`
+    } else if (route.endsWith('/keys/_')) {
+      if (offsetOfKeyResponse(headers) !== null) return { kind: 'success', data }
+      lacks = "the header Naru-Offset or a broker's ETag"
     } else {
-      const isKey = route.endsWith('/keys/_')
-      if (isKey ? headers.has('naru-offset') : headers.get('content-type')?.startsWith('text/event-stream'))
-        return { kind: 'success', data }
+      if (headers.get('content-type')?.startsWith('text/event-stream')) return { kind: 'success', data }
+      lacks = 'the media type text/event-stream'
     }
   }
   const shown = excerptOf(error ?? data)
+  const received = `received status ${status}${lacks === null ? '' : ` without ${lacks}`}`
   return {
     kind: 'foreign',
-    cause: new Error(`received status ${status} from a server that is not a Naru broker${shown && `: ${shown}`}`),
+    cause: new Error(`${received} from a server that is not a Naru broker${shown && `: ${shown}`}`),
+    isSuspect: lacks !== null,
   }
 }
 

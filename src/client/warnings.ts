@@ -45,7 +45,12 @@ export class ClientWarnings {
   /** Records a failure that the client will retry. Warns once if the failures continue. */
   failed(error: NaruError): void {
     this.#failingSinceMs ??= Date.now()
-    if (this.#isOutageReported || Date.now() - this.#failingSinceMs < OUTAGE_WARNING_MS) return
+    if (Date.now() - this.#failingSinceMs >= OUTAGE_WARNING_MS) this.reportFailure(error)
+  }
+
+  /** Warns of a failure at once, unless the current series of failures has been reported. */
+  reportFailure(error: NaruError): void {
+    if (this.#isOutageReported) return
     this.#isOutageReported = true
     this.warn(error)
   }

@@ -72,10 +72,11 @@ test('the group consumer of the client guide receives a record', async () => {
   expect(new TextDecoder().decode(value)).toBe('ann tea\n')
 })
 
-test('the example of the application testing guide passes', async () => {
+test('the examples of the application testing guide pass', async () => {
   writeFileSync(join(project.folder, 'mail.test.mjs'), readDocExample('application-test'))
+  writeFileSync(join(project.folder, 'mail-double.test.mjs'), readDocExample('double-test'))
   const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}` }
-  expect(await runShellScript('node --test', project.folder, environment)).toMatch(/\bpass 1\n/)
+  expect(await runShellScript('node --test', project.folder, environment)).toMatch(/\bpass 2\n/)
 })
 
 test('the email example of the worker guide prints the documented output', async () => {

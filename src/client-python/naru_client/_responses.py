@@ -37,6 +37,12 @@ _REQUIRED_FIELDS = [
 _LIST_ROUTE = re.compile(
     r"^GET (?:topics.*/)?(topics|queues|uses|jobs?|attempts|scheduled|schedules|webhooks|rejections|keys|erasures)$"
 )
+# The ETag of a key: its offset, and the leader epoch and append time in base 36. A proxy that compresses the body may
+# weaken the tag or append the coding. Since 2009, the time cannot be read as hexadecimal, unlike Apache's tags of files.
+_KEY_ETAG = re.compile(r'(W/)?"\d+-[0-9a-z]+-([g-z]|1[0-9a-z])[0-9a-z]{7}(-[a-z]+)?"')
+_KEY_ROUTE = "GET topics/_/keys/_"
+# A stored value may be empty or a web page. Behind a proxy that hides `Naru-` headers, these tell it from the proxy's.
+_BROKER_HEADERS = {"Content-Security-Policy": "frame-ancestors 'none'", "Cross-Origin-Resource-Policy": "same-origin"}
 
 
 @dataclass
@@ -67,25 +73,41 @@ def is_success(
         return response.status == 304 and is_conditional_read
     if method == "HEAD" or not path.startswith("/v1/"):
         return True
-    segments = path.partition("?")[0].split("/")[2:]
-    route = f"{method} " + "/".join("_" if index % 2 else name for index, name in enumerate(segments))
-    if route == "GET topics/_/keys/_":
-        return "Naru-Offset" in response.headers
+    route, headers = _route_of(method, path), response.headers
+    if route == _KEY_ROUTE:
+        return "Naru-Offset" in headers or _KEY_ETAG.fullmatch(headers.get("ETag", "")) is not None
     field, body = required_field_of(route), response.body
     if field is not None and (isinstance(body, dict) or not may_choose_format):
         return isinstance(body, dict) and field in body
-    is_page = body == b"" or response.headers.get("Content-Type", "").startswith("text/html")
-    return not is_page or any(name.lower().startswith("naru-") for name in response.headers)
+    is_page = body == b"" or headers.get("Content-Type", "").startswith("text/html")
+    if not is_page or any(name.lower().startswith("naru-") for name in headers):
+        return True
+    is_read = method == "GET" or route.endswith(("/receive", "/poll"))
+    return is_read and all(value in headers.get(name, "") for name, value in _BROKER_HEADERS.items())
 
 
-def error_of_response(url: str, response: Response, has_body: bool) -> NaruError:
+def _route_of(method: str, path: str) -> str:
+    segments = path.partition("?")[0].split("/")[2:]
+    return f"{method} " + "/".join("_" if index % 2 else name for index, name in enumerate(segments))
+
+
+def _describe_proof(route: str) -> str:
+    """Names what a successful response must have."""
+    if route == _KEY_ROUTE:
+        return "the header Naru-Offset or a broker's ETag"
+    field = required_field_of(route)
+    return "a JSON object" if field is None else f'the JSON field "{field}"'
+
+
+def error_of_response(url: str, method: str, path: str, response: Response, has_body: bool) -> NaruError:
     """Returns the error of a response that is not a success of the broker."""
     if isinstance(response.body, dict) and {"code", "outcome", "retryable"} <= response.body.keys():
         return error_of(response.body)
     if response.status == 413 and has_body:
         message = f"The request is too large for {url}. Check the body size limit of the broker and of its proxy"
         return NaruError("body-too-large", message, problem={"status": 413})
-    message = f"{url} returned status {response.status} from a server that is not a Naru broker, such as a proxy."
+    lacks = f" without {_describe_proof(_route_of(method, path))}" if response.status < 300 else ""
+    message = f"{url} returned status {response.status}{lacks} from a server that is not a Naru broker, such as a proxy."
     return NaruError("unreachable", f"{message} {_excerpt_of(response.body)}".rstrip(), "unknown", retryable=True)
 
 

@@ -1,6 +1,8 @@
 // Decides whether a successful response is the broker's. A proxy can return its own page with status 200, before or
 // after the broker has executed the request.
 
+import { offsetOfKeyResponse } from '../../core/foundation/base/index.ts'
+
 const NO_CONTENT = 204
 const KEY_PATH = /^\/v1\/topics\/[^/]+\/keys\/[^/]+$/
 /** A write to one of these paths has a `count` in its response. */
@@ -12,7 +14,8 @@ export async function checkBrokerResponse(method: string, url: string, response:
   const { status, headers } = response
   const [path, type] = [url.split('?', 1)[0], headers.get('content-type') ?? '']
   const isKey = KEY_PATH.test(path)
-  if (method === 'GET' && isKey) return headers.has('naru-offset') ? response : 'its response has no Naru-Offset'
+  if (method === 'GET' && isKey)
+    return offsetOfKeyResponse(headers) === null ? "its response has neither Naru-Offset nor a broker's ETag" : response
   // A load balancer may answer health checks itself.
   if (!path.startsWith('/v1/')) return type.startsWith('text/html') ? 'its response is a web page' : response
   const storesRecords = method !== 'GET' && (isKey || RECORDS_PATH.test(path))

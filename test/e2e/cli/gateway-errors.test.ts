@@ -13,7 +13,7 @@ afterAll(async () => {
 })
 
 /** Starts a proxy that forwards the requests whose path does not match `failing`, and all requests after `heal`. */
-function startProxy(failing: RegExp, respond: () => Response) {
+function startProxy(failing: RegExp, respond: () => Response, hidden = /^$/) {
   const proxy = { failures: 0, isHealed: false }
   const server = Bun.serve({
     hostname: '127.0.0.1',
@@ -27,7 +27,9 @@ function startProxy(failing: RegExp, respond: () => Response) {
       }
       headers.delete('accept-encoding')
       const body = method === 'GET' ? null : await request.bytes()
-      return fetch(broker.url + pathname + search, { method, headers, body, decompress: false })
+      const response = await fetch(broker.url + pathname + search, { method, headers, body, decompress: false })
+      const passed = [...response.headers].filter(([name]) => !hidden.test(name))
+      return new Response(response.body, { status: response.status, headers: passed })
     },
   })
   return Object.assign(proxy, { url: server.url.origin, [Symbol.dispose]: () => void server.stop(true) })
@@ -116,4 +118,35 @@ test.each([
   using proxy = startProxy(/records/, () => Response.redirect(location, status))
   const result = await runCli(['produce', 'moved', '--delay', '1m', '--server', proxy.url], { input: 'line\n' })
   expect(result).toMatchObject({ code, err: expect.stringContaining(message) })
+})
+
+describe('behind a proxy that passes only standard response headers', () => {
+  beforeAll(async () => {
+    await broker.setUp('PUT', '/v1/topics/plain', { partitions: 1, config: { keyIndex: 'on' } })
+    await broker.setUp('PUT', '/v1/topics/plain/keys/plain:q:job', { status: 'completed', value: 7 })
+    await broker.setUp('PUT', '/v1/topics/plain/queues/q', {})
+  })
+
+  test.each([
+    ['value get plain plain:q:job', { code: 0, out: expect.stringContaining('7') }],
+    ['value get plain plain:q:job --wait 1m', { code: 0, out: expect.stringContaining('7') }],
+    ['value put plain k v', { code: 0 }],
+    ['value delete plain k', { code: 0 }],
+    ['queue receive plain q', { code: 0, out: expect.stringContaining('7') }],
+    ['consume plain', { code: 0, out: expect.stringContaining('7'), err: expect.stringContaining('Naru-Cursor') }],
+    ['consume plain --group g', { code: 1, out: '', err: expect.stringContaining('Naru-Cursor') }],
+  ])('naru %s ends as expected', async (command, expected) => {
+    using proxy = startProxy(/^$/, PAGE, /^naru-/)
+    expect(await runCli([...command.split(' '), '--server', proxy.url])).toMatchObject(expected)
+  })
+})
+
+test.each([
+  ['records/stream', 'text/event-stream'],
+  ['records?follow=true', 'application/x-ndjson'],
+])('the stream at %s forbids a proxy to compress it', async (path, accept) => {
+  await broker.produce('streamed', [{ value: 1 }])
+  const response = await fetch(`${broker.url}/v1/topics/streamed/${path}`, { headers: { accept } })
+  await response.body!.cancel()
+  expect(response.headers.get('cache-control')).toBe('no-store, no-transform')
 })

@@ -6,7 +6,8 @@ import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 
 const PAGE = '<html><body><h1>Back soon</h1></body></html>'
-const PAGE_HEADERS = { 'content-type': 'text/html', etag: '"5f3a-2c"' }
+/** The ETag is Apache's for a file. Like a broker's, it has three parts. */
+const PAGE_HEADERS = { 'content-type': 'text/html', etag: '"1054321-2c-5f3a1b2c"' }
 const JSON_HEADERS = { 'content-type': 'application/json' }
 
 interface Passage {
@@ -46,6 +47,8 @@ export class Lane {
   readonly url: string
   /** Meets the first request of each route. */
   fault: Fault | null = null
+  /** Removes every response header that begins with `Naru-`. */
+  passesOnlyStandardHeaders = false
   /** Refuses every larger body with status 413. */
   bodyBytesMax = Infinity
   /** Returns the `Authorization` header for the broker. */
@@ -121,9 +124,12 @@ export class Gateway {
       if (body.length > lane.bodyBytesMax) return FAULTS['413'](passage)
     }
     const upstream = await forward()
+    const passed = Object.entries(upstream.headers).filter(
+      ([header]) => !(lane.passesOnlyStandardHeaders && header.startsWith('naru-')),
+    )
     return upstream
       .on('error', () => response.destroy())
-      .pipe(response.writeHead(upstream.statusCode!, upstream.headers))
+      .pipe(response.writeHead(upstream.statusCode!, Object.fromEntries(passed)))
   }
 }
 

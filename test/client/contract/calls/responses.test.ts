@@ -24,12 +24,13 @@ import {
 import { type Fault, FAULTS, Gateway, type Lane } from './gateway.ts'
 
 const JAVASCRIPT_RUNTIMES = ['bun', 'node', 'workerd']
-const CONDITIONS = [null, ...(Object.keys(FAULTS) as Fault[])]
+const HIDDEN_HEADERS = 'only standard headers'
+const CONDITIONS = [null, HIDDEN_HEADERS, ...(Object.keys(FAULTS) as Fault[])] as const
 const IS_COMPLETE = process.env['NARU_CONTRACT'] === 'all'
 const CONCURRENT_CALLS_MAX = 8
 /** What the error shows of each fault, if it ends a call. */
 const SHOWN: Partial<Record<Fault, RegExp>> = {
-  page: /status 200.*Back soon/,
+  page: /status 200 without .*Back soon/,
   'JSON page': /status 200.*Back soon/,
   'empty 200': /status 200/,
   'redirect to a sign-in page': /sign-in/,
@@ -108,12 +109,13 @@ function toMatcher(expected: unknown): unknown {
 async function runCall(actor: Actor, title: string, build: (id: string) => Row): Promise<string[]> {
   const isShared = title.startsWith('Admin.') && actor.runtime !== 'python' && !IS_COMPLETE
   const conditions = CONDITIONS.filter(
-    (fault, at) => !isShared || fault === null || fault === 'JSON page' || (at + title.length) % 3 === 0,
+    (fault, at) =>
+      !isShared || fault === null || fault === HIDDEN_HEADERS || fault === 'JSON page' || (at + title.length) % 3 === 0,
   )
   const failures = conditions.map(async (fault) => {
     const id = `row-${rowCount++}`
     const row = build(id)
-    const lane = gateway.openLane({ fault })
+    const lane = gateway.openLane(fault === HIDDEN_HEADERS ? { passesOnlyStandardHeaders: true } : { fault })
     for (const request of row.setup ?? []) await fixture.broker.setUp(...request)
     const args = JSON.parse(JSON.stringify(row.args).replace('$receipt', receipt)) as unknown[]
     const call = { name: title.split(' ')[0], args, kwargs: row.kwargs ?? {} }
@@ -195,3 +197,20 @@ hooks.test.each(RELEASES)(
     expect(missing).toEqual([])
   },
 )
+
+hooks.test.each([
+  ['JSON page', /without the JSON field "count"/],
+  ['redirect to a sign-in page', /status 302.*into a GET/],
+] as const)('the first response of the kind "%s" logs a warning, and the call is retried', async (fault, reason) => {
+  const warnings: string[] = []
+  const onWarning = ({ message }: Error) => warnings.push(message)
+  await client.send({ brokers: gateway.openLane({ fault }).url, onWarning }, 't', { value: 1, idempotencyKey: fault })
+  expect(warnings).toEqual([expect.stringMatching(reason)])
+})
+
+hooks.test('a key has its offset behind a proxy that passes only standard headers', async () => {
+  const open = (brokers: string) => new client.KeyStore({ brokers, topic: 'state' })
+  await open(fixture.url).put('hidden', 1)
+  const proxied = open(gateway.openLane({ passesOnlyStandardHeaders: true }).url)
+  expect(await proxied.get('hidden')).toEqual(await open(fixture.url).get('hidden'))
+})
