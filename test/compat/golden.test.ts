@@ -34,6 +34,7 @@ import {
 import { expectLevel11Contents, expectDelayedRecordWithId } from './golden/level-11-contents.ts'
 import { expectSendIdRecognized } from './golden/level-12-contents.ts'
 import { expectLevel13Contents, expectListedChanges } from './golden/level-13-contents.ts'
+import { expectLevel14Contents, expectLevel14WorkContinues, expectProgress } from './golden/level-14-contents.ts'
 import { repetitions } from '../support/repetitions.ts'
 
 const HOUR_MS = 3_600_000
@@ -108,6 +109,11 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
     if (manifest.level13 !== undefined) {
       for (const broker of brokers) await expectLevel13Contents(broker, manifest.level13)
       if (isRecent && !isRestored) await expectListedChanges(brokers.at(-1)!)
+    }
+    if (manifest.level14 !== undefined) {
+      for (const broker of brokers) await expectLevel14Contents(broker, manifest.level14)
+      if (isRecent) await expectProgress(brokers.at(-1)!)
+      await expectLevel14WorkContinues(brokers.at(-1)!)
     }
   } finally {
     await Promise.all(brokers.map((broker) => broker.kill()))

@@ -72,8 +72,8 @@ test(`release ${LATEST.version} makes and verifies two backups, which restore ev
 })
 
 test.each([
-  ['omits the setting', { jobs: { queues: { work: { order: 'key', results: 'results' } } } }, 0],
-  ['omits a long retention', { people: {} }, 1],
+  ['omits the setting', { jobs: { queues: { work: QUEUE_SETTINGS } } }, 0],
+  ['omits a long retention', { people: {} }, 0],
   ['shortens the retention', { people: { config: { retentionMs: 1_000 } } }, 1],
   ['prunes a queue', { jobs: {} }, 1],
 ])(

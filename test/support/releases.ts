@@ -21,6 +21,7 @@ export const RELEASES: readonly Release[] = [
   { version: '0.7.0', commit: '1639a9e7', featureLevel: 11 },
   { version: '0.8.0', commit: '0b648e7a', featureLevel: 12 },
   { version: '0.9.0', commit: 'dda860c1', featureLevel: 13 },
+  { version: '0.10.0', commit: 'c2ab5760', featureLevel: 14 },
 ]
 
 /** The release that predates feature levels, replication and queues. */

@@ -13,6 +13,7 @@ import { writeLevel10Contents } from './level-10-contents.ts'
 import { writeLevel11Contents } from './level-11-contents.ts'
 import { type Level12Manifest, writeLevel12Contents } from './level-12-contents.ts'
 import { type Level13Manifest, writeLevel13Contents } from './level-13-contents.ts'
+import { type Level14Manifest, writeLevel14Contents } from './level-14-contents.ts'
 import { expectEventually, readValues, type Records, WITHIN_MS } from './reading.ts'
 
 /** Values that the broker chose while the contents were written. */
@@ -24,6 +25,7 @@ export interface Manifest {
   level9?: Level9Manifest | undefined
   level12?: Level12Manifest | undefined
   level13?: Level13Manifest | undefined
+  level14?: Level14Manifest | undefined
 }
 
 const ARCHIVED_RECORDS = 500
@@ -78,7 +80,8 @@ export async function writeContents(brokers: BrokerProcess[], featureLevel: numb
   if (featureLevel >= 10) await writeLevel10Contents(brokers)
   if (featureLevel >= 11) await writeLevel11Contents(broker)
   const level12 = featureLevel >= 12 ? await writeLevel12Contents(broker) : undefined
-  const level13 = featureLevel >= 13 ? await writeLevel13Contents(broker) : undefined
+  const level13 = featureLevel >= 13 ? await writeLevel13Contents(broker, featureLevel) : undefined
+  const level14 = featureLevel >= 14 ? await writeLevel14Contents(broker) : undefined
 
   const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/orders/records?limit=1')
   for (const end of ['commit', 'abort', 'open']) {
@@ -96,7 +99,7 @@ export async function writeContents(brokers: BrokerProcess[], featureLevel: numb
   await produce('ledger', ['behind the open transaction'])
   await broker.call('POST', `${queue}/receive?limit=1&lease=10s`)
   await produce('delayed', ['overdue'], '?delay=10s')
-  return { key: key.key, revokedKey: revoked.key, level6, level9, level12, level13 }
+  return { key: key.key, revokedKey: revoked.key, level6, level9, level12, level13, level14 }
 }
 
 /**

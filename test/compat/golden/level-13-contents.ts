@@ -32,7 +32,7 @@ async function readScatteredCauses(broker: BrokerProcess): Promise<Record<string
   return Object.fromEntries(await Promise.all(entries))
 }
 
-export async function writeLevel13Contents(broker: BrokerProcess): Promise<Level13Manifest> {
+export async function writeLevel13Contents(broker: BrokerProcess, featureLevel: number): Promise<Level13Manifest> {
   for (const topic of ['ended', 'scattered', 'scattered.dead'])
     await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1, config: { retentionMs: -1, archive: 'off' } })
   await writeEachEnding(broker)
@@ -40,7 +40,7 @@ export async function writeLevel13Contents(broker: BrokerProcess): Promise<Level
   using endpoint = new PushEndpoint()
   const push = { url: endpoint.url, countAllAttempts: true }
   await broker.call('PUT', PUSHED, { from: 'latest', deadLetter: null, push })
-  return { scatteredCauses: await writeScatteredEndings(broker) }
+  return { scatteredCauses: await writeScatteredEndings(broker, featureLevel) }
 }
 
 async function writeEachEnding(broker: BrokerProcess): Promise<void> {
@@ -68,7 +68,7 @@ async function writeEachEnding(broker: BrokerProcess): Promise<void> {
   await expectEventually(() => readCauses(broker), CAUSES)
 }
 
-async function writeScatteredEndings(broker: BrokerProcess): Promise<Record<string, string>> {
+async function writeScatteredEndings(broker: BrokerProcess, featureLevel: number): Promise<Record<string, string>> {
   await broker.call('PUT', SCATTERED, { deadLetter: 'scattered.dead', keepDead: false })
   await broker.produce(
     'scattered',
@@ -84,7 +84,9 @@ async function writeScatteredEndings(broker: BrokerProcess): Promise<Record<stri
   }
   await expectEventually(() => broker.call('GET', SCATTERED), { deadMoved: SCATTERED_COUNT / 2 })
   const causes = await readScatteredCauses(broker)
-  expect(new Set(Object.values(causes))).toEqual(new Set(['completed', 'dead-lettered', 'unknown']))
+  // From feature level 14, a queue stores every ending exactly.
+  const forgotten = featureLevel >= 14 ? [] : ['unknown']
+  expect(new Set(Object.values(causes))).toEqual(new Set(['completed', 'dead-lettered', ...forgotten]))
   return causes
 }
 

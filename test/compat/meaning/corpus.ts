@@ -148,7 +148,8 @@ const CONTROL_REQUESTS = [
     method: 'PUT',
     path: QUEUE,
     base: {},
-    fields: 'leaseMs attemptsMax backoffMs tags deadLetter ratePerS from keepDead redeliverAlone fair ratePerKeyPerS',
+    fields:
+      'leaseMs attemptsMax backoffMs tags deadLetter ratePerS from keepDead redeliverAlone fair ratePerKeyPerS merge weights',
   },
   { method: 'PUT', path: MEMBER, base: { topics: ['TOPIC'] }, fields: 'from pollMs tags static takeOver' },
 ]
@@ -165,6 +166,7 @@ const CLI_SCRIPTS = [
   'consume TOPIC --from -2; consume TOPIC --json --tags a',
   'consume TOPIC --group TOPIC --limit 2; consume TOPIC --group TOPIC',
   'queue create TOPIC q --attempts-max 3 --json',
+  'produce TOPIC --attempts-max 1 --json < lines',
   'topic create TOPIC --partitions 2 --json; topic describe missing',
 ]
 
@@ -262,6 +264,14 @@ function* controlCases(): Iterable<Case> {
   }
   const protect = json('PATCH', TOPIC, { config: { protected: 'on' } })
   yield { name: 'delete a protected topic', steps: [SEED, protect, { method: 'DELETE', path: TOPIC }] }
+  const protectData = json('PATCH', TOPIC, { config: { protected: 'data' } })
+  yield { name: 'purge protected data', steps: [SEED, json('PUT', QUEUE, {}), protectData, purge] }
+  yield { name: 'plan an erasure', steps: [SEED, json('POST', `${TOPIC}/erasures?dryRun=true`, { keys: ['k'] })] }
+  const levels = json('PATCH', TOPIC, { config: { priorities: 3 } })
+  for (const options of [{ priority: 1 }, { priority: 4 }, { attemptsMax: 1 }, { backoffMs: [5] }]) {
+    const jobs = json('POST', RECORDS, [{ value: 1 }, { value: 2, ...options }])
+    yield { name: `a job with ${JSON.stringify(options)}`, steps: [levels, json('PUT', QUEUE, {}), jobs] }
+  }
   const large = json('POST', RECORDS, { value: 'x'.repeat(2 ** 20) })
   const raise = json('PATCH', TOPIC, { config: { recordBytesMax: 2 ** 21 } })
   yield { name: 'raise the size limit of records', steps: [large, raise, large] }
