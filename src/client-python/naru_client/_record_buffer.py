@@ -11,7 +11,9 @@ from collections import deque
 from collections.abc import Callable
 from time import monotonic
 
+from ._callers import Caller, FailureLedger
 from ._errors import NaruError, warn
+from ._exits import before_host_exit
 from ._runtime import EXIT_TIMEOUT_S, call, get_runtime, submit
 from ._send_queue import EncodedRecord, SendQueue
 from ._sigterm import delay_exit
@@ -44,17 +46,21 @@ class RecordBuffer:
         self._queued_bytes = 0
         self._queued_count = 0
         self._sends: set[asyncio.Future[object]] = set()
-        # The first error since the latest flush, and the latest of all errors.
-        self._failure: NaruError | None = None
-        self._latest_failure: NaruError | None = None
+        # Those that an exit has reported as lost. A process can pass several hooks on its way out.
+        self._abandoned_sends: set[asyncio.Future[object]] = set()
+        self.ledger = FailureLedger()
         self._warned_at = -math.inf
 
     @property
     def is_empty(self) -> bool:
         return not (self._added or self._queued_count)
 
-    def add(self, path: str, record: EncodedRecord) -> bool:
+    def add(self, path: str, record: EncodedRecord, caller: Caller) -> bool:
         """Returns True if the caller must now wait for `make_room`."""
+        if caller.ledger is not self.ledger:
+            self.ledger.note_add(caller)
+            if caller.job is not None:
+                caller.job.buffers.add(self)
         self._added.append((path, record))
         self._added_bytes += len(record.text) + RECORD_OVERHEAD_BYTES
         if not self._is_collection_due:
@@ -81,14 +87,18 @@ class RecordBuffer:
             by_path.setdefault(path, []).append(record)
         for path, records in by_path.items():
             self._queued_bytes += _size_of(records)
+            jobs = [caller.job for caller in _callers_of(records) if caller.job is not None]
             for send in self._open_queue(path).add(records, self._timeout_s, self._settle):
-                self._sends.add(send)
-                send.add_done_callback(self._sends.discard)
+                if send not in self._sends:
+                    self._sends.add(send)
+                    send.add_done_callback(self._sends.discard)
+                for job in jobs:
+                    job.track(send)
 
-    async def make_room(self) -> None:
+    async def make_room(self, caller: Caller) -> None:
         """Nothing sends records after the process has begun to exit, so a late one is sent now."""
         if self._pid in _exiting_processes:
-            return await self.flush()
+            return await self.flush(caller)
         self.collect()
         while self._queued_bytes >= self._bytes_max:
             await asyncio.wait(self._sends, return_when=asyncio.FIRST_COMPLETED)
@@ -99,18 +109,19 @@ class RecordBuffer:
         if self._sends:
             await asyncio.wait(self._sends)
 
-    async def flush(self) -> None:
-        """Each flush that is waiting raises an error that occurs meanwhile."""
-        failure, latest = self._failure, self._latest_failure
-        await self.wait()
-        failure = failure or self._failure or (None if latest is self._latest_failure else self._latest_failure)
-        self._failure = None
+    async def flush(self, caller: Caller) -> None:
+        self.ledger.begin_flush(flush := object())
+        try:
+            await self.wait()
+            failure = self.ledger.end_flush(flush, caller)
+        finally:
+            self.ledger.abandon_flush(flush)
         if failure is not None:
             raise failure
 
-    def end(self) -> None:
+    def end(self, caller: Caller) -> None:
         """Raises unless all added records are stored. The caller has waited for them as long as it can."""
-        failure, self._failure = self._failure, None
+        failure = self.ledger.close(caller)
         if self._queued_count:
             message = f"close() has timed out, and {self._queued_count} records passed to add() may be lost"
             warn("close-incomplete", message)
@@ -120,10 +131,11 @@ class RecordBuffer:
 
     async def flush_at_exit(self) -> None:
         self.collect()
-        sends = set(self._sends)
+        sends = self._sends - self._abandoned_sends
         while sends:
             done, sends = await asyncio.wait(sends, timeout=EXIT_SILENCE_S, return_when=asyncio.FIRST_COMPLETED)
             if not done:
+                self._abandoned_sends = sends
                 message = f"The process is exiting, and {self._queued_count} records passed to add() may be lost"
                 return warn("close-incomplete", message)
 
@@ -132,13 +144,18 @@ class RecordBuffer:
         self._queued_count -= len(records)
         if error is None:
             return
-        self._failure, self._latest_failure = self._failure or error, error
-        # The next flush may never come, or may be that of another caller.
+        for caller in _callers_of(records):
+            self.ledger.note_failure(caller, error)
+        # The next flush may never come.
         if monotonic() - self._warned_at >= LOSS_WARNING_INTERVAL_S:
             self._warned_at = monotonic()
             warn(
                 error.code, f"{len(records)} records passed to add() have failed, and flush() raises the error. {error}"
             )
+
+
+def _callers_of(records: list[EncodedRecord]) -> list[Caller]:
+    return [caller for caller in {record.caller for record in records} if caller is not None]
 
 
 def _size_of(records: list[EncodedRecord]) -> int:
@@ -154,23 +171,23 @@ def _register(buffer: RecordBuffer) -> None:
             if util.is_exiting():  # The finalizers have run, and only threads keep the process alive.
                 _exiting_processes.add(os.getpid())
     buffers.add(buffer)
-    # A parent ends its daemonic processes with SIGTERM, for example at the end of the `with` block of a pool.
-    if (process := sys.modules.get("multiprocessing.process")) is not None and process.current_process().daemon:
-        delay_exit(_flush_at_termination)
+    before_host_exit(_flush_at_exit)
+    delay_exit(_flush_at_termination)
 
 
 async def _flush_at_termination() -> None:
-    """A task that is still running cannot delay the exit, because its later records are not waited for."""
+    """Code that is still running cannot delay the exit, because each of its later calls of `add` waits for itself."""
+    _exiting_processes.add(os.getpid())
     await asyncio.gather(*(buffer.flush_at_exit() for buffer in list(_buffers[os.getpid()])))
     get_runtime().logs.flush(EXIT_TIMEOUT_S)
 
 
 @atexit.register
 def _flush_at_exit() -> None:
-    if os.getpid() in _exiting_processes:
-        return
     _exiting_processes.add(os.getpid())
     for buffer in list(_buffers.get(os.getpid(), ())):
-        if not buffer.is_empty:
-            with contextlib.suppress(NaruError):  # The I/O thread is gone.
+        # The I/O thread may be gone, or may be the one that exits.
+        with contextlib.suppress(NaruError, RuntimeError):
+            if not buffer.is_empty:
                 call(buffer.flush_at_exit())
+            get_runtime().logs.flush(EXIT_TIMEOUT_S)

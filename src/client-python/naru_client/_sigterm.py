@@ -1,5 +1,6 @@
 """Handles SIGTERM, unless the application does: it stops the workers of the main thread, or delays the exit."""
 
+import atexit
 import contextlib
 import os
 import signal
@@ -11,6 +12,7 @@ from ._runtime import Operation, get_runtime, spawn
 _listeners: list[Callable[[], None]] = []
 # Set while the exit is delayed. Each byte is the number of a signal.
 _signal_pipe: int | None = None
+_is_terminating = False
 
 
 @contextlib.contextmanager
@@ -37,7 +39,7 @@ def delay_exit(finish: Callable[[], Operation[None]]) -> None:
     global _signal_pipe
     if _signal_pipe is not None or os.name != "posix" or threading.current_thread() is not threading.main_thread():
         return
-    if signal.getsignal(signal.SIGTERM) not in (signal.SIG_DFL, _notify):
+    if signal.getsignal(signal.SIGTERM) is not _notify and not _has_default_action():
         return
     loop = get_runtime().loop
     reader, _signal_pipe = os.pipe()
@@ -50,7 +52,7 @@ def delay_exit(finish: Callable[[], Operation[None]]) -> None:
         try:
             await finish()
         finally:
-            os._exit(128 + signal.SIGTERM)
+            _terminate()
 
     def read() -> None:
         if signal.SIGTERM in os.read(reader, 1_024) and not _listeners and signal.getsignal(signal.SIGTERM) is _notify:
@@ -60,17 +62,50 @@ def delay_exit(finish: Callable[[], Operation[None]]) -> None:
     loop.call_soon_threadsafe(loop.add_reader, reader, read)
 
 
+def _has_default_action() -> bool:
+    """Python does not know of a handler that a host such as uWSGI has installed in C."""
+    if signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL:
+        return False
+    try:
+        from ctypes import PYFUNCTYPE, c_int, c_void_p, pythonapi
+
+        return PYFUNCTYPE(c_void_p, c_int)(("PyOS_getsig", pythonapi))(signal.SIGTERM) is None
+    except (ImportError, AttributeError):
+        return True
+
+
+def _terminate() -> None:
+    """Ends the process by the signal, as its parent expects. `signal.signal` works only on the main thread."""
+    try:
+        from ctypes import PYFUNCTYPE, c_int, c_void_p, pythonapi
+
+        PYFUNCTYPE(c_void_p, c_int, c_void_p)(("PyOS_setsig", pythonapi))(signal.SIGTERM, None)
+        os.kill(os.getpid(), signal.SIGTERM)
+    finally:
+        os._exit(128 + signal.SIGTERM)  # The first process of a container is immune to the default action.
+
+
+@atexit.register
+def _terminate_if_signalled() -> None:
+    """A program that reaches its end while the exit is delayed must not report success."""
+    if _is_terminating:
+        _terminate()
+
+
 def _notify(*_: object) -> None:
+    global _is_terminating
     for listener in _listeners:
         listener()
     # An event loop may own the wake-up descriptor.
     if not _listeners and _signal_pipe is not None:
+        _is_terminating |= signal.getsignal(signal.SIGTERM) is _notify
         with contextlib.suppress(BlockingIOError):
             os.write(_signal_pipe, bytes([signal.SIGTERM]))
 
 
 def _restore() -> None:
-    global _signal_pipe
+    global _signal_pipe, _is_terminating
+    _is_terminating = False
     _listeners.clear()
     if _signal_pipe is not None and (current := signal.set_wakeup_fd(-1)) != _signal_pipe:
         signal.set_wakeup_fd(current)

@@ -1,0 +1,74 @@
+"""However a program ends, its added records are stored, or it says that they are not."""
+
+import signal
+
+import pytest
+from stage import WAIT_S
+
+# The statement that ends the program, and the exit status if its records are stored.
+ENDINGS = {
+    "return": ("pass", 0),
+    "exception": ("raise ValueError", 1),
+    "sys.exit(0)": ("sys.exit(0)", 0),
+    "sys.exit(3)": ("sys.exit(3)", 3),
+    "SIGTERM": ("os.kill(os.getpid(), signal.SIGTERM); time.sleep(999)", -signal.SIGTERM),
+    "SIGTERM at the end": ("os.kill(os.getpid(), signal.SIGTERM)", -signal.SIGTERM),
+    "Ctrl-C": ("os.kill(os.getpid(), signal.SIGINT); time.sleep(999)", -signal.SIGINT),
+}
+PROGRAMS = {
+    "global": "producer = Producer({options}); producer.add(topic, 1); {ending}",
+    "with": "with Producer({options}) as producer: producer.add(topic, 1); {ending}",
+    "async with": """async def main():
+            async with AsyncProducer({options}) as producer: await producer.add(topic, 1); {ending}
+        asyncio.run(main())""",
+}
+
+
+def run(stage, program, ending, options="", silence_s=WAIT_S):
+    if program == "async with":
+        ending = ending.replace("time.sleep", "await asyncio.sleep")
+    child = stage.spawn(f"""
+        import naru_client._record_buffer as buffer
+        buffer.LINGER_S, buffer.EXIT_SILENCE_S = 999, {silence_s}
+        {PROGRAMS[program].format(options=options, ending=ending)}
+    """)
+    errors = child.communicate(timeout=WAIT_S)[1]
+    return child.returncode, errors
+
+
+@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_an_ending_stores_the_added_records_and_keeps_its_exit_status(stage, program, ending):
+    stage.create_topic()
+    statement, status = ENDINGS[ending]
+    assert (run(stage, program, statement)[0], stage.stored()) == (status, [1])
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_an_ending_during_an_outage_logs_the_loss(stage, closed_url, ending):
+    _, errors = run(stage, "global", ENDINGS[ending][0], f"brokers='{closed_url}'", silence_s=0.1)
+    assert "1 records passed to add() may be lost" in errors
+
+
+@pytest.mark.parametrize("program", ["with", "async with"])
+@pytest.mark.parametrize("fault", ["key-required", "delivery-timeout"])
+def test_a_successful_exit_inside_a_block_fails_if_a_record_is_not_stored(stage, closed_url, program, fault):
+    stage.create_topic(cleanup="compact")
+    options = f"brokers='{closed_url}', delivery_timeout_ms=300" if fault == "delivery-timeout" else ""
+    status, errors = run(stage, program, "sys.exit(0)", options)
+    assert status == 1 and errors.endswith(f"({fault})\n")
+
+
+@pytest.mark.parametrize(
+    "install",
+    [
+        "signal.signal(signal.SIGTERM, lambda *_: None)",
+        "signal.signal(signal.SIGTERM, signal.SIG_IGN)",
+        "import ctypes; ctypes.CDLL(None).signal(signal.SIGTERM, ctypes.CDLL(None).getpid)",
+    ],
+)
+def test_add_leaves_sigterm_to_a_host_that_handles_it(stage, install):
+    stage.create_topic()
+    ending = "os.kill(os.getpid(), signal.SIGTERM); producer.flush()"
+    child = stage.spawn(f"{install}; producer = Producer(); producer.add(topic, 1); {ending}")
+    assert (child.wait(WAIT_S), stage.stored()) == (0, [1])
