@@ -6,6 +6,7 @@ const REQUIRED_GLOBALS = ['fetch', 'Request', 'Response', 'Headers', 'TextEncode
 
 interface Process {
   getBuiltinModule(name: string): unknown
+  on(event: 'exit', listener: () => void): unknown
   nextTick(callback: () => void): void
 }
 

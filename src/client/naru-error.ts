@@ -13,7 +13,8 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * Error codes raised by the client itself. All other codes come from the broker.
  *
  * - `buffer-full`: too many records are waiting for space in the producer's buffer.
- * - `close-incomplete`: a closing consumer has not finished its current record. This code is used only for warnings.
+ * - `close-incomplete`: a closing consumer has not finished its current record, or the process is exiting with unsent
+ *   records. This code is used only for warnings.
  * - `closed`: the producer, consumer or transaction is closed.
  * - `commit-failed`: a group member could not commit processed records, so they will be delivered again.
  * - `delay-shortened`: a handler asked for a longer delay than the broker allows. This code is used only for warnings.
@@ -27,6 +28,8 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  *   This code is used only for warnings.
  * - `missing-polyfill`: the runtime lacks a web standard that the client needs.
  * - `progress-unavailable`: the progress of a job cannot be stored or read. This code is used only for warnings.
+ * - `shared-flush`: calls of `flush` overlap, so one can succeed although its caller's record has failed. This code is
+ *   used only for warnings.
  * - `unreachable`: no broker responded.
  * - `value-incomplete`: an object such as a `Map` was stored as `{}`. This code is used only for warnings.
  */
@@ -44,6 +47,7 @@ export type ClientCode =
   | 'job-at-risk'
   | 'missing-polyfill'
   | 'progress-unavailable'
+  | 'shared-flush'
   | 'unreachable'
   | 'value-incomplete'
 
