@@ -4,13 +4,19 @@
 // The selected profile applies if neither `--server` nor `NARU_SERVER` is set. Its key and CA apply only to its own
 // broker.
 
-import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
+import { lstatSync, readlinkSync, realpathSync, renameSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import type { Command } from 'commander'
 import { isValidResourceName } from '../../core/foundation/base/index.ts'
 import { CommandError, EXIT_CODES, print, printTable } from './output.ts'
-import { isVariablePath, readTextFile, rejectLiteralSecret } from '../host/index.ts'
+import {
+  createFolderForOwner,
+  giveToFolderOwner,
+  isVariablePath,
+  readTextFile,
+  rejectLiteralSecret,
+} from '../host/index.ts'
 
 export interface ConnectionProfile {
   readonly server: string
@@ -119,11 +125,18 @@ function readProfiles(): ProfilesFile {
 }
 
 function writeProfiles(profiles: ProfilesFile): void {
-  const path = profilesPath()
-  mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
+  const path = followLinks(profilesPath())
+  createFolderForOwner(dirname(path))
   const next = `${path}.${process.pid}`
   writeFileSync(next, `${JSON.stringify(profiles, null, 2)}\n`, { mode: 0o600 })
+  giveToFolderOwner(next, dirname(path))
   renameSync(next, path)
+}
+
+/** A link, as a repository of dotfiles creates, must stay one. Its target may not exist yet. */
+function followLinks(path: string): string {
+  if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return path
+  return followLinks(resolve(realpathSync(dirname(path)), readlinkSync(path)))
 }
 
 /**

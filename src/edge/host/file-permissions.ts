@@ -1,30 +1,16 @@
 // Restricts the data directory to the broker's user, because it contains records, votes and addresses. At each start,
-// permissions are tightened to 0600 for files and 0700 for directories. Symbolic links are rejected, because the broker
-// could be made to overwrite any file on the host.
+// the permissions of its own entries are tightened to 0600 for files and 0700 for directories. Symbolic links are
+// rejected, because the broker could be made to overwrite any file on the host.
 
 import * as fs from 'node:fs'
 import { dirname, join } from 'node:path'
 import { forEachTimeSliced } from '../../core/foundation/base/index.ts'
 import type { Clock } from '../../core/foundation/ports/index.ts'
-import { VOLUME_SYSTEM_ENTRIES } from './volume.ts'
+import { isOwnEntry, REQUIRED_ENTRIES } from './data-entries.ts'
 
 const FILE_MODE = 0o600
 const FOLDER_MODE = 0o700
 const OTHERS = 0o077
-/** The entries of a data directory that the broker cannot run without. Operators may keep other files beside them. */
-const REQUIRED_ENTRIES = [
-  'lock',
-  'identity',
-  'identity.copy',
-  'journal',
-  'partitions',
-  'peers',
-  'running',
-  'starts',
-  'high-watermarks',
-  'metadata',
-  'topics',
-]
 
 /** Returns the path of the first of `names` that is a symbolic link, or null if there is none. */
 export function findSymlink(folder: string, names: readonly string[]): string | null {
@@ -91,7 +77,8 @@ interface PermissionCounts {
 }
 
 /**
- * Recursively removes group and other permissions, without following links, and passes the counts to `report`.
+ * Removes group and other permissions from the directory and the broker's entries, without following links among them.
+ * It passes the counts to `report`.
  *
  * If `topics` is already private, no other user can reach the partition files, of which there may be many thousands.
  * They are then left to the returned function, which checks them in time slices and calls `report` again.
@@ -105,7 +92,9 @@ export function restrictFolderPermissions(
   const topics = join(folder, 'topics')
   const deferred = isPrivateFolder(topics) ? [topics] : []
   const counts = { tightened: 0, refused: 0 }
-  const pending = [folder]
+  const pending: string[] = []
+  // The directory itself may be a link, or the root of a volume.
+  tighten(`${folder}/.`, counts, pending, isOwnEntry)
   for (const path of pending) if (!deferred.includes(path)) tighten(path, counts, pending)
   report(counts)
   return async (clock) => {
@@ -120,8 +109,13 @@ function isPrivateFolder(path: string): boolean {
   return stat?.isDirectory() === true && (stat.mode & OTHERS) === 0 && stat.uid === process.getuid?.()
 }
 
-/** Restricts the permissions of one entry. If it is a directory, appends the paths of its entries to `pending`. */
-function tighten(path: string, counts: PermissionCounts, pending: string[]): void {
+/** Restricts the permissions of one entry. If it is a directory, appends the paths of its own entries to `pending`. */
+function tighten(
+  path: string,
+  counts: PermissionCounts,
+  pending: string[],
+  isOwn = (_name: string): boolean => true,
+): void {
   try {
     const stat = fs.lstatSync(path, { throwIfNoEntry: false })
     if (stat === undefined || !(stat.isFile() || stat.isDirectory())) return
@@ -134,7 +128,7 @@ function tighten(path: string, counts: PermissionCounts, pending: string[]): voi
       }
     }
     if (!stat.isDirectory()) return
-    for (const name of fs.readdirSync(path)) if (!VOLUME_SYSTEM_ENTRIES.has(name)) pending.push(join(path, name))
+    for (const name of fs.readdirSync(path)) if (isOwn(name)) pending.push(join(path, name))
   } catch {
     counts.refused++
   }

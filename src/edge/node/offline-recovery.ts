@@ -12,6 +12,7 @@ import {
   FileSystemDisk,
   createLogLineEventSink,
   cryptoRandom,
+  inspectDataFolder,
   lockFolder,
   restoreFolderOwner,
 } from '../host/index.ts'
@@ -21,7 +22,8 @@ import { StartupError, wrapStartupErrors } from './startup-error.ts'
 
 /** Throws `StartupError` if the folder is in use or cannot be recovered. */
 export async function recoverQuorumOffline(data: string, isDryRun: boolean): Promise<QuorumRecoveryReport> {
-  if (!['identity', 'identity.copy'].some((name) => existsSync(join(data, name))))
+  const hasIdentity = ['identity', 'identity.copy'].some((name) => existsSync(join(data, name)))
+  if (!hasIdentity || inspectDataFolder(data).kind !== 'broker')
     throw new StartupError(`${data} is not the data directory of a broker`)
   process.umask(0o077)
   const lock = lockFolder(data)

@@ -1,7 +1,8 @@
 // Sends the requests of a plan, and saves the secrets that the broker generates.
 
-import { accessSync, constants, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { accessSync, constants, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { createFolderForOwner } from '../../host/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { CommandError } from '../output.ts'
 import { callWithRetries } from './cluster-resources.ts'
@@ -40,7 +41,7 @@ export async function executePlan(api: ApiClient, steps: readonly Step[], option
   // A secret is returned only once, so its folder is checked before anything is created.
   for (const { resource } of steps.filter(generatesSecret)) {
     if (secretsDir === undefined) break
-    mkdirSync(join(secretsDir, resource.topic), { recursive: true, mode: 0o700 })
+    createFolderForOwner(join(secretsDir, resource.topic))
     accessSync(join(secretsDir, resource.topic), constants.W_OK)
   }
   for (const step of steps) {

@@ -2,10 +2,10 @@
 // that directory to vote or to serve requests. After `naru cluster replace`, the broker rejoins with an empty
 // directory.
 
-import { chownSync, existsSync, mkdirSync, readFileSync, renameSync, statSync } from 'node:fs'
-import { join } from 'node:path'
+import { chownSync, existsSync, lstatSync, mkdirSync, readFileSync, realpathSync, renameSync, statSync } from 'node:fs'
+import { basename, join, resolve } from 'node:path'
 import type { Command } from 'commander'
-import { lockFolder, restoreFolderOwner } from '../../host/index.ts'
+import { checkFolderAccess, inspectDataFolder, lockFolder, restoreFolderOwner } from '../../host/index.ts'
 import { CommandError, print } from '../output.ts'
 
 export function addRejoinCommand(program: Command): void {
@@ -22,8 +22,8 @@ export function addRejoinCommand(program: Command): void {
  * Renames the data directory and creates an empty one at its path. The directory lock is held during the rename, so
  * that no broker can start on it. Nothing is deleted, because the operator may still need the data.
  */
-async function rejoin(data: string): Promise<void> {
-  if (!existsSync(data)) throw new CommandError(`the data directory ${data} does not exist`)
+async function rejoin(given: string): Promise<void> {
+  const data = findDataFolder(given)
   const lock = lockFolder(data)
   if (lock.kind === 'held') throw new CommandError(`the data directory ${data} is in use by a broker (${lock.holder})`)
   if (lock.kind === 'link') throw new CommandError(`${lock.path} is a symbolic link: remove it`)
@@ -32,6 +32,7 @@ async function rejoin(data: string): Promise<void> {
   try {
     renameSync(data, aside)
   } catch (error) {
+    restoreFolderOwner(data)
     const why = error instanceof Error ? error.message : String(error)
     throw new CommandError(`${data} cannot be renamed: ${why}. Move its contents elsewhere manually`)
   } finally {
@@ -51,6 +52,20 @@ If this broker belongs to a cluster, start it with its usual --node-id and --see
 
 The broker then copies its replicas from the other brokers.
 `)
+}
+
+/** Returns the directory to rename. A link must stay, or the broker would go on to write to the link's own disk. */
+function findDataFolder(given: string): string {
+  if (!existsSync(given)) throw new CommandError(`the data directory ${given} does not exist`)
+  const isIndirect = lstatSync(resolve(given)).isSymbolicLink() || ['.', '..'].includes(basename(given))
+  const data = isIndirect ? realpathSync(given) : given
+  const contents = inspectDataFolder(data)
+  // The files of another user cannot be inspected.
+  const error = contents.kind === 'broker' ? null : checkFolderAccess(data)
+  if (error !== null) throw new CommandError(`cannot write to the data directory ${data}: ${error}`)
+  if (contents.kind === 'foreign')
+    throw new CommandError(`${contents.description}, so nothing was moved. Pass the broker's own --data`)
+  return data
 }
 
 /** Reads the node ID from the data directory's identity file or its copy. Returns null if neither is readable. */

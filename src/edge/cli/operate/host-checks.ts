@@ -9,6 +9,7 @@ import {
   childEnvironment,
   descriptorLimit,
   checkFolderAccess,
+  inspectDataFolder,
   measureVolume,
 } from '../../host/index.ts'
 import { formatBytes } from '../output.ts'
@@ -148,7 +149,12 @@ function checkDataDirectory(folder: string): DoctorCheck[] {
   const { uid, mode: bits } = fs.statSync(folder)
   const mode = bits & 0o777
   const user = process.getuid?.() ?? uid
+  const contents = inspectDataFolder(folder)
+  const fix = 'a broker refuses this directory. Give it an empty one, which may be inside this one'
   return [
+    ...(contents.kind === 'foreign'
+      ? [{ state: 'warn', check: 'its contents', found: 'other files', want: 'only Naru data', fix } as const]
+      : []),
     {
       state: (mode & 0o077) === 0 ? 'ok' : 'warn',
       check,
@@ -187,8 +193,8 @@ function checkDataDirectory(folder: string): DoctorCheck[] {
 
 /** Calls `use` with a temporary file in `folder` and then deletes the file. */
 function withTempFile(folder: string, use: (file: number) => void): void {
-  const path = join(folder, '.doctor')
-  const file = fs.openSync(path, 'w', 0o600)
+  const path = join(folder, `.doctor-${randomBytes(8).toString('hex')}`)
+  const file = fs.openSync(path, 'wx', 0o600)
   try {
     use(file)
   } finally {

@@ -7,6 +7,7 @@ import { basename, dirname, join, relative, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { WeightedSemaphore } from '../../../core/foundation/base/index.ts'
 import { ArchiveError, type ListedObject } from '../../../core/foundation/ports/index.ts'
+import { giveToFolderOwner } from '../folder-owner.ts'
 import type { ConditionalStorage, WriteCondition } from './conditional-storage.ts'
 
 /** Only the broker's user may read archived records. */
@@ -31,6 +32,7 @@ const TEMP_FOLDER = '.unfinished'
 const ABANDONED_MS = 10 * 60_000
 /** Starts the name of the temporary file of a conditional write. */
 const CONDITIONAL_PREFIX = 'conditional-'
+const TEMP_NAME = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/
 const CONDITIONAL_ATTEMPTS_MAX = 8
 const CONDITIONAL_BACKOFF_MS = 20
 
@@ -85,11 +87,12 @@ export class FolderArchive implements ConditionalStorage {
   /** Writes and syncs a temporary file, and removes it afterwards unless `use` has renamed it. */
   async #withTemporaryFile<T>(prefix: string, bytes: Uint8Array, use: (path: string) => Promise<T>): Promise<T> {
     const path = join(this.#root, TEMP_FOLDER, prefix + crypto.randomUUID())
-    await createFolder(dirname(path))
+    await createFolder(dirname(path), this.#root)
     await this.#removeAbandonedFiles()
     try {
       const file = await fs.open(path, 'w', FILE_MODE)
       try {
+        giveToFolderOwner(path, this.#root)
         for (let at = 0; at < bytes.length;) {
           at += (await file.write(bytes, at, Math.min(WRITE_BYTES, bytes.length - at), at)).bytesWritten
           await file.datasync()
@@ -105,7 +108,7 @@ export class FolderArchive implements ConditionalStorage {
 
   async #publish(temporary: string, name: string): Promise<void> {
     const path = join(this.#root, name)
-    await createFolder(dirname(path))
+    await createFolder(dirname(path), this.#root)
     await fs.rename(temporary, path)
     await syncFolder(dirname(path))
   }
@@ -158,6 +161,7 @@ export class FolderArchive implements ConditionalStorage {
     this.#nextCleanupAtMs = nowMs + ABANDONED_MS
     const folder = join(this.#root, TEMP_FOLDER)
     for (const name of await fs.readdir(folder)) {
+      if (!TEMP_NAME.test(name)) continue
       const file = await fs.stat(join(folder, name)).catch(ignoreMissing)
       if (file !== null && nowMs - file.mtimeMs > ABANDONED_MS) await fs.rm(join(folder, name), { force: true })
     }
@@ -186,12 +190,14 @@ export class FolderArchive implements ConditionalStorage {
   }
 }
 
-/** Creates a directory and its parents. All new directory entries are durable when this resolves. */
-async function createFolder(folder: string): Promise<void> {
+/** Creates a directory and its parents for the owner of `root`. All new directory entries are durable when this resolves. */
+async function createFolder(folder: string, root: string): Promise<void> {
   const first = await fs.mkdir(folder, { recursive: true, mode: FOLDER_MODE })
   if (first === undefined) return
-  for (let created = folder; created !== dirname(first) && created !== dirname(created); created = dirname(created))
+  for (let created = folder; created !== dirname(first) && created !== dirname(created); created = dirname(created)) {
+    giveToFolderOwner(created, root)
     await syncFolder(dirname(created))
+  }
 }
 
 /** Removes a directory if it is empty. Resolves to whether it no longer exists. */
