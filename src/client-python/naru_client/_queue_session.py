@@ -23,6 +23,7 @@ from ._errors import (
 )
 from ._job import AbortSignal
 from ._progress import ProgressReporter
+from ._receive_ids import ReceiveIds
 from ._records import encode_json
 from ._runtime import run_until, spawn
 from ._send_queue import count_fitting
@@ -96,6 +97,7 @@ class QueueSession:
         self._acks: list[_Ack] = []
         # While the queue has a backlog, acknowledgements wait for the next receive request, and travel with it.
         self._has_backlog = False
+        self._receive_ids = ReceiveIds()
         self._warnings: set[str] = set()
         self._progress = ProgressReporter(self._extend)
         # The jobs that were received and are not yet settled.
@@ -135,6 +137,8 @@ class QueueSession:
         query = {"limit": limit, "lease": f"{self._lease_ms}ms", "wait": f"{0 if is_refill else wait_ms}ms"}
         body = _encode_acks(acks) if acks else None
         request = Request("POST", f"{self._path}/receive", body, query, {"naru-receiver": self._name}, wait_ms)
+        self._receive_ids.name(query)
+        request.amend = lambda error: self._receive_ids.note_failure(query, error)
         started_at = monotonic()
         try:
             response = await self._brokers.send(request, should_retry=lambda: not (is_refill or self.stopping.is_set()))
@@ -144,6 +148,7 @@ class QueueSession:
             if is_refill or error.retryable:
                 return []
             raise
+        self._receive_ids.note_success(query)
         delivery = response.body
         for ack in acks:
             self._finish(ack, ack.lease.find_loss(delivery))

@@ -64,6 +64,7 @@ export const QUEUE_SAMPLES: Samples = {
   ratePerKeyPerS: [[10_000, { fair: true }]],
   merge: [[true, { order: 'key' }]],
   weights: [[[2, 1]]],
+  stallsMax: [[1]],
   progress: [['other.progress']],
 }
 
@@ -113,7 +114,7 @@ const MILD_TOPIC_SETTINGS =
     ' ',
   )
 const MILD_QUEUE_SETTINGS =
-  'leaseMs attemptsMax backoffMs deadLetter deadLetterExpired ratePerS inFlightMax redeliverAlone keepDead results fair inFlightPerKeyMax ratePerKeyPerS weights progress'.split(
+  'leaseMs attemptsMax backoffMs deadLetter deadLetterExpired ratePerS inFlightMax redeliverAlone keepDead results fair inFlightPerKeyMax ratePerKeyPerS weights progress stallsMax'.split(
     ' ',
   )
 
