@@ -21,6 +21,12 @@ const KAFKA_LEVEL = 9
 
 /** Requests that an upgraded broker must reject until the cluster is at their feature level. */
 const GATED_REQUESTS = [
+  {
+    level: 15,
+    method: 'PUT',
+    path: '/v1/topics/jobs/queues/last',
+    body: { order: 'key', merge: true, mergeKeepsLast: true },
+  },
   { level: 15, method: 'PUT', path: '/v1/topics/jobs/queues/stalling', body: { stallsMax: 1 } },
   { level: 14, method: 'PATCH', path: '/v1/topics/jobs', body: { config: { protected: 'data' } } },
   { level: 14, method: 'PUT', path: '/v1/topics/levels', body: { config: { priorities: 3 } } },

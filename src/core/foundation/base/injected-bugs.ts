@@ -161,6 +161,8 @@ type BrokerBug =
   | 'index-before-removal'
   /** A successful run also covers the jobs that its queue has read during the run. */
   | 'cover-later-jobs'
+  /** With `mergeKeepsLast`, a run covers the last job of its key although that has another value. */
+  | 'merge-last-value'
   /** The report of a lost response also releases the jobs of responses that have arrived. */
   | 'release-seen-jobs'
   /** A job gets the attempts of its queue, although it has asked for fewer. */

@@ -65,6 +65,7 @@ export const QUEUE_SAMPLES: Samples = {
   merge: [[true, { order: 'key' }]],
   weights: [[[2, 1]]],
   stallsMax: [[1]],
+  mergeKeepsLast: [[true, { order: 'key', merge: true }]],
   progress: [['other.progress']],
 }
 
