@@ -161,6 +161,10 @@ type BrokerBug =
   | 'index-before-removal'
   /** A successful run also covers the jobs that its queue has read during the run. */
   | 'cover-later-jobs'
+  /** A held final job becomes ready once the last job of its batch has a result, although others have none. */
+  | 'run-final-early'
+  /** A new coordinator does not watch the batches of the final jobs that are already held. */
+  | 'forget-held-finals'
   /** With `mergeKeepsLast`, a run covers the last job of its key although that has another value. */
   | 'merge-last-value'
   /** The report of a lost response also releases the jobs of responses that have arrived. */

@@ -1,5 +1,5 @@
-// The header that makes a job the final job of a batch. Workers postpone such a job until every job of the batch has a
-// result, or until its deadline. The broker only stores the header.
+// The header that makes a job the final job of a batch. Such a job waits until every job of the batch has a result, or
+// until its deadline. The broker holds it where it may (final-job-holder.ts), and otherwise the workers postpone it.
 
 import { isValidResourceName } from './ids.ts'
 import { isValidJobId } from './job-result-key.ts'

@@ -48,6 +48,7 @@ export function formatJob(
       batch &&
       `${batch.id}, with ${batch.count} job${batch.count === 1 ? '' : 's'} in queue ${batch.queue} of topic ${batch.topic}`,
     deadline: formatTime(batch?.until),
+    finished: batch?.finishedCount !== undefined && `${batch.finishedCount} of the batch's ${batch.count}`,
   }
   const lines = Object.entries(facts).map(([name, fact]) =>
     fact && !omitted.includes(name) ? `${name.padEnd(10)}${escapeControlChars(String(fact))}\n` : '',

@@ -114,7 +114,8 @@ function BatchLine({ batch }: { batch: NonNullable<FoundJob['waitsFor']> }) {
   return (
     <p class="hint wraps">
       Final job of batch <code>{escapeBidiControls(batch.id)}</code>, with {formatCountWithNoun(batch.count, 'job')} in
-      queue <a href={linkToQueue(batch, 'waiting', { q: `${batch.id}.` })}>{batch.queue}</a>. Deadline:{' '}
+      queue <a href={linkToQueue(batch, 'waiting', { q: `${batch.id}.` })}>{batch.queue}</a>
+      {batch.finishedCount !== undefined && `, of which ${batch.finishedCount} finished`}. Deadline:{' '}
       {formatDateTime(batch.until).slice(0, -4)} {timeZoneLabel()}.
     </p>
   )

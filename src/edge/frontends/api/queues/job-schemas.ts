@@ -81,11 +81,16 @@ export const JobSearchSchema = z
             queue: z.string().describe('Queue of its jobs.'),
             count: z.int().min(0).describe('Number of its jobs.'),
             until: z.int().describe('The deadline in Unix milliseconds.'),
+            finishedCount: z
+              .int()
+              .min(0)
+              .optional()
+              .describe(
+                'Number of its jobs that have a result. Present while the final job is unfinished, if you have `read` on the results.',
+              ),
           })
           .optional()
-          .describe(
-            'The batch of a final job. Workers postpone the job until the batch has ended, or until its deadline.',
-          ),
+          .describe('The batch of a final job. The job waits until the batch has ended, or until its deadline.'),
       })
       .nullable()
       .describe('The job, or null if its record was not found. A delayed job has no record until it is due.'),
