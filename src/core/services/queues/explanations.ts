@@ -1,4 +1,4 @@
-// The terms in which a queue explains how a job has ended and what holds its deliveries back.
+// The terms in which a queue explains how a job has ended.
 
 import type { JobState } from './machine/commands.ts'
 import { EXACT_CAUSES, VAGUE_CAUSES } from './machine/stored/ending-ranges.ts'
@@ -23,28 +23,3 @@ export interface JobFate {
   /** The broad class of the ending. It can be known although the ending is not. */
   readonly outcome?: 'completed' | 'cancelled' | 'expired' | undefined
 }
-
-/** If several apply, the first is reported. */
-export const QUEUE_LIMITS = [
-  'paused',
-  'purging',
-  'reordering',
-  'partition',
-  'results',
-  'endpoint',
-  'backoff',
-  'transaction',
-  'no-receivers',
-  'silent-workers',
-  'failing',
-  'hoarding',
-  'priority',
-  'in-flight',
-  'rate',
-  'memory',
-  'key-order',
-  'key-rate',
-  'key-in-flight',
-  'workers',
-] as const
-export type QueueLimit = (typeof QUEUE_LIMITS)[number]

@@ -6,7 +6,7 @@ import { JobDurations } from './job-durations.ts'
 import type { QueueState } from './machine/state/queue.ts'
 import { pushOrigin } from './machine/stored/push-settings.ts'
 import { AttemptOutcomes, type RecentFailures } from './attempt-outcomes.ts'
-import { findHoard, type Hoard, type Holding, type LeaseRuns } from './hoarding.ts'
+import { findHoard, type Hoard, type Holding, type LeaseRuns } from './limits/hoarding.ts'
 import type { CompletedRun } from './machine/commands.ts'
 
 export const RECEIVER_TRANSPORTS = ['http', 'websocket', 'sqs', 'push'] as const

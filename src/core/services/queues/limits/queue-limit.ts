@@ -1,7 +1,7 @@
 // Decides what keeps a queue from delivering its waiting jobs faster.
 
-import { QUEUE_LIMITS, type QueueLimit } from '../explanations.ts'
-import { isHoarding } from '../hoarding.ts'
+import { QUEUE_LIMITS, type QueueLimit } from './causes.ts'
+import { isHoarding } from './hoarding.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 import { type QueueReceivers, SILENT_MS_MAX } from '../receiver-tracker.ts'
 import type { DeliveryHold, QueueTurns } from '../scheduling/queue-turns.ts'

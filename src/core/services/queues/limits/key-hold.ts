@@ -3,7 +3,7 @@
 
 import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import { readRecordsFrom } from '../../redelivery/index.ts'
-import type { QueueLimit } from '../explanations.ts'
+import type { QueueLimit } from './causes.ts'
 import { NO_KEY_HASH } from '../machine/state/key-index.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 import type { BlockingJob, QueuePartitionDescription } from '../requests.ts'
