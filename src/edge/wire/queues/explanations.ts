@@ -108,10 +108,11 @@ export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
     'key-rate': `The waiting jobs' keys have reached their rate limit of ${ratePerKeyPerS} per second: raise ratePerKeyPerS.`,
     'key-in-flight': `The waiting jobs' keys have reached their limit of ${inFlightPerKeyMax} in flight: raise inFlightPerKeyMax.`,
     workers: explainBusyWorkers(queue),
+    batch: 'Final jobs wait until their batches have ended: look one up to see how far its batch has come.',
   }
-  return (
-    sentences[limit] + (SUSPECTS_HOARD.has(limit) ? explainPossibleHoard(queue) : '') + explainNearLimits(limit, queue)
-  )
+  const hoard = SUSPECTS_HOARD.has(limit) ? explainPossibleHoard(queue) : ''
+  const others = (queue.otherLimits ?? []).map((other) => ` ${sentences[other]}`).join('')
+  return sentences[limit] + hoard + explainNearLimits(limit, queue) + others
 }
 
 /** The limits that one worker can cause by keeping its jobs. */

@@ -1,6 +1,6 @@
 // The causes that can hold the deliveries of a queue back.
 
-/** If several apply, the first is reported. */
+/** If several apply, the first is reported. Among those of `IDLE_CAUSES`, the one with the most jobs is. */
 export const QUEUE_LIMITS = [
   'paused',
   'purging',
@@ -22,5 +22,10 @@ export const QUEUE_LIMITS = [
   'key-rate',
   'key-in-flight',
   'workers',
+  'batch',
 ] as const
 export type QueueLimit = (typeof QUEUE_LIMITS)[number]
+
+/** The causes of jobs that no worker could get now. They hold back different jobs, and none that counts as waiting. */
+export const IDLE_CAUSES = ['backoff', 'transaction', 'batch'] as const
+export type IdleCause = (typeof IDLE_CAUSES)[number]

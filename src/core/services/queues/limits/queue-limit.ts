@@ -1,7 +1,8 @@
 // Decides what keeps a queue from delivering its waiting jobs faster.
 
-import { QUEUE_LIMITS, type QueueLimit } from './causes.ts'
+import { IDLE_CAUSES, type IdleCause, QUEUE_LIMITS, type QueueLimit } from './causes.ts'
 import { isHoarding } from './hoarding.ts'
+import { countHeldJobs } from '../machine/decisions/holding.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 import { type QueueReceivers, SILENT_MS_MAX } from '../receiver-tracker.ts'
 import type { DeliveryHold, QueueTurns } from '../scheduling/queue-turns.ts'
@@ -20,22 +21,46 @@ interface Backlog {
   /** Null if the partition is unavailable. */
   readonly backlog: number | null
   readonly isFull: boolean
-  readonly hasHidden?: boolean
+  readonly hiddenCount?: number
   readonly held: { readonly ready: number; readonly waiting: number }
 }
 
 /** Tokens and free leases come and go, so a limit still counts for this long after it has made a receiver wait. */
 const HOLD_MEMORY_MS = 3_000
 
-export function findQueueLimit(
+/** Returns the main limit, and the causes that hold back other jobs. */
+export function findQueueLimits(
   conditions: DeliveryConditions,
   places: readonly Backlog[],
   receivers: QueueReceivers,
+): { readonly limitedBy: QueueLimit | null; readonly otherLimits: readonly QueueLimit[] } {
+  const batch = countHeldJobs(conditions.queue)
+  const counts: Record<IdleCause, number> = {
+    backoff: places.reduce((sum, { held }) => sum + held.waiting, 0) - batch,
+    transaction: places.reduce((sum, { hiddenCount = 0 }) => sum + hiddenCount, 0),
+    batch,
+  }
+  const idle: readonly QueueLimit[] = IDLE_CAUSES.filter((one) => counts[one] > 0).sort((a, b) => counts[b] - counts[a])
+  const first = findFirstLimit(conditions, places, receivers, counts)
+  const limitedBy = first !== null && idle.includes(first) ? idle[0] : first
+  // More workers would only postpone the jobs sooner.
+  if (limitedBy === 'workers' && receivers.isPostponing === true)
+    return { limitedBy: 'backoff', otherLimits: idle.filter((one) => one === 'transaction') }
+  // Any busy queue has a few retries and final jobs, but an open transaction can hide its whole backlog.
+  const isNotable = (one: QueueLimit): boolean => one === 'transaction' || idle.includes(limitedBy!)
+  return { limitedBy, otherLimits: idle.filter((one) => one !== limitedBy && isNotable(one)) }
+}
+
+function findFirstLimit(
+  conditions: DeliveryConditions,
+  places: readonly Backlog[],
+  receivers: QueueReceivers,
+  counts: Record<IdleCause, number>,
 ): QueueLimit | null {
   const { queue, turns, nowMs } = conditions
   const { settings, isPurging = false, isReordering = false } = queue.record!
   const hasWaiting = places.some(({ backlog, held }) => (backlog ?? 0) + held.ready > 0)
-  const hasRetries = places.some(({ held }) => held.waiting > 0)
+  const hasRetries = counts.backoff > 0
   const isRunning = queue.leasedCount > 0
   const wasHeld = (hold: DeliveryHold, ratePerS: number | null = null): boolean => {
     // Under a low rate, a worker that polls is refused only now and then, but at least once for each token.
@@ -68,7 +93,7 @@ export function findQueueLimit(
     results: hasWaiting && conditions.areResultsBlocked,
     endpoint: (hasWaiting || hasRetries) && conditions.isEndpointHeld,
     backoff: !hasWaiting && hasRetries && !isFailing && !isHoarded,
-    transaction: !hasWaiting && places.some(({ hasHidden }) => hasHidden === true),
+    transaction: !hasWaiting && counts.transaction > 0,
     'no-receivers': hasWaiting && !isRunning && isSilent && settings.push === null,
     'silent-workers': receivers.holdersSilentMs !== undefined && (!hasWaiting || isSilent),
     failing: isFailing,
@@ -84,8 +109,7 @@ export function findQueueLimit(
     'key-rate': isKeyRateHeld,
     'key-in-flight': settings.inFlightPerKeyMax !== null && wasHeld('keys'),
     workers: hasWaiting && (isRunning || receivers.silentMs > 0),
+    batch: !hasWaiting && counts.batch > 0 && !isRunning,
   }
-  const limit = QUEUE_LIMITS.find((one) => applies[one]) ?? null
-  // More workers would only postpone the jobs sooner.
-  return limit === 'workers' && receivers.isPostponing === true ? 'backoff' : limit
+  return QUEUE_LIMITS.find((one) => applies[one]) ?? null
 }
