@@ -108,7 +108,8 @@ async def _declare(brokers: Brokers, topic: str, queue: str, since: float | None
 
 
 def _keeps_copies(topic: dict[str, Any]) -> bool:
-    return bool(topic["config"].get("keep", {}).get("value") != "recent")
+    """The topic of an SQS queue cannot change `keep`. Its owner has chosen its retention."""
+    return bool(topic.get("sqs") or topic["config"].get("keep", {}).get("value") != "recent")
 
 
 def original_of(copy: Job, topic: str, queue: str) -> Job | None:

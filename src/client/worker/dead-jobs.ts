@@ -144,8 +144,9 @@ export class DeadJobQueues {
   }
 }
 
-function keepsCopies({ config }: api.Topic): boolean {
-  return config.keep?.value !== 'recent'
+/** The topic of an SQS queue cannot change `keep`. Its owner has chosen its retention. */
+function keepsCopies({ config, sqs }: api.Topic): boolean {
+  return sqs === true || config.keep?.value !== 'recent'
 }
 
 function unlessRefused<Data>(request: Promise<Data>, ...codes: string[]): Promise<Data | null> {
