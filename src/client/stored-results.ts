@@ -14,6 +14,8 @@ export type JobResult<T = unknown> =
   | { readonly status: 'completed'; readonly value: T; readonly mergedInto?: string }
   | { readonly status: 'failed'; readonly reason: string | null; readonly attempts: number }
 
+const MERGE_STEPS_MAX = 16
+
 /** A queue and its results topic. */
 interface ResultSource {
   readonly topic: string
@@ -48,9 +50,16 @@ export async function followMerge<T>(
   read: (id: string) => Promise<JobResult<T> | null | undefined>,
 ): Promise<JobResult<T> | null> {
   if (result?.status !== 'completed' || result.mergedInto === undefined) return result
-  const covering = await read(result.mergedInto).catch((error: unknown) => {
-    if ((error as NaruError).code === 'not-allowed') return null
-    throw error
-  })
-  return covering?.status === 'completed' ? { ...result, value: covering.value } : result
+  // After a failover, the covering job can itself be recorded as merged.
+  let id = result.mergedInto
+  for (let step = 0; step < MERGE_STEPS_MAX; step++) {
+    const covering = await read(id).catch((error: unknown) => {
+      if ((error as NaruError).code === 'not-allowed') return null
+      throw error
+    })
+    if (covering?.status !== 'completed') break
+    if (covering.mergedInto === undefined) return { ...result, value: covering.value }
+    id = covering.mergedInto
+  }
+  return result
 }
