@@ -31,13 +31,18 @@ export function jobStateOf(
   return isDeferred ? 'waiting' : 'finished'
 }
 
+/** Whether the queue remembers the cancellation of a job. A purge is none. */
+export function wasCancelled(queue: QueueState, { partition, offset }: RecordLocation): boolean {
+  const known = queue.partitions.get(partition)
+  return known?.cancelled.has(offset) === true || isCancelledLease(known?.at(offset))
+}
+
 /** Returns why a finished job was not acknowledged, if the queue remembers that. */
 export function skipReasonOf(
   queue: QueueState,
   { partition, offset }: RecordLocation,
 ): 'cancelled' | 'expired' | undefined {
-  const known = queue.partitions.get(partition)
-  if (known?.cancelled.has(offset) === true || isCancelledLease(known?.at(offset))) return 'cancelled'
+  if (wasCancelled(queue, { partition, offset })) return 'cancelled'
   const skip = queue.history?.skips.find(
     (one) => one.partition === partition && one.from <= offset && offset < one.until,
   )
