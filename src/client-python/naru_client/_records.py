@@ -13,6 +13,7 @@ from uuid import UUID
 
 from ._arguments import to_list
 from ._errors import NaruError
+from ._priorities import limit_priority
 
 ValueFormat = Literal["auto", "bytes"]
 # A number counts milliseconds, which for an instant start at the Unix epoch.
@@ -166,7 +167,7 @@ def _encode_settings(record: ProducerRecord) -> dict[str, Any]:
     if record.ttl_ms is not None:
         settings["ttlMs"] = encode_duration("ttl_ms", record.ttl_ms)
     if record.priority is not None:
-        settings["priority"] = record.priority
+        settings["priority"] = limit_priority(record.priority)
     if record.attempts_max is not None:
         settings["attemptsMax"] = record.attempts_max
     if record.backoff_ms is not None:

@@ -52,8 +52,12 @@ export class IgnoredInputCheck {
       this.#warn('"idempotencyKey" is ignored in a transaction and by schedule(). Use send(), or set "scheduleId".')
   }
 
-  warnOfMissingLevels(topic: string): void {
-    this.#warn(`"priority" has no effect, because topic "${topic}" has no levels. Set its "priorities".`)
+  warnOfMissingLevels(topic: string, levels: number): void {
+    this.#warn(
+      levels === 1
+        ? `"priority" has no effect, because topic "${topic}" has no levels. Set its "priorities".`
+        : `A "priority" above ${levels} counts as ${levels}, which is the last level of topic "${topic}".`,
+    )
   }
 
   #warn(message: string): void {

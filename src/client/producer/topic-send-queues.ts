@@ -24,7 +24,7 @@ export interface TopicProducerContext extends SendQueueContext {
   readonly encoder: RecordEncoder
   readonly budget: ProducerBufferBudget
   readonly createsTopics: boolean
-  warnOfMissingLevels(topic: string): void
+  warnOfMissingLevels(topic: string, levels: number): void
   /** How long the partition metadata of a topic is cached. */
   readonly metadataMs: number
   identity(): Promise<ClientProducerIdentity | null>
@@ -80,6 +80,12 @@ interface TopicMetadata {
   readonly loadedAtMs: number
 }
 
+const LEVEL_CHECK_INTERVAL_MS = 1_000
+
+function lacksLevel({ levels }: TopicMetadata, priority: number | undefined): boolean {
+  return Number.isInteger(priority) && (levels === 1 || priority! > levels)
+}
+
 /** Routes the records of one topic to per-partition send queues, which are created on demand. */
 export class TopicSendQueues {
   readonly name: string
@@ -96,6 +102,8 @@ export class TopicSendQueues {
   /** The partitioner with which the queued records were placed. */
   #partitioner: string | null = null
   #isLoading = false
+  /** From this time, a priority that the topic lacks reloads the metadata. */
+  #levelCheckAtMs = 0
   /** Why the latest metadata request failed. Null if it succeeded or has not ended. */
   #metadataFailure: NaruError | null = null
   /** True once a send queue was discarded. A new queue for its partition must not reuse its sequence numbers. */
@@ -136,6 +144,11 @@ export class TopicSendQueues {
 
   /** Adds a record to a batch and returns the batch. Returns null if the record must wait. Throws if it is invalid. */
   take(record: ProducerRecord): PendingBatch | null {
+    // The topic may have gained levels since it was loaded.
+    if (this.#route !== null && lacksLevel(this.#route, record.priority) && Date.now() >= this.#levelCheckAtMs) {
+      this.#levelCheckAtMs = Date.now() + LEVEL_CHECK_INTERVAL_MS
+      this.refreshMetadata()
+    }
     if (this.#route === null || this.#waiting.count > 0 || !this.#mayAdd(record)) return null
     return this.#addToBatch(record, this.#encoder.encode(record), this.#route)
   }
@@ -210,8 +223,8 @@ export class TopicSendQueues {
     const { partition } = record
     if (partition !== undefined && !route.partitions.includes(partition))
       throw unknownPartitionError(this.name, partition, route)
-    if (route.levels === 1 && readJobOption(spans, 'priority') !== undefined)
-      this.#context.warnOfMissingLevels(this.name)
+    if (lacksLevel(route, record.priority ?? readJobOption(spans, 'priority')))
+      this.#context.warnOfMissingLevels(this.name, route.levels)
     deadlineMs ??= nowMs + this.#context.settings.deliveryTimeoutMs
     const batch =
       spans.idempotencyKey === null && this.#deduplicated.isEmpty && !route.isPlacedByBroker
