@@ -2059,6 +2059,14 @@ export type Queue = {
      */
     weights: Array<number>;
     /**
+     * Number of lost leases of a job that do not count as attempts.
+     */
+    stallsMax: number;
+    /**
+     * True if a merging queue always runs the last value of each key.
+     */
+    mergeKeepsLast: boolean;
+    /**
      * Dead-letter topic, or null if there is none. Omitted if the caller is not allowed to describe that topic.
      */
     deadLetter?: string | null;
@@ -2106,9 +2114,13 @@ export type Queue = {
         waiting: number | null;
     }>;
     /**
+     * True for a push queue that holds a final job until its batch has ended. Requires feature level 15.
+     */
+    holdsFinalJobs?: boolean;
+    /**
      * What keeps the queue from delivering its jobs faster. Absent if nothing does.
      */
-    limitedBy?: 'paused' | 'purging' | 'reordering' | 'partition' | 'results' | 'endpoint' | 'backoff' | 'transaction' | 'no-receivers' | 'silent-workers' | 'failing' | 'hoarding' | 'priority' | 'in-flight' | 'rate' | 'memory' | 'key-order' | 'key-rate' | 'key-in-flight' | 'workers';
+    limitedBy?: 'paused' | 'purging' | 'reordering' | 'partition' | 'results' | 'endpoint' | 'backoff' | 'transaction' | 'no-receivers' | 'silent-workers' | 'failing' | 'hoarding' | 'priority' | 'in-flight' | 'rate' | 'memory' | 'key-order' | 'key-rate' | 'key-in-flight' | 'workers' | 'batch';
     /**
      * A sentence for people that explains `limitedBy` and names its remedy.
      */
@@ -2703,7 +2715,7 @@ export type JobSearch = {
          */
         attemptsMax?: number;
         /**
-         * The batch of a final job. Workers postpone the job until the batch has ended, or until its deadline.
+         * The batch of a final job. The job waits until the batch has ended, or until its deadline.
          */
         waitsFor?: {
             /**
@@ -2726,6 +2738,10 @@ export type JobSearch = {
              * The deadline in Unix milliseconds.
              */
             until: number;
+            /**
+             * Number of its jobs that have a result. Present while the final job is unfinished, if you have `read` on the results.
+             */
+            finishedCount?: number;
         };
     } | null;
     /**
@@ -3093,6 +3109,14 @@ export type QueuePut = {
      * Topic with a key index in which the queue stores the latest progress of each job. If it does not exist, it is created with compaction and one day of retention. Null (the default) stores no progress.
      */
     progress?: string | null;
+    /**
+     * Number of times that a job may lose its lease or its connection without using an attempt. It then runs again at once, even if `attemptsMax` is 1. Further losses count as failed attempts. Defaults to 0.
+     */
+    stallsMax?: number;
+    /**
+     * If true, a merging queue also runs the last job of each key, unless its value is the one that has just run. A backlog of a key then usually takes two runs. Requires `merge`. Defaults to false.
+     */
+    mergeKeepsLast?: boolean;
     /**
      * Makes the broker send each record to a URL. Null stops pushing and deletes the signing secret. Requires the `push` permission on the topic. If the queue has the default retry settings, enabling push changes them to 9 attempts over about 24 hours.
      */
@@ -4440,7 +4464,7 @@ export type HealthNotice = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'memory-low' | 'key-expires' | 'queue-failing' | 'queue-workers-silent' | 'writes-refused' | 'harmful-change' | 'work-deleted' | 'erasure-overdue' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
+    code: 'priority-misplaced' | 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'memory-low' | 'key-expires' | 'queue-failing' | 'queue-workers-silent' | 'writes-refused' | 'harmful-change' | 'work-deleted' | 'erasure-overdue' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
     /**
      * Always `notice`.
      */
@@ -18980,6 +19004,14 @@ export type ReceiveData = {
          * Maximum size of the stored data to read, such as 1MiB. If the first record is larger than this size, the broker still returns that record.
          */
         maxBytes?: string;
+        /**
+         * Names this request with 10 random characters from a-z and 2-7, so that a later one can report it as `lost`. Never use an id twice.
+         */
+        id?: string;
+        /**
+         * Up to 16 comma-separated ids of earlier requests whose responses did not arrive. The jobs that are still leased to them become ready, without using an attempt.
+         */
+        lost?: string;
     };
     url: '/v1/topics/{topic}/queues/{queue}/receive';
 };

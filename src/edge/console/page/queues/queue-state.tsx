@@ -42,6 +42,7 @@ const LIMIT_LABELS: Readonly<Record<NonNullable<Queue['limitedBy']>, string>> = 
   'key-in-flight': 'key limit',
   transaction: 'open transaction',
   workers: 'workers busy',
+  batch: 'awaiting batches',
 }
 
 export function isBehind({ oldestAt }: Queue): boolean {

@@ -1,6 +1,8 @@
-// A final job gets a turn at its deadline, takes no rate from its batch, and reads nothing that a redrive has outdated.
+// Where the broker does not hold it, a final job gets a turn at its deadline, takes no rate from its batch, and reads
+// nothing that a redrive has outdated.
 
 import { afterEach, expect, mock, spyOn, test } from 'bun:test'
+import { FEATURE_LEVELS } from '../../../../../src/core/cluster/metadata/index.ts'
 import type { QueueSettings } from '../../../../../src/core/services/queues/index.ts'
 import type { TestRecordInput } from '../../../../support/broker-rig.ts'
 import { decodeDelivery, JOBS_QUEUE } from '../queue-rig.ts'
@@ -17,8 +19,17 @@ function finalJob(deadlineMs = 2_000): TestRecordInput {
   return { value: 'final', headers: { 'naru-job-after': JSON.stringify(batch) } }
 }
 
+/** The queue is below the level at which it would hold a final job. */
+function startUnheld(): GuardRig {
+  return new GuardRig({ settings: { raisePolicy: 'hold' } }).startAtLevel(FEATURE_LEVELS.heldFinalJobs - 1)
+}
+
 function start(settings: Partial<QueueSettings>, ...records: (TestRecordInput | string)[]): GuardRig {
-  const rig = GuardRig.with(settings).create('r', 1, { keyIndex: 'on' }).create('p', 1, { keyIndex: 'on' })
+  const rig = startUnheld()
+    .create('jobs')
+    .put({ deadLetter: null, ...settings })
+    .create('r', 1, { keyIndex: 'on' })
+    .create('p', 1, { keyIndex: 'on' })
   rig.produce('jobs', records)
   return rig
 }
@@ -242,7 +253,7 @@ test('a count of final jobs says if the backlog was too long to search', () => {
 })
 
 test('an overdue final job does not overtake a more urgent level, and is delivered once', () => {
-  const rig = new GuardRig().start().create('jobs', 3, { priorities: 3 }).put({ order: 'key', merge: true })
+  const rig = startUnheld().create('jobs', 3, { priorities: 3 }).put({ order: 'key', merge: true })
   rig.produce('jobs', [finalJob()], { partition: null, jobOptions: { priority: 3 } })
   rig.settle(rig.receive(1), postponeBy(1_000))
   rig.produce('jobs', ['urgent'], { partition: null, jobOptions: { priority: 1 } })
