@@ -16,6 +16,7 @@
 //   … --kafka-only                 like --kafka, but without the other optional workloads
 //   … --keep                       cleans a topic with `keep` around its unfinished jobs, also in `backup`
 //   … --job-features               runs merging, priorities, own attempts and progress in one queue, also in `backup`
+//   … --job-runs                   runs lost responses, final jobs and last values in one queue, also in `backup`
 //   … --large-records              lowers byte budgets below the size of a record
 //   … --relays                     repeats records with idempotency keys while partitions change
 //   … --erasures                   erases keys, and searches every file for their records
@@ -111,6 +112,13 @@ const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
 }
 
 const CLEANUP_BUGS = new Set<string | undefined>(['release-retries', 'expire-without-release', 'skip-cleaning'])
+const JOB_RUN_BUGS = new Set<string | undefined>([
+  'release-seen-jobs',
+  'keep-lost-jobs',
+  'run-final-early',
+  'forget-held-finals',
+  'merge-last-value',
+])
 const JOB_FEATURE_BUGS = new Set<string | undefined>([
   'cover-later-jobs',
   'ignore-own-attempts',
@@ -131,6 +139,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       results: queues || options.bug === 'settle-before-result' || options.bug === 'overwrite-result',
       deleteDone: queues,
       keptJobs: values.keep || CLEANUP_BUGS.has(options.bug) ? 'run' : undefined,
+      jobRuns: values['job-runs'] || JOB_RUN_BUGS.has(options.bug) ? 'run' : undefined,
       jobFeatures: values['job-features'] || JOB_FEATURE_BUGS.has(options.bug) ? 'run' : undefined,
       debounce: schedules,
       largeRecords: values['large-records'],
@@ -138,7 +147,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       keys,
       ...keyIndexOption(),
       relays: values.relays,
-      alone: values['kafka-only'] || values['job-features'],
+      alone: values['kafka-only'] || values['job-features'] || values['job-runs'],
       kafka: values.kafka || values['kafka-only'] || options.bug === 'timeout-without-fencing',
       filters: values.filters,
       erasures: values.erasures,
@@ -167,7 +176,8 @@ const BACKUP: World<BackupSimResult, BugDetectedBy<'backup'>> = {
       filters: values.filters,
       keptJobs: values.keep ? 'leave' : undefined,
       jobFeatures: values['job-features'] ? 'leave' : undefined,
-      alone: values['job-features'],
+      jobRuns: values['job-runs'] ? 'leave' : undefined,
+      alone: values['job-features'] || values['job-runs'],
       ...keyIndexOption(),
     })
   },
@@ -235,6 +245,7 @@ const { values } = parseArgs({
     'large-records': { type: 'boolean', default: false },
     relays: { type: 'boolean', default: false },
     'job-features': { type: 'boolean', default: false },
+    'job-runs': { type: 'boolean', default: false },
     erasures: { type: 'boolean', default: false },
     filters: { type: 'boolean', default: false },
     resizes: { type: 'boolean', default: false },

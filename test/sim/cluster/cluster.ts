@@ -17,6 +17,7 @@ import { FilterClients } from './filter-clients.ts'
 import { ImpairmentScenario } from './impairments.ts'
 import { JobFeatureClients } from './job-feature-clients.ts'
 import { JobFeatureHistory } from './job-feature-history.ts'
+import { JobRunClients } from './job-run-clients.ts'
 import { JobResultClients } from './job-result-clients.ts'
 import { KafkaClients } from './kafka-clients.ts'
 import { KeyIndexClients } from './key-index-clients.ts'
@@ -119,6 +120,7 @@ export class ClusterSimulation {
   readonly random: SimRandom
   readonly keptJobs: KeptJobClients | null
   readonly jobFeatures: JobFeatureClients | null
+  readonly jobRuns: JobRunClients | null
   readonly filters: FilterClients | null
   /** The partitions in which a replica has deleted records without a producer snapshot, as `topic id/partition`. */
   readonly unsavedProducerStates = new Set<string>()
@@ -223,6 +225,8 @@ export class ClusterSimulation {
       ? new JobFeatureClients(this, new SimRandom(swarm.seed, 'job features'), new JobFeatureHistory())
       : null
     this.#clients.push(...(this.jobFeatures?.clients ?? []))
+    this.jobRuns = options.jobRuns ? new JobRunClients(this, new SimRandom(swarm.seed, 'job runs')) : null
+    this.#clients.push(...(this.jobRuns?.clients ?? []))
     this.#relays = options.relays === true ? new RelayClients(new SimRandom(swarm.seed, 'relays')) : null
     this.#clients.push(...(this.#relays?.clients ?? []))
     this.#kafka = options.kafka === true ? new KafkaClients(this, new SimRandom(swarm.seed, 'kafka')) : null
@@ -238,12 +242,13 @@ export class ClusterSimulation {
 
   add(joins: boolean): SimBroker {
     const nodeId = ++this.#nodes
+    const endpoint = this.#push ?? this.jobRuns
     const broker = new SimBroker(nodeId, joins, {
       world: this.world,
       shape: this.swarm.shape,
       links: this.links,
       archive: this.#options.archive ?? this.#erasures?.archive,
-      pushSender: this.#push === null ? this.#options.pushSender : (clock) => this.#push!.senderFor(clock),
+      pushSender: endpoint === null ? this.#options.pushSender : (clock) => endpoint.senderFor(clock),
       brokerOf: (other) => this.brokerOf(other),
       onIdentity: (_, clusterId) => {
         if (this.#clusterId === null || isClusterIdRecoveredFrom(clusterId, this.#clusterId))
@@ -284,6 +289,7 @@ export class ClusterSimulation {
     const { brokers } = this
     this.form()
     this.jobFeatures?.createQueue()
+    this.jobRuns?.createQueues()
     for (const client of this.#clients) void this.work(client)
     if (this.#keys !== null) void this.#showKeys(this.#keys)
     const lastingCut = this.#options.cuts === true ? new LastingCutScenario(this) : null
@@ -339,6 +345,7 @@ export class ClusterSimulation {
       this.finish(this.ledger.check(life.broker!))
     }
     this.jobFeatures?.check(this.#options.jobFeatures === 'leave')
+    this.jobRuns?.check(this.#options.jobRuns === 'leave')
     this.#waitUntilPoolsAreEmpty(POOLS_OF_IDLE_TOPICS)
   }
 
@@ -413,7 +420,7 @@ export class ClusterSimulation {
       elections: this.watch.elections,
       records: this.ledger.entries.size,
       acknowledged: this.ledger.acknowledged,
-      jobCounts: this.jobFeatures?.history.counts,
+      jobCounts: this.jobFeatures?.history.counts ?? this.jobRuns?.counts,
     }
   }
 

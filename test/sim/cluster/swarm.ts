@@ -81,6 +81,8 @@ export interface RequiredWorkloads {
   readonly keptJobs?: 'run' | 'leave' | undefined
   /** With `leave`, a backlog stays for a backup. */
   readonly jobFeatures?: 'run' | 'leave' | undefined
+  /** Adds `JobRunClients`, with the same values. It cannot be combined with `push`. */
+  readonly jobRuns?: 'run' | 'leave' | undefined
   readonly filters?: boolean
   readonly erasures?: boolean
   readonly resizes?: boolean
@@ -192,6 +194,10 @@ function drawSwarmConfig(seed: number, needs: RequiredWorkloads): ClusterSwarmCo
     healMsMean: random.pick([100, 600, 2_500]),
     // The first rebalance of a Kafka group alone takes three seconds.
     troubleMs:
-      needs.erasures === true ? 45_000 : needs.kafka === true || needs.jobFeatures !== undefined ? 20_000 : 10_000,
+      needs.erasures === true
+        ? 45_000
+        : needs.kafka === true || (needs.jobFeatures ?? needs.jobRuns) !== undefined
+          ? 20_000
+          : 10_000,
   }
 }

@@ -169,6 +169,8 @@ type BrokerBug =
   | 'merge-last-value'
   /** The report of a lost response also releases the jobs of responses that have arrived. */
   | 'release-seen-jobs'
+  /** The report of a lost response releases nothing. */
+  | 'keep-lost-jobs'
   /** A job gets the attempts of its queue, although it has asked for fewer. */
   | 'ignore-own-attempts'
   /** A progress report is stored although its worker has lost the lease. */

@@ -11,9 +11,10 @@ import { SimClock } from '../../clock.ts'
 import type { SimRandom } from '../../random.ts'
 import { ClusterSimulation } from '../cluster.ts'
 import { type CompletedBackup, readPartition, type ServedPartition } from './operator.ts'
-import { connectTool, createToolContext, requestAtAny, requesterFor } from './tool.ts'
+import { insist, connectTool, createToolContext, requestAtAny, requesterFor } from './tool.ts'
 import { GROUP, JOBS, produce, receiveJobs } from './workload.ts'
 import { checkRestoredOrder } from '../resize-clients.ts'
+import { JobRunClients } from '../job-run-clients.ts'
 import { JobFeatureClients } from '../job-feature-clients.ts'
 import { runKeptJobs } from '../kept-job-clients.ts'
 
@@ -29,16 +30,6 @@ type CutTopic = CompletedBackup['cut']['topics'][number]
 export function createSimArchive() {
   const objects = new Map<string, Uint8Array>()
   return (_: number, clock: SimClock) => new SimArchive(() => clock, objects)
-}
-
-/** Repeats a request until it has a result. */
-function insist<T>(cluster: ClusterSimulation, what: string, run: () => Promise<T | null | false>): T {
-  for (let attempt = 0; attempt < 200; attempt++) {
-    const result = cluster.finish(run())
-    if (result !== null && result !== false) return result
-    cluster.pass(200)
-  }
-  throw new Error(`B6: ${what} is not possible`)
 }
 
 function readPartitionNow(cluster: ClusterSimulation, id: TopicPartitionId): ServedPartition {
@@ -271,6 +262,8 @@ export class RestoredCluster {
     const { before, after } = this.#backup
     const history = this.#source.jobFeatures?.history.restore(before.featureTick!, after.featureTick!)
     if (history !== undefined) new JobFeatureClients(this.cluster, this.#random, history).checkRestored()
+    const { jobRuns } = this.#source
+    if (jobRuns !== null) new JobRunClients(this.cluster, this.#random).checkRestored(jobRuns)
   }
 
   #committedOffset(group: string) {

@@ -106,6 +106,16 @@ export function requestAtAny<T>(
   return requestAt(cluster, random.pick(cluster.brokers), run)
 }
 
+/** Repeats a request until it has a result. */
+export function insist<T>(cluster: ClusterSimulation, what: string, run: () => Promise<T | null | false>): T {
+  for (let attempt = 0; attempt < 200; attempt++) {
+    const result = cluster.finish(run())
+    if (result !== null && result !== false) return result
+    cluster.pass(200)
+  }
+  throw new Error(`B6: ${what} is not possible`)
+}
+
 export function leaderOf({ image, brokers }: ClusterSimulation, { topicId, partition }: TopicPartitionId) {
   const leader = image?.topicById(topicId)?.partitions.find((one) => one.partition === partition)?.leader
   return brokers.find(({ nodeId }) => nodeId === leader)

@@ -46,6 +46,7 @@ export class LostReceives {
 
 /** A lease that nobody has extended has a timer with its own name. */
 function* receiptsOfRequests({ timers }: QueueState, ids: readonly string[]): Generator<DeliveryReceipt> {
+  if (NARU_INJECT_BUGS && isBugInjected('keep-lost-jobs')) return
   const releasesAll = NARU_INJECT_BUGS && isBugInjected('release-seen-jobs')
   for (const [lease, { blocks }] of timers) {
     if (!releasesAll && !ids.some((id) => isLeaseOfRequest(lease, id))) continue
