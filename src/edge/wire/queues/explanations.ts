@@ -85,7 +85,7 @@ export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
     backoff:
       queue.receivers.isPostponing === true
         ? 'The workers postpone most jobs: fix what the jobs wait for, and retry them. More workers would not help.'
-        : 'The remaining jobs have failed or were postponed, and wait for their next attempt: retry them now, or shorten backoffMs.',
+        : `${queue.limitedBy === 'backoff' && !queue.otherLimits?.length ? 'The remaining' : 'Some'} jobs have failed or were postponed, and wait for their next attempt: retry them now, or shorten backoffMs.`,
     transaction:
       'An open transaction hides the next records of a partition: commit or abort it, or wait for its timeout.',
     'no-receivers':

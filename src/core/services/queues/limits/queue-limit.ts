@@ -28,7 +28,7 @@ interface Backlog {
 /** Tokens and free leases come and go, so a limit still counts for this long after it has made a receiver wait. */
 const HOLD_MEMORY_MS = 3_000
 
-/** Returns the main limit, and the causes that hold back other jobs. */
+/** Returns the main limit, and the other causes that hold back more jobs than are waiting. */
 export function findQueueLimits(
   conditions: DeliveryConditions,
   places: readonly Backlog[],
@@ -40,14 +40,16 @@ export function findQueueLimits(
     transaction: places.reduce((sum, { hiddenCount = 0 }) => sum + hiddenCount, 0),
     batch,
   }
-  const idle: readonly QueueLimit[] = IDLE_CAUSES.filter((one) => counts[one] > 0).sort((a, b) => counts[b] - counts[a])
+  const idle = IDLE_CAUSES.filter((one) => counts[one] > 0).sort((a, b) => counts[b] - counts[a])
   const first = findFirstLimit(conditions, places, receivers, counts)
-  const limitedBy = first !== null && idle.includes(first) ? idle[0] : first
+  const limitedBy = idle.some((one) => one === first) ? idle[0] : first
   // More workers would only postpone the jobs sooner.
   if (limitedBy === 'workers' && receivers.isPostponing === true)
     return { limitedBy: 'backoff', otherLimits: idle.filter((one) => one === 'transaction') }
-  // Any busy queue has a few retries and final jobs, but an open transaction can hide its whole backlog.
-  const isNotable = (one: QueueLimit): boolean => one === 'transaction' || idle.includes(limitedBy!)
+  const waitingCount = places.reduce((sum, { backlog, held }) => sum + (backlog ?? 0) + held.ready, 0)
+  // These limits already explain the retries.
+  const explainsRetries = limitedBy === 'failing' || limitedBy === 'endpoint' || limitedBy === 'key-order'
+  const isNotable = (one: IdleCause): boolean => counts[one] > waitingCount && !(one === 'backoff' && explainsRetries)
   return { limitedBy, otherLimits: idle.filter((one) => one !== limitedBy && isNotable(one)) }
 }
 
