@@ -49,9 +49,10 @@ export class LossyProxy {
   async #pass(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const body: Buffer[] = []
     for await (const chunk of request) body.push(chunk as Buffer)
-    const { accept, 'content-type': type } = request.headers
+    const { accept, authorization, 'content-type': type } = request.headers
     const headers = {
       ...(accept === undefined ? null : { accept }),
+      ...(authorization === undefined ? null : { authorization }),
       ...(type === undefined ? null : { 'content-type': type }),
     }
     const passed = { method: request.method!, path: request.url!, headers }

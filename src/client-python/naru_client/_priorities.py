@@ -13,10 +13,7 @@ _warned: set[str] = set()
 
 def limit_priority(priority: Any) -> Any:
     """No topic has more levels, although other systems use larger numbers. An invalid value is left to the broker."""
-    if type(priority) is not int or priority <= LEVELS_MAX:
-        return priority
-    _warn_once(f"A priority above {LEVELS_MAX} counts as the last level of its topic")
-    return LEVELS_MAX
+    return min(priority, LEVELS_MAX) if type(priority) is int else priority
 
 
 def lower_priorities(body: bytes | None, error: NaruError) -> bytes | None:

@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { $ } from 'bun'
 import { Admin, Producer } from '../../../src/client/index.ts'
+import { partitionOfPriority } from '../../../src/core/foundation/base/index.ts'
 import { binaryPath } from '../../support/broker-process.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
 import { PYTHON } from '../../support/python.ts'
@@ -95,7 +96,6 @@ test('every kind of worker runs a final job after its batch, through crashes and
   let readyCount = 0
   const check = async (kind: WorkerKind, index: number): Promise<void> => {
     await using stage = world.createStage()
-    // The final job is delivered before most of its batch, because all jobs of one key run in order.
     await stage.brokers.call('PUT', `/v1/topics/${stage.topic}`, { config: { priorities: 3 } })
     const key = await prepare(stage, { attemptsMax: 10, order: 'key' })
     const jobs = [
@@ -218,16 +218,15 @@ test.each([...PRODUCER_KINDS])('the producer for %s stores nothing of a batch th
   expect(await failureOf(requester, { results, id: 'used', jobs: ['b'] })).toContain('already sent with other jobs')
 })
 
-test.each([...PRODUCER_KINDS])('the producer for %s keeps a final job out of a push queue', async (kind) => {
+test.each([...PRODUCER_KINDS])('the producer for %s gives a final job to a push queue that holds it', async (kind) => {
   await using stage = world.createStage()
   const key = await prepare(stage)
   // A paused queue sends no request.
   await stage.brokers.call('POST', `${stage.queuePath}/pause`)
   await stage.createQueue({ push: { url: 'https://jobs.invalid/' } })
   const batch = { jobs: ['a'], final: 'final' }
-  expect(await sendBatch(stage, kind, key, batch).catch(String)).toContain('would run the final job at once')
-  await stage.brokers.call('PUT', `/v1/topics/${stage.topic}-final`, {})
-  await sendBatch(stage, kind, key, { ...batch, finalTopic: `${stage.topic}-final` })
+  await sendBatch(stage, kind, key, batch)
+  expect(await stage.describeQueue()).toMatchObject({ holdsFinalJobs: true })
 })
 
 test.each([...PRODUCER_KINDS])('the producer for %s tells a repeat from other jobs with the same id', async (kind) => {
@@ -295,9 +294,9 @@ test.each([...PRODUCER_KINDS])('the producer for %s puts a final job before its 
   const key = await prepare(stage)
   for (const priority of [undefined, 1, 3]) {
     await sendBatch(stage, kind, key, { jobs: ['a', 'b'], final: 'final', priority })
-    const path = `${stage.queuePath}/receive?limit=3&lease=5m&wait=60s`
-    const { records } = await stage.brokers.call<{ records: object[] }>('POST', path)
-    expect(records).toMatchObject(['final', 'a', 'b'].map((value) => ({ value, priority: priority ?? 2 })))
+    const path = `/v1/topics/${stage.topic}/partitions/${partitionOfPriority(3, priority)}/records`
+    const { records } = await stage.brokers.call<{ records: object[] }>('GET', path)
+    expect(records).toMatchObject(['final', 'a', 'b'].map((value) => ({ value })))
   }
 })
 
@@ -307,16 +306,14 @@ test.each(['typescript', 'python blocking'] as const)(
     await using stage = world.createStage()
     const { topic, brokers, queuePath } = stage
     const deadlineMs = 4_000
-    // With one partition, the final job is delivered first.
-    await brokers.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
     const key = await prepare(stage, { leaseMs: 300_000 })
     const id = await sendBatch(stage, kind, key, { jobs: ['a'], final: 'final', deadlineMs })
     const receive = async (limit: number): Promise<string[]> => {
       const path = `${queuePath}/receive?limit=${limit}&wait=60s`
       return (await brokers.call<{ records: { receipt: string }[] }>('POST', path)).records.map((job) => job.receipt)
     }
-    const receipts = await receive(1).then(async (first) => [...first, ...(await receive(1))])
-    await brokers.call('POST', `${queuePath}/nack`, { receipts, dead: true })
+    for (let i = 0; i < 2; i++)
+      await brokers.call('POST', `${queuePath}/nack`, { receipts: await receive(1), dead: true })
     void stage.work(kind, 'jobs', key)
     await Bun.sleep(deadlineMs)
     await new Admin(stage.connection).redrive(topic, 'run')
