@@ -17827,7 +17827,7 @@ export type ProduceTopicsErrors = {
      */
     403: Problem;
     /**
-     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found.
+     * `unknown-topic`: Topic not found. `unknown-partition`: Partition not found. `unknown-group`: Consumer group not found. `key-not-found`: Record key not found.
      */
     404: Problem;
     /**

@@ -273,6 +273,7 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
       ...(['unknown-group', 'beyond-end', 'foreign-topic', 'not-held', 'group-not-empty', 'offsets-pending'] as const),
       'not-in-time',
       'result-lost',
+      'key-not-found',
     ],
   },
   fetch: {
