@@ -6,6 +6,7 @@ import { JobDurations } from './job-durations.ts'
 import type { QueueState } from './machine/state/queue.ts'
 import { pushOrigin } from './machine/stored/push-settings.ts'
 import { AttemptOutcomes, type RecentFailures } from './attempt-outcomes.ts'
+import { SILENT_MS_MAX } from './limits/causes.ts'
 import { findHoard, type Hoard, type Holding, type LeaseRuns } from './limits/hoarding.ts'
 import type { CompletedRun } from './machine/commands.ts'
 
@@ -59,8 +60,6 @@ interface LeaseHolder {
   hasEnded: boolean
 }
 
-/** A receiver that has sent no request in this time counts as silent, unless its jobs usually take half as long or more. */
-export const SILENT_MS_MAX = 15_000
 /** A receiver that gets a job within this time has not been idle. */
 const UNSERVED_MS_MIN = 1_000
 const LEASES_PER_SWEEP_MIN = 256

@@ -74,6 +74,7 @@ export function explainGap(keep: string | undefined): string {
 /** States the cause of a limit and its remedy. */
 export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
   const { ratePerS, ratePerKeyPerS, inFlightMax, inFlightPerKeyMax, push } = queue.settings
+  const retrying = (queue.otherLimits ?? []).length === 0 ? 'The remaining jobs' : 'Some jobs'
   const sentences: Record<QueueLimit, string> = {
     paused: 'The queue is paused: resume it to deliver jobs.',
     purging: 'The queue is being purged: delivery resumes when the purge ends.',
@@ -85,7 +86,7 @@ export function explainLimit(limit: QueueLimit, queue: DescribedQueue): string {
     backoff:
       queue.receivers.isPostponing === true
         ? 'The workers postpone most jobs: fix what the jobs wait for, and retry them. More workers would not help.'
-        : `${queue.limitedBy === 'backoff' && !queue.otherLimits?.length ? 'The remaining' : 'Some'} jobs have failed or were postponed, and wait for their next attempt: retry them now, or shorten backoffMs.`,
+        : `${retrying} have failed or were postponed, and wait for their next attempt: retry them now, or shorten backoffMs.`,
     transaction:
       'An open transaction hides the next records of a partition: commit or abort it, or wait for its timeout.',
     'no-receivers':

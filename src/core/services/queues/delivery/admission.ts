@@ -3,7 +3,7 @@
 import type { QueueState } from '../machine/state/queue.ts'
 import { ALL_KEYS_HASH } from '../machine/decisions/served-times.ts'
 import type { ResultsMonitor } from '../results/results-monitor.ts'
-import type { DeliveryHold } from '../scheduling/queue-turns.ts'
+import type { DeliveryHold } from '../limits/causes.ts'
 import type { RateLimiter } from '../scheduling/rate-limiter.ts'
 import { classLackingKeys } from './key-reading.ts'
 

@@ -29,3 +29,9 @@ export type QueueLimit = (typeof QUEUE_LIMITS)[number]
 /** The causes of jobs that no worker could get now. They hold back different jobs, and none that counts as waiting. */
 export const IDLE_CAUSES = ['backoff', 'transaction', 'batch'] as const
 export type IdleCause = (typeof IDLE_CAUSES)[number]
+
+/** A limit that makes a receiver wait although the queue has jobs. */
+export type DeliveryHold = 'rate' | 'in-flight' | 'keys'
+
+/** A receiver that has sent no request in this time counts as silent, unless its jobs usually take half as long or more. */
+export const SILENT_MS_MAX = 15_000

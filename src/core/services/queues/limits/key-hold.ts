@@ -5,9 +5,18 @@ import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import { readRecordsFrom } from '../../redelivery/index.ts'
 import type { QueueLimit } from './causes.ts'
 import { NO_KEY_HASH } from '../machine/state/key-index.ts'
+import type { QueuePartitionPosition } from '../machine/commands.ts'
 import type { QueueState } from '../machine/state/queue.ts'
-import type { BlockingJob, QueuePartitionDescription } from '../requests.ts'
 import type { DeliveryConditions } from './queue-limit.ts'
+
+/** A failed job that keeps the later jobs of its key waiting until its next attempt. */
+export interface BlockingJob {
+  readonly partition: number
+  readonly offset: number
+  readonly reason: string | null
+  /** The number of such jobs, including this one. */
+  readonly count: number
+}
 
 type KeyHold = Extract<QueueLimit, `key-${string}`>
 
@@ -34,7 +43,7 @@ export function findBlockingJob({ partitions, keys }: QueueState): BlockingJob |
 export async function findKeyHold(
   host: FetchSessionDependencies,
   conditions: DeliveryConditions,
-  places: readonly QueuePartitionDescription[],
+  places: readonly (QueuePartitionPosition & { readonly backlog: number | null })[],
 ): Promise<KeyHold | null> {
   const { keys, partitions, hasKeyLimits, record, name } = conditions.queue
   const route = host.route(name.topicId)

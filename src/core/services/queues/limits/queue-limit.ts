@@ -1,16 +1,41 @@
 // Decides what keeps a queue from delivering its waiting jobs faster.
 
-import { IDLE_CAUSES, type IdleCause, QUEUE_LIMITS, type QueueLimit } from './causes.ts'
-import { isHoarding } from './hoarding.ts'
+import {
+  type DeliveryHold,
+  IDLE_CAUSES,
+  type IdleCause,
+  QUEUE_LIMITS,
+  type QueueLimit,
+  SILENT_MS_MAX,
+} from './causes.ts'
+import { type Hoard, isHoarding } from './hoarding.ts'
 import { countHeldJobs } from '../machine/decisions/holding.ts'
 import type { QueueState } from '../machine/state/queue.ts'
-import { type QueueReceivers, SILENT_MS_MAX } from '../receiver-tracker.ts'
-import type { DeliveryHold, QueueTurns } from '../scheduling/queue-turns.ts'
+
+/** What the turns of a queue reveal about its limits. */
+interface TurnSigns {
+  readonly heldUntilMs: Readonly<Record<DeliveryHold, number>>
+  readonly wakeAtMs: number
+  readonly rateUse: { readonly isLow: boolean }
+  readonly levels: { isStarved(partition: number, nowMs: number): boolean }
+  readonly keyRates: { available(keyHash: number, nowMs: number): number }
+}
+
+/** What the receivers of a queue reveal about its limits. */
+interface ReceiverSigns {
+  readonly active: readonly unknown[]
+  readonly silentMs: number
+  readonly holdersSilentMs?: number | undefined
+  readonly runMs?: number | undefined
+  readonly hoard?: Hoard | undefined
+  readonly failing?: object | undefined
+  readonly isPostponing?: boolean | undefined
+}
 
 /** What the coordinator knows about a queue's deliveries. */
 export interface DeliveryConditions {
   readonly queue: QueueState
-  readonly turns: QueueTurns
+  readonly turns: TurnSigns
   readonly areResultsBlocked: boolean
   readonly isEndpointHeld: boolean
   readonly nowMs: number
@@ -32,7 +57,7 @@ const HOLD_MEMORY_MS = 3_000
 export function findQueueLimits(
   conditions: DeliveryConditions,
   places: readonly Backlog[],
-  receivers: QueueReceivers,
+  receivers: ReceiverSigns,
 ): { readonly limitedBy: QueueLimit | null; readonly otherLimits: readonly QueueLimit[] } {
   const batch = countHeldJobs(conditions.queue)
   const counts: Record<IdleCause, number> = {
@@ -56,7 +81,7 @@ export function findQueueLimits(
 function findFirstLimit(
   conditions: DeliveryConditions,
   places: readonly Backlog[],
-  receivers: QueueReceivers,
+  receivers: ReceiverSigns,
   counts: Record<IdleCause, number>,
 ): QueueLimit | null {
   const { queue, turns, nowMs } = conditions
