@@ -170,6 +170,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Kafka connections', 'naru_kafka_connections', 'instance'),
       panel('Brokers without a Kafka listener', 'naru_kafka_listeners_missing', 'instance'),
       panel('Topics whose key order is at risk', 'naru_kafka_key_order_risks', 'instance'),
+      panel('Topics with jobs in the wrong priority level', 'naru_priorities_misplaced', 'instance'),
       panel('Topics that declare too large records', 'naru_kafka_record_size_risks', 'instance'),
       panel('Shared transactional ids', 'naru_kafka_shared_ids', 'instance'),
       panel('HTTP requests by status', 'naru_http_requests_total', 'status'),

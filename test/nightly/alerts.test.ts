@@ -504,9 +504,12 @@ test(
         { resourceType: 2, resourceName: 'keyed', configs: [{ name: 'max.message.bytes', value: '20971520' }] },
       ],
     })
+    await call('PUT', '/v1/topics/ranked', { config: { priorities: 3 } })
     await cluster.stop(3)
     await cluster.startBroker(3, ['--kafka-port', 'off'])
     await expectAlertsTriggered(['kafka-key-order', 'kafka-listener-missing', 'kafka-record-size'])
+    await call('POST', '/v1/topics/ranked/partitions/1/records', { records: [{ value: 1 }] })
+    await expectAlertsTriggered(['priority-misplaced'])
   },
   TEST_TIMEOUT_MS,
 )

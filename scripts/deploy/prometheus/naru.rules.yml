@@ -163,6 +163,14 @@ groups:
           summary: 'Only some brokers have a Kafka listener. Kafka clients cannot use the partitions that the other brokers lead, or the groups that they coordinate. HTTP clients are not affected.'
           action: 'Restart each broker that has no listener with `--kafka-port`.'
           runbook: /docs/runbooks/kafka-listener-missing
+      - alert: NaruPriorityMisplaced
+        expr: 'naru_priorities_misplaced > 0'
+        for: 15m
+        labels: { severity: notice }
+        annotations:
+          summary: 'A client chooses partitions without knowing that they are priority levels, so its jobs get arbitrary priorities. Kafka clients do that, and so do TypeScript producers before 0.10.0.'
+          action: 'Upgrade the TypeScript client. Make a Kafka client write to partition 0, which is the default level.'
+          runbook: /docs/runbooks/priority-misplaced
       - alert: NaruKafkaKeyOrder
         expr: 'naru_kafka_key_order_risks > 0'
         for: 15m

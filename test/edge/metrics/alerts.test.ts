@@ -63,6 +63,7 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
   'key-expires': singleSeriesScenario('naru_api_keys_expiring{instance="a"}', '1x60'),
   'restore-unfinished': singleSeriesScenario('naru_restores_unfinished{instance="a"}', '1x60', '30m'),
   'kafka-listener-missing': singleSeriesScenario('naru_kafka_listeners_missing{instance="a"}', '1x60', '30m'),
+  'priority-misplaced': singleSeriesScenario('naru_priorities_misplaced{instance="a"}', '1x60', '30m'),
   'kafka-key-order': singleSeriesScenario('naru_kafka_key_order_risks{instance="a"}', '1x60', '30m'),
   'kafka-record-size': singleSeriesScenario('naru_kafka_record_size_risks{instance="a"}', '1x60', '30m'),
   'kafka-id-shared': singleSeriesScenario('naru_kafka_shared_ids{instance="a"}', '1x60', '30m'),
