@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import math
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlsplit
@@ -20,6 +21,7 @@ class FaultyProxy(ThreadingHTTPServer):
         self.fault = lambda path: None
         # The address that responses name in `Naru-Leader`.
         self.leader = None
+        self.body_bytes_max = math.inf
         self.rewrite = lambda path: path
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
@@ -45,6 +47,8 @@ class _Handler(BaseHTTPRequestHandler):
         fault = self.server.fault(self.path)
         connection = http.client.HTTPConnection(self.server.broker)
         with contextlib.suppress(OSError), contextlib.closing(connection):
+            if len(body) > self.server.body_bytes_max:
+                return self.send_error(413)
             if fault == "html":
                 return self.send_error(200)
             if fault != "refuse":

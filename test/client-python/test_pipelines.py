@@ -228,6 +228,21 @@ def test_transact_writes_each_output_once_although_commits_fail_and_members_chan
     assert sorted(stage.stored(stage.output)) == list(range(0, 400, 2))
 
 
+def test_transact_shrinks_its_batches_to_the_limit_of_a_proxy_and_raises_if_one_record_exceeds_it(stage, proxy):
+    stage.create_topic(101)
+    stage.create_topic(topic=stage.output)
+    proxy.body_bytes_max = 20_000
+
+    def pad(batch, transaction):
+        for record in batch:
+            transaction.add(stage.output, [record.value, "x" * (30_000 if record.value == 100 else 1_000)])
+
+    with pytest.raises(NaruError, match="body-too-large"), stage.member(key=None) as consumer:
+        consumer.transact(Producer(brokers=proxy.url), pad)
+    until(lambda: len(stage.stored(stage.output)) >= 100)
+    assert [value for value, _ in stage.stored(stage.output)] == list(range(100))
+
+
 def test_transact_commits_nothing_of_a_batch_whose_handler_raises(stage):
     stage.create_topic(3)
 

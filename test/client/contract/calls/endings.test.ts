@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { Producer } from '../../../../src/client/index.ts'
+import { Consumer, Producer } from '../../../../src/client/index.ts'
 import { binaryPath, runCli, waitUntil } from '../../../support/broker-process.ts'
 import { testRequiring } from '../../../support/requirements.ts'
 import { BrokerFixture } from '../../broker-fixture.ts'
@@ -87,6 +87,38 @@ test('a producer warns once, and names send, as soon as its flushes overlap', as
   expect(warnings).toEqual([])
   await Promise.all([3, 4, 5].map(handle))
   expect(warnings).toEqual([expect.stringContaining('await send()')])
+})
+
+test('transact shrinks its batches to the limit of a proxy, and rejects if one record exceeds it', async () => {
+  const [input, output] = [await createTopic(), await createTopic()]
+  const values = Array.from({ length: 101 }, (_, value) => value)
+  await fixture.broker.setUp('POST', `/v1/topics/${input}/records`, { records: values.map((value) => ({ value })) })
+  using proxy = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    async fetch(request) {
+      const [{ method, headers }, body] = [request, await request.bytes()]
+      if (body.length > 20_000) return new Response('<h1>Too large</h1>', { status: 413 })
+      return fetch(request.url.replace(proxy.url.origin, fixture.url), {
+        method,
+        headers,
+        ...(body.length > 0 && { body }),
+      })
+    },
+  })
+  await using producer = new Producer({ brokers: proxy.url.origin })
+  await using consumer = new Consumer<number>({ brokers: fixture.url, topics: input, group: input, onWarning() {} })
+  const running = consumer.transact(producer, ({ records }, transaction) => {
+    for (const { value } of records)
+      transaction.add(output, {
+        value,
+        headers: { pad: 'x'.repeat(1_000) },
+        ...(value === 100 && { value: 'x'.repeat(30_000) }),
+      })
+  })
+  expect(await running.catch(({ code }) => code)).toBe('body-too-large')
+  await waitUntil(async () => (await fixture.broker.readValues(output)).length >= 100)
+  expect(await fixture.broker.readValues(output)).toEqual(values.slice(0, 100))
 })
 
 for (const mode of [[], ['--transaction']]) {
