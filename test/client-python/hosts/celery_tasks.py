@@ -5,6 +5,7 @@ import sys
 
 from celery import Celery, signals
 
+ACTIONS = os.environ.get("ACTIONS", "actions")
 for folder in ("messages", "results"):
     os.makedirs(folder, exist_ok=True)
 app = Celery(broker="filesystem://", backend=f"file://{os.path.abspath('results')}")
@@ -14,12 +15,12 @@ app.conf.worker_enable_remote_control = False
 
 @signals.worker_init.connect
 def load_before_fork(**_):
-    __import__("actions")
+    __import__(ACTIONS)
 
 
 @app.task(name="act")
 def act(action):
-    return sys.modules["actions"].act(action)
+    return sys.modules[ACTIONS].act(action)
 
 
 if __name__ == "__main__":

@@ -5,12 +5,14 @@ import { $ } from 'bun'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { buildWheel } from '../../../scripts/packaging/python-wheel.ts'
+import { checkEnding, ENDING_HOSTS } from '../../client-python/hosts/endings.ts'
 import { checkHost, HOSTS } from '../../client-python/hosts/hosts.ts'
 import { BrokerProcess, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
 import { installInNewEnvironment } from '../../support/python.ts'
+import { testRequiring } from '../../support/requirements.ts'
 
-const PACKAGES = ['django', 'gunicorn', 'gevent', 'pyuwsgi', 'fastapi', 'uvicorn', 'celery', 'ipykernel']
+const PACKAGES = ['django', 'gunicorn', 'gevent', 'pyuwsgi', 'fastapi', 'uvicorn', 'celery', 'ipykernel', 'rq']
 const installation = createScratchFolder('python-hosts')
 let python: string
 
@@ -20,6 +22,14 @@ beforeAll(async () => {
 afterAll(installation.remove)
 
 test.each(Object.entries(HOSTS))('the Python client works in %s', (_, host) => checkHost(python, host))
+
+for (const name of Object.keys(ENDING_HOSTS) as (keyof typeof ENDING_HOSTS)[])
+  for (const signal of name === 'RQ' ? (['SIGTERM'] as const) : (['SIGTERM', 'SIGINT'] as const))
+    for (const isBrokerUp of [true, false])
+      (name === 'RQ' ? testRequiring('redis-server') : test)(
+        `the ending of ${name} ${isBrokerUp ? 'stores' : 'logs the loss of'} added records (${signal})`,
+        () => checkEnding(python, name, signal, isBrokerUp),
+      )
 
 /** Writes the files into a new folder, and starts a broker with one queue. */
 async function setUp(cleanup: AsyncDisposableStack, queue: string, settings: object, files: Record<string, string>) {
