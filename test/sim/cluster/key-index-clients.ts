@@ -118,8 +118,7 @@ export class KeyIndexClients {
         for (let i = 0; i < burst && !cluster.isCalm; i++) await this.#startOperation(site)
       },
     }
-    // A folder may be restored only within the retention of tombstones, or deleted keys reappear.
-    this.#tombstoneConfig = random.chance(0.5) && !cluster.swarm.faults.has('rollback') ? { deleteRetentionMs: 0 } : {}
+    this.#tombstoneConfig = random.chance(0.5) ? { deleteRetentionMs: 0 } : {}
     this.#committed = {
       'keys-compacted': new CommittedRecords(cluster, 'keys-compacted'),
       'keys-expiring': new CommittedRecords(cluster, 'keys-expiring'),

@@ -6,6 +6,10 @@
 //   retried.
 // - Below the leader's start: the follower receives the producer state at that offset and restarts its log there.
 //
+// A leader removes a tombstone only after every assigned replica has synced it. A replica that was rolled back, or that
+// began its copy from another leader, can still lack one that is gone, and would keep the deleted key forever. It
+// therefore stops at a gap that may hide such a tombstone, and waits to be rebuilt.
+//
 // A fetch position exists only while all appended data is synced, so the fetch offset is also this replica's durable
 // end. The leader may then stream more data while the follower syncs and reports its progress. The follower's high
 // watermark is the leader's, capped by its own synced end.
@@ -13,7 +17,14 @@
 import { isBugInjected, type SerialExecutor } from '../../foundation/base/index.ts'
 import type { Log } from '../log/index.ts'
 import type { EventLogger } from '../../foundation/ports/index.ts'
-import { batchBytesOf, lastOffsetOf } from '../record/index.ts'
+import {
+  baseOffsetOf,
+  BATCH_HEADER_BYTES,
+  batchBytesOf,
+  lastOffsetDeltaOf,
+  lastOffsetOf,
+  recordCountOf,
+} from '../record/index.ts'
 import type { ProducerSnapshotChunk } from './producers/producer-snapshot-stream.ts'
 import type { ProducerStateManager } from './producer-state-manager.ts'
 
@@ -55,6 +66,10 @@ export interface FollowerStateDeps {
   readonly lossAcceptedEpoch: number
   highWatermark(): number
   mayBeCompacted(): boolean
+  /** How long compaction retains a tombstone, or `Infinity` if the topic is not compacted. */
+  tombstoneRetentionMs(): number
+  /** Called when `isStale` becomes true. */
+  onStale(): void
   /**
    * Copies the part of the log that starts at offset `from` to a file. Resolves to the file's path, or to null if the
    * copy failed.
@@ -81,6 +96,9 @@ export class FollowerState {
   #stateTransfer: { readonly startOffset: number; readonly bytes: number } | null = null
   /** The reason that replication stopped, or null. */
   #stopped: string | null = null
+  /** Whether the whole log comes from this leader, which removes a tombstone only after the records that it deletes. */
+  #isOwnCopy = false
+  #isStale = false
 
   constructor(leaderEpoch: number, context: FollowerStateDeps) {
     this.leaderEpoch = leaderEpoch
@@ -93,7 +111,7 @@ export class FollowerState {
    */
   get acceptsBatches(): boolean {
     const { log, keeper } = this.#context
-    return this.#stopped === null && log.damage === null && keeper.state !== null
+    return this.#stopped === null && !this.#isStale && log.damage === null && keeper.state !== null
   }
 
   /** The end offset of the data that is durable on this replica. */
@@ -114,6 +132,11 @@ export class FollowerState {
   /** The reason that replication stopped, or null if it has not. */
   get stopped(): string | null {
     return this.#stopped
+  }
+
+  /** Whether replication has stopped because this log may have keys whose tombstones the leader has removed. */
+  get isStale(): boolean {
+    return this.#isStale
   }
 
   /** The leader's high watermark, capped by this replica's synced end. */
@@ -171,6 +194,12 @@ export class FollowerState {
       return null
     }
     if (!this.acceptsBatches) return 'the log is not ready for appends'
+    this.#isOwnCopy ||= log.endOffset === log.startOffset
+    if (this.#mayHideTombstone(bytes)) {
+      this.#isStale = true
+      this.#context.onStale()
+      return null
+    }
     let nextOffset = log.endOffset
     const appended = log.appendReplicated(bytes)
     if (appended.kind === 'unavailable') return `the log is ${appended.why}`
@@ -185,6 +214,23 @@ export class FollowerState {
       at += batchBytes
     }
     return appended.kind === 'refused' ? appended.detail : null
+  }
+
+  /** Whether compaction has left a gap in these batches that is old enough to have held a tombstone. */
+  #mayHideTombstone(bytes: Uint8Array): boolean {
+    if (this.#isOwnCopy) return false
+    const retentionMs = this.#context.tombstoneRetentionMs()
+    if (retentionMs === Infinity) return false
+    // A gap has the time of its last record, so only this log's end bounds the age of the first. The margin allows for
+    // clocks that differ.
+    const { clock, appendedAtMax } = this.#context.log
+    if (clock.stampMs(appendedAtMax) - appendedAtMax < retentionMs / 2) return false
+    // The batches are not validated yet. Those that are not committed can have gaps only if a backup is being restored.
+    for (let at = 0; at + BATCH_HEADER_BYTES <= bytes.length && baseOffsetOf(bytes, at) < this.#leaderWatermark;) {
+      if (recordCountOf(bytes, at) <= lastOffsetDeltaOf(bytes, at)) return true
+      at += Math.max(batchBytesOf(bytes, at), BATCH_HEADER_BYTES)
+    }
+    return false
   }
 
   /** Truncates the log to the prefix that it shares with the leader. */

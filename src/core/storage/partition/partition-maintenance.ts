@@ -91,12 +91,16 @@ export class PartitionMaintenance {
    * Durably deletes the records below `beforeOffset`. If necessary, it first saves a snapshot of the producer state,
    * which requires all appended batches to be committed. If they do not commit in time, or if the log is offline, it
    * deletes nothing and resolves to `uncommitted`. So it does if a hold has lowered `deletableEnd` during the wait.
+   *
+   * If the disk is too full for the snapshot, the records are the only source of their idempotency keys. They then
+   * stay, with the same result, unless their removal makes room for the snapshot or a user has asked for it.
    */
-  async trim(beforeOffset: number, deletableEnd: () => number): Promise<TrimOutcome> {
+  async trim(beforeOffset: number, deletableEnd: () => number, isRequested = false): Promise<TrimOutcome> {
     let outcome: TrimOutcome = 'trimmed'
     const wasOpen = await this.#runExclusive(async () => {
       if (beforeOffset <= this.#log.startOffset) return
-      const isSaved = !this.#log.isClosed && (beforeOffset <= this.#keeper.savedEnd || (await this.#save()))
+      const freedBytes = isRequested ? Infinity : this.#bytesFreedBy(beforeOffset)
+      const isSaved = !this.#log.isClosed && (beforeOffset <= this.#keeper.savedEnd || (await this.#save(freedBytes)))
       if (!isSaved || beforeOffset > deletableEnd()) {
         outcome = 'uncommitted'
         return
@@ -153,8 +157,14 @@ export class PartitionMaintenance {
     if (this.#log.startOffset > this.#keeper.savedEnd) await this.#save()
   }
 
-  #save(): Promise<boolean> {
-    return this.#keeper.saveNow((lastOffset) => this.#waitForCommit(lastOffset))
+  #save(freedBytes = Infinity): Promise<boolean> {
+    return this.#keeper.saveNow((lastOffset) => this.#waitForCommit(lastOffset), freedBytes)
+  }
+
+  /** Only whole segments free space. */
+  #bytesFreedBy(beforeOffset: number): number {
+    const { segments, endOffset } = this.#log
+    return segments.below(beforeOffset, endOffset).reduce((sum, { bytes }) => sum + bytes, 0)
   }
 
   async #waitForCommit(lastOffset: number): Promise<boolean> {

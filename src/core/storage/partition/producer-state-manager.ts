@@ -10,6 +10,7 @@ import {
   captureProducerStateBelow,
   captureProducerState,
   producerSnapshotChecksum,
+  producerSnapshotSizeBytes,
   type ProducerStateSnapshot,
 } from './producers/producer-snapshot.ts'
 import { ProducerState } from './producers/producer-state.ts'
@@ -23,6 +24,9 @@ interface DerivedState {
   drop(end: number): void
   load(): void
 }
+
+/** A file occupies whole blocks. */
+const FILE_BLOCK_BYTES = 4096
 
 export class ProducerStateManager {
   derived: DerivedState | null = null
@@ -204,20 +208,25 @@ export class ProducerStateManager {
 
   /**
    * Saves a durable snapshot of all appended batches before log segments are deleted. Returns false, without saving, if
-   * the batches do not commit or the state is unavailable. Returns true even if the disk is too full for a snapshot,
-   * because deleting records frees space.
+   * the batches do not commit or the state is unavailable. If the disk is too full for a snapshot, returns true only
+   * if the deletion frees enough for one. `freedBytes` is `Infinity` for a deletion that must not wait for space.
    */
-  async saveNow(whenCommitted: (lastOffset: number) => Promise<boolean>): Promise<boolean> {
+  async saveNow(whenCommitted: (lastOffset: number) => Promise<boolean>, freedBytes: number): Promise<boolean> {
     await this.#loads.idle()
     const state = this.#state
     if (state === null) return false
-    if (state.isEmpty) return true
+    if (state.isEmpty) {
+      const { hasSurplus, newestOffset } = this.#snapshots
+      if (hasSurplus) await this.#saves.run(() => this.#snapshots.dropSurplus(newestOffset))
+      return true
+    }
     const capture = captureProducerState(state, this.#log.latestEpoch)
     if (!(await whenCommitted(capture.nextOffset - 1))) return false
     // Sync the log first, because a snapshot beyond the log end would be discarded after a power loss.
     await this.#log.synced(capture.nextOffset)
-    await this.#saves.run(() => this.#snapshots.save(capture, this.#log, true))
-    return true
+    const makesRoom = freedBytes >= producerSnapshotSizeBytes(capture) + FILE_BLOCK_BYTES
+    const outcome = await this.#saves.run(() => this.#snapshots.save(capture, this.#log, true, makesRoom))
+    return outcome === 'saved' || makesRoom
   }
 
   /**

@@ -1,12 +1,12 @@
-// Stores the producer state snapshots of one partition. It keeps the two newest snapshots. If records have been deleted
-// from the log, it also keeps the newest synced snapshot. A snapshot is written in slices, after the batches that it
-// covers are durable.
+// Stores the producer state snapshots of one partition. It keeps the two newest snapshots and the newest synced one,
+// on which a deletion may rely before it has raised the log start offset. A snapshot is written in slices, after the
+// batches that it covers are durable.
 //
 // A snapshot need not be synced as long as it can be rebuilt from the log. It is synced before the records that it
 // covers are deleted, because it then becomes the only source of their producer state. A synced snapshot is therefore
 // stored twice, as `<offset>.producers` and `<offset>.producers.copy`, so that one flipped bit cannot lose that state.
 
-import { yieldToEventLoop } from '../../foundation/base/index.ts'
+import { assert, yieldToEventLoop } from '../../foundation/base/index.ts'
 import { type Log, type LogContext, SnapshotDirectory } from '../log/index.ts'
 import { DiskError, type DiskFile } from '../../foundation/ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
@@ -25,6 +25,7 @@ import { ProducerState } from './producers/producer-state.ts'
 const SNAPSHOTS_RETAINED = 2
 const BACKUP_SUFFIX = '.copy'
 const WRITE_BYTES_PER_TICK = 1024 * 1024
+const REMOVALS_PER_TICK = 32
 const RESTORE_SLICE_MS = 5
 
 interface VerifiedSnapshot {
@@ -96,30 +97,51 @@ export class ProducerSnapshotStore {
     return loaded
   }
 
+  /** Whether snapshots have accumulated that only a synced one can make redundant. */
+  get hasSurplus(): boolean {
+    return this.#offsets.length > SNAPSHOTS_RETAINED + 1
+  }
+
   /**
    * Writes a snapshot. All batches that it covers must be durable in the log. If `durably` is true, the snapshot is
-   * synced too.
+   * synced too. A full disk is logged only if `risksState` is set, because it is also reported elsewhere.
    */
-  async save(capture: ProducerStateSnapshot, log: Log, durably: boolean): Promise<'saved' | 'not-saved'> {
+  async save(
+    capture: ProducerStateSnapshot,
+    log: Log,
+    durably: boolean,
+    risksState = false,
+  ): Promise<'saved' | 'not-saved'> {
     const { nextOffset } = capture
-    if (nextOffset > this.newestOffset) {
+    // A newer snapshot cannot stand in for a durable one, because a power loss may take the batches that it covers.
+    const mustSync = durably && nextOffset >= this.durableOffset
+    if (nextOffset > this.newestOffset || (mustSync && !this.#offsets.includes(nextOffset))) {
       let error = await this.#write(capture)
-      if (error !== null && this.#freeSpace(log)) error = await this.#write(capture)
+      if (error !== null && (await this.#prune(log, 0))) error = await this.#write(capture)
       if (error !== null) {
-        // A full disk is reported elsewhere, but not that it puts the state of deleted records at risk.
-        if (durably || error.code !== 'no-space')
+        if (risksState || error.code !== 'no-space')
           this.#context.events.warn('producer-snapshot-unwritable', {
             path: this.#files.pathOf(nextOffset),
             why: error.message,
           })
         return 'not-saved'
       }
-      this.#offsets.push(nextOffset)
+      this.#offsets = [...this.#offsets, nextOffset].sort((a, b) => a - b)
       this.newestBytes = producerSnapshotSizeBytes(capture)
     }
-    if (durably) await this.#sync(this.newestOffset)
-    while (this.#offsets.length > SNAPSHOTS_RETAINED && this.#mayDropOldest(log)) this.#remove(this.#offsets.shift()!)
+    if (mustSync) await this.#sync(nextOffset)
+    await this.#prune(log, SNAPSHOTS_RETAINED)
+    assert(!durably || this.durableOffset >= nextOffset, 'the snapshot on which a deletion relies is kept')
     return 'saved'
+  }
+
+  /**
+   * Syncs the snapshot at `offset` and deletes the older ones. The producer state must have been empty at or after that
+   * offset, so that they have nothing to add.
+   */
+  async dropSurplus(offset: number): Promise<void> {
+    if (offset > this.durableOffset && this.#offsets.includes(offset)) await this.#sync(offset)
+    await this.#removeAll(this.#offsets.filter((other) => other < this.durableOffset))
   }
 
   /**
@@ -188,18 +210,26 @@ export class ProducerSnapshotStore {
   }
 
   /**
-   * Whether the oldest snapshot is redundant, because its state is also available from the log or from a later synced
-   * snapshot.
+   * Deletes the snapshots whose state is also available from a later synced one, or from the log and the synced one
+   * together, except for the newest `keptCount`. Resolves to whether any was deleted.
    */
-  #mayDropOldest(log: Log): boolean {
-    return log.startOffset === 0 || this.#offsets[0] < this.durableOffset
+  async #prune(log: Log, keptCount: number): Promise<boolean> {
+    const { durableOffset } = this
+    const isRedundant = (offset: number): boolean =>
+      offset < durableOffset || (offset > durableOffset && log.startOffset <= durableOffset)
+    const redundant = this.#offsets.slice(0, Math.max(0, this.#offsets.length - keptCount)).filter(isRedundant)
+    await this.#removeAll(redundant)
+    return redundant.length > 0
   }
 
-  /** Deletes redundant snapshots to free disk space. Returns whether any was deleted. */
-  #freeSpace(log: Log): boolean {
-    const count = this.#offsets.length
-    while (this.#offsets.length > 0 && this.#mayDropOldest(log)) this.#remove(this.#offsets.shift()!)
-    return this.#offsets.length < count
+  /** Earlier versions could leave thousands of snapshots. */
+  async #removeAll(offsets: readonly number[]): Promise<void> {
+    for (const [i, offset] of offsets.entries()) {
+      assert(offset !== this.durableOffset, 'the synced snapshot is never redundant')
+      this.#remove(offset)
+      this.#offsets = this.#offsets.filter((other) => other !== offset)
+      if (i % REMOVALS_PER_TICK === REMOVALS_PER_TICK - 1) await yieldToEventLoop(this.#context.clock)
+    }
   }
 
   #remove(offset: number): void {

@@ -13,6 +13,16 @@ test(
   TIMEOUT_MS,
 )
 
+test(
+  'a replica that is rolled back to before a removed tombstone ends with the keys of the others',
+  () => {
+    const lines: string[] = []
+    const { failure } = runBackupSim(1217, { keep: true, print: (line) => lines.push(line) })
+    expect([failure, lines.some((line) => line.includes('replica-outdated'))]).toEqual([null, true])
+  },
+  TIMEOUT_MS,
+)
+
 test.each([
   ['trust-compaction-checkpoint', 'B2: backup-compacted/0 differs'],
   ['expire-restored-archive', 'B2: backup-archived/0 starts'],
