@@ -3,7 +3,8 @@
 // the log only to swap segments.
 //
 // Compaction is due when the dirty segments are at least as large as the clean ones, or when tombstones can be removed.
-// A low `dirtyRatioMin` adds early compactions, at a limited rate. A failed compaction is retried with exponential backoff.
+// A low `dirtyRatioMin` and an accumulation of small segments add early compactions, at a limited rate. A failed
+// compaction is retried with exponential backoff.
 
 import { assert, Backoff, limits } from '../../../foundation/base/index.ts'
 import type { LogCorruption } from '../corruption.ts'
@@ -24,6 +25,9 @@ const RETRY_MS_MIN = 60_000
 const RETRY_MS_MAX = 60 * 60_000
 /** The pause before an early compaction. Each one reads the whole log, and makes the next backup copy it again. */
 const EARLY_PAUSE_MS_PER_MIB = 10_000
+/** A trickle of writes closes a small segment each `segmentMs`, and could take years to outweigh the clean ones. */
+const SMALL_DIRTY_SEGMENTS_MAX = 30
+const SMALL_SEGMENT_SHARE = 1 / 16
 
 export interface CompactableLog {
   readonly folder: string
@@ -111,20 +115,24 @@ export class Compactor implements CompactionTarget {
     const { end, nextHorizon, isFinalTombstone } = this.#checkpoint.fields
     let clean = 0
     let dirty = 0
+    let smallCount = 0
     for (const { segment, end: segmentEnd } of this.sealedBelow(upTo)) {
       if (segmentEnd <= end) clean += segment.bytes
       else dirty += segment.bytes
+      if (segmentEnd > end && segment.bytes < this.#log.config.segmentBytes * SMALL_SEGMENT_SHARE) smallCount++
     }
-    if (dirty > 0 && (dirty >= clean || end < overdueEnd || this.#isDueEarly(dirty, clean + dirty))) return true
+    if (dirty > 0 && (dirty >= clean || end < overdueEnd || this.#isDueEarly(dirty, clean + dirty, smallCount)))
+      return true
     if (dirty > 0 && this.#log.config.defersTombstones === true) return false
     if (dirty === 0 && isFinalTombstone && this.#log.config.keepsFinalTombstone === true) return false
     return clean > 0 && end <= stableEnd && this.#isReached(nextHorizon)
   }
 
-  #isDueEarly(dirtyBytes: number, totalBytes: number): boolean {
+  #isDueEarly(dirtyBytes: number, totalBytes: number, smallCount: number): boolean {
     const { dirtyRatioMin = 1 } = this.#log.config
     const pauseMs = (totalBytes / 2 ** 20) * EARLY_PAUSE_MS_PER_MIB
-    return dirtyBytes > dirtyRatioMin * totalBytes && this.#context.clock.monotonic() >= this.#idleSinceMs + pauseMs
+    const isWorthwhile = dirtyBytes > dirtyRatioMin * totalBytes || smallCount >= SMALL_DIRTY_SEGMENTS_MAX
+    return isWorthwhile && this.#context.clock.monotonic() >= this.#idleSinceMs + pauseMs
   }
 
   /**
