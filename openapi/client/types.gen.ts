@@ -4464,7 +4464,7 @@ export type HealthNotice = {
     /**
      * Stable identifier of the kind of finding. The runbook page and the Prometheus alert are named after it.
      */
-    code: 'priority-misplaced' | 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'memory-low' | 'key-expires' | 'queue-failing' | 'queue-workers-silent' | 'writes-refused' | 'harmful-change' | 'work-deleted' | 'erasure-overdue' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
+    code: 'priority-misplaced' | 'kafka-key-order' | 'kafka-record-size' | 'kafka-id-shared' | 'upgrade-unfinished' | 'inodes-low' | 'partition-recovered' | 'move-blocked' | 'limit-near' | 'memory-low' | 'key-expires' | 'queue-failing' | 'queue-workers-silent' | 'writes-refused' | 'harmful-change' | 'work-deleted' | 'erasure-overdue' | 'work-at-risk' | 'work-lost' | 'group-idle' | 'delete-done-blocked';
     /**
      * Always `notice`.
      */

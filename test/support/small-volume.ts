@@ -10,11 +10,19 @@ export class SmallVolume {
   readonly isMounted: boolean
   readonly #remove: () => void
 
-  constructor(bytes: number) {
+  constructor(bytes: number, inodes?: number) {
     const { folder, remove } = createScratchFolder('volume')
     this.folder = folder
     this.#remove = remove
-    const command = ['mount', '-t', 'tmpfs', '-o', `size=${bytes}`, 'tmpfs', folder]
+    const command = [
+      'mount',
+      '-t',
+      'tmpfs',
+      '-o',
+      `size=${bytes}${inodes === undefined ? '' : `,nr_inodes=${inodes}`}`,
+      'tmpfs',
+      folder,
+    ]
     this.isMounted =
       process.platform === 'linux' &&
       Bun.which('mount') !== null &&

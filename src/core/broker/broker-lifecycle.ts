@@ -39,7 +39,15 @@ export interface BrokerStatus {
   waiters: number
   disk: Pick<
     DiskSpaceMonitor,
-    'level' | 'isLow' | 'freeBytes' | 'spareBytes' | 'totalBytes' | 'freeBytesMin' | 'resumeAtFreeBytes'
+    | 'level'
+    | 'isLow'
+    | 'freeBytes'
+    | 'spareBytes'
+    | 'totalBytes'
+    | 'freeBytesMin'
+    | 'resumeAtFreeBytes'
+    | 'scarceInodes'
+    | 'isOutOfInodes'
   >
   /** The state of the metadata quorum. Null until the quorum is open. */
   raft: { readonly term: number; readonly commitIndex: number } | null

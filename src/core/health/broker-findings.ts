@@ -151,15 +151,28 @@ function corruptionFindings(broker: Broker): HealthFinding[] {
 function diskFindings(broker: Broker): HealthFinding[] {
   const { disk } = broker.status
   const { nodeId } = broker.identity
-  const { freeBytes, totalBytes, freeBytesMin, resumeAtFreeBytes, isLow, level } = disk
-  if (level === 'ok') return []
+  const { freeBytes, totalBytes, freeBytesMin, resumeAtFreeBytes, isLow, level, scarceInodes, isOutOfInodes } = disk
+  const subject = { broker: nodeId }
+  const inodes = `${scarceInodes?.free} of ${scarceInodes?.total} inodes free`
+  if (isOutOfInodes)
+    return [
+      {
+        code: 'disk-refusing',
+        subject,
+        what: `Broker ${nodeId} rejects writes because its disk cannot hold more files (${inodes})`,
+      },
+    ]
+  if (level === 'ok') {
+    const what = `The disk of broker ${nodeId} can hold few more files (${inodes})`
+    return scarceInodes === null ? [] : [{ code: 'inodes-low', subject, what }]
+  }
   const freeSpaceText = `${formatMib(freeBytes)} of ${formatMib(totalBytes)} free`
   const what = isLow
     ? `Broker ${nodeId} rejects writes because its disk is almost full (${freeSpaceText}). ` +
       `Writes resume when free space exceeds ${Math.ceil(resumeAtFreeBytes / MIB)} MiB`
     : `Broker ${nodeId} is low on disk space (${freeSpaceText}). ` +
       `It will reject writes if free space falls below ${formatMib(freeBytesMin)}`
-  return [{ code: isLow ? 'disk-refusing' : 'disk-low', subject: { broker: nodeId }, what }]
+  return [{ code: isLow ? 'disk-refusing' : 'disk-low', subject, what }]
 }
 
 function recoveryFindings({ recentRecoveries }: Broker): HealthFinding[] {

@@ -23,11 +23,17 @@ export interface VolumeSpace {
   /** Bytes available to an unprivileged user. */
   readonly freeBytes: number
   readonly totalBytes: number
+  /** Absent if the file system allocates inodes on demand. */
+  readonly inodes?: { free: number; total: number }
 }
 
 /** Returns the free and total bytes of the file system that contains `path`. */
 export function measureVolume(path: string): VolumeSpace {
-  return volumeSpaceOf(statfsSync(path))
+  const stat = statfsSync(path)
+  return {
+    ...volumeSpaceOf(stat),
+    ...(stat.files > 0 && stat.ffree >= 0 && { inodes: { free: stat.ffree, total: stat.files } }),
+  }
 }
 
 /**

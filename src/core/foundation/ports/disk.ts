@@ -27,8 +27,8 @@ export interface Disk {
   sync(files: readonly DiskFile[], isBackground?: boolean): Promise<void>
   /** Makes the directory entries of `folder` durable. */
   syncFolder(folder: string, isBackground?: boolean): Promise<void>
-  /** Returns the free and total bytes of the volume, as reported by the operating system. */
-  space(): { freeBytes: number; totalBytes: number }
+  /** Returns the free and total bytes of the volume, as reported by the operating system, and its inodes if they are limited. */
+  space(): { freeBytes: number; totalBytes: number; inodes?: { free: number; total: number } }
 }
 
 export interface DiskFile {

@@ -35,6 +35,10 @@ export const DISK_SPACE_DEFAULTS: DiskSpaceSettings = {
 const LEVELS = ['critical', 'hard', 'soft'] as const
 const HYSTERESIS_PERCENT = 2
 const FLOOR_PERCENT_MAX = 5
+/** Inodes are scarce below the smaller of these two. */
+const INODES_LOW = { count: 10_000, percent: 10 }
+/** After a write has failed for lack of inodes, writes resume once this many are free. */
+const INODES_MIN = 16
 
 export class DiskSpaceMonitor {
   readonly #disk: Disk
@@ -43,6 +47,8 @@ export class DiskSpaceMonitor {
   #freeBytes = Number.POSITIVE_INFINITY
   #totalBytes = 0
   #level: DiskPressureLevel = 'ok'
+  #inodes: { readonly free: number; readonly total: number } | undefined
+  #isOutOfInodes = false
 
   constructor(disk: Disk, events: EventLogger, settings: DiskSpaceSettings = DISK_SPACE_DEFAULTS) {
     this.#disk = disk
@@ -71,6 +77,19 @@ export class DiskSpaceMonitor {
     return this.#totalBytes
   }
 
+  /** The volume's inodes if few are free, and otherwise null. */
+  get scarceInodes(): { readonly free: number; readonly total: number } | null {
+    const inodes = this.#inodes
+    if (inodes === undefined) return null
+    const isScarce = inodes.free < Math.min(INODES_LOW.count, (inodes.total * INODES_LOW.percent) / 100)
+    return isScarce || this.#isOutOfInodes ? inodes : null
+  }
+
+  /** Whether a lack of inodes has stopped writes. Some file systems report wrong counts, so a write must have failed. */
+  get isOutOfInodes(): boolean {
+    return this.#isOutOfInodes
+  }
+
   /** The space that optional work, such as moving a replica, may use before the disk counts as low. */
   get spareBytes(): number {
     return this.isLow ? 0 : Math.max(this.#freeBytes - this.#watermark('soft'), 0)
@@ -92,7 +111,9 @@ export class DiskSpaceMonitor {
   }
 
   refresh(): void {
-    const { freeBytes, totalBytes } = this.#disk.space()
+    const { freeBytes, totalBytes, inodes } = this.#disk.space()
+    this.#inodes = inodes
+    this.#isOutOfInodes &&= this.#lacksInodes
     this.#freeBytes = freeBytes
     this.#totalBytes = totalBytes
     this.#enter(this.#computeLevel())
@@ -112,11 +133,17 @@ export class DiskSpaceMonitor {
    */
   noteNoSpace(): void {
     this.refresh()
+    this.#isOutOfInodes = this.#lacksInodes
     if (!this.isLow) this.#enter('hard')
+  }
+
+  get #lacksInodes(): boolean {
+    return (this.#inodes?.free ?? Infinity) < INODES_MIN
   }
 
   #computeLevel(): DiskPressureLevel {
     for (const level of LEVELS) {
+      if (level === 'hard' && this.#isOutOfInodes) return level
       const isInside = LEVELS.indexOf(level) >= (this.#level === 'ok' ? LEVELS.length : LEVELS.indexOf(this.#level))
       if (this.#freeBytes < (isInside ? this.#exitWatermark(level) : this.#watermark(level))) return level
     }
