@@ -273,7 +273,7 @@ test(
 )
 
 test(
-  'the disk-low, disk-full-soon, move-blocked and disk-refusing alerts fire as a disk fills',
+  'the disk-low, disk-full-soon, move-blocked, disk-refusing and inodes-low alerts fire as a disk fills',
   async () => {
     await call('PUT', '/v1/topics/moved', { replicationFactor: 1 })
     await call('PUT', '/v1/topics/moved/partitions/0/replicas', { replicas: [1] })
@@ -286,6 +286,9 @@ test(
     volume.fill(4 << 20)
     await expectAlertsTriggered(['disk-refusing'])
     volume.free()
+    volume.leaveInodes(60)
+    await expectAlertsTriggered(['inodes-low'])
+    volume.leaveInodes(100_000)
   },
   TEST_TIMEOUT_MS,
 )

@@ -1,6 +1,6 @@
 // A small tmpfs volume for full-disk tests. Mounting it requires root.
 
-import { rmSync, statfsSync, writeFileSync } from 'node:fs'
+import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createScratchFolder } from './broker-process.ts'
 
@@ -10,19 +10,11 @@ export class SmallVolume {
   readonly isMounted: boolean
   readonly #remove: () => void
 
-  constructor(bytes: number, inodes?: number) {
+  constructor(bytes: number) {
     const { folder, remove } = createScratchFolder('volume')
     this.folder = folder
     this.#remove = remove
-    const command = [
-      'mount',
-      '-t',
-      'tmpfs',
-      '-o',
-      `size=${bytes}${inodes === undefined ? '' : `,nr_inodes=${inodes}`}`,
-      'tmpfs',
-      folder,
-    ]
+    const command = ['mount', '-t', 'tmpfs', '-o', `size=${bytes}`, 'tmpfs', folder]
     this.isMounted =
       process.platform === 'linux' &&
       Bun.which('mount') !== null &&
@@ -37,6 +29,15 @@ export class SmallVolume {
   /** Writes a ballast file that uses all free space except `leaveBytes`, even while a broker is using the volume. */
   fill(leaveBytes = 0): void {
     writeFileSync(this.#ballast, Buffer.alloc(this.freeBlocks * statfsSync(this.folder).bsize - leaveBytes))
+  }
+
+  /** Lets the volume hold only `count` more files, out of enough for that to be a small share. */
+  leaveInodes(count: number): void {
+    const padding = join(this.folder, 'padding')
+    mkdirSync(padding, { recursive: true })
+    for (let i = 0; i < 1_000; i++) writeFileSync(join(padding, String(i)), '')
+    const { files, ffree } = statfsSync(this.folder)
+    Bun.spawnSync(['mount', '-o', `remount,nr_inodes=${files - ffree + count}`, this.folder])
   }
 
   /** Removes the ballast file that `fill` wrote. */

@@ -243,6 +243,14 @@ groups:
           summary: "A broker is low on disk space. It still accepts writes, but will reject them when its disk is almost full."
           action: "Enlarge the volume, or run `naru topic list --sort bytes` to find the largest topics and lower their retention (see `naru topic alter --help`)."
           runbook: /docs/runbooks/disk-low
+      - alert: NaruInodesLow
+        expr: 'naru_disk_inodes_low == 1'
+        for: 10m
+        labels: { severity: notice }
+        annotations:
+          summary: "A broker's file system has few inodes left. Each file needs one, so writes stop when they run out, however many bytes are free."
+          action: 'Run `df -i` on the data directory. Delete files that other programs keep on that volume, or enlarge it.'
+          runbook: /docs/runbooks/inodes-low
       - alert: NaruDiskFullSoon
         expr: "predict_linear(naru_disk_free_bytes[2h], 4 * 3600) < naru_disk_refuse_below_bytes"
         for: 30m

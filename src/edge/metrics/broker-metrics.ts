@@ -67,6 +67,7 @@ function registerDiskMetrics(registry: MetricsRegistry, broker: Broker): void {
   registry.gauge('naru_disk_free_bytes', () => disk().freeBytes)
   registry.gauge('naru_disk_size_bytes', () => disk().totalBytes)
   registry.gauge('naru_disk_refuse_below_bytes', () => disk().freeBytesMin)
+  registry.gauge('naru_disk_inodes_low', () => (disk().scarceInodes === null ? 0 : 1))
   for (const state of DISK_STATES)
     registry.gauge('naru_disk_state', () => (diskState(disk()) === state ? 1 : 0), { state })
 }

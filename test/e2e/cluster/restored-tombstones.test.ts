@@ -9,7 +9,7 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 test('a broker that is restored to before a removed tombstone does not bring the deleted key back', async () => {
   await ClusterProcesses.run(3, async (cluster) => {
     const [first, data, copy] = [cluster.broker(1), join(cluster.folder, '3'), join(cluster.folder, 'copy')]
-    const config = { cleanup: 'compact', deleteRetentionMs: 0, segmentMs: 1_000 }
+    const config = { cleanup: 'compact', deleteRetentionMs: 0, segmentMs: 1_000, compactionLagMsMax: 1_000 }
     await first.setUp('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 3, config })
     const write = (record: object) => first.setUp('POST', '/v1/topics/t/records', { records: [record] })
     const isInSync = async () => (await first.call('GET', '/v1/topics/t/partitions/0/replicas')).isr.length === 3

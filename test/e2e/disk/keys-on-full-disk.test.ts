@@ -1,7 +1,6 @@
 // Tests a broker on a volume that another program fills, with bytes or with files.
 
 import { expect } from 'bun:test'
-import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Worker } from '../../../src/client/index.ts'
 import { BrokerProcess, waitUntil } from '../../support/broker-process.ts'
@@ -16,7 +15,7 @@ let broker: BrokerProcess
 const start = async () => (broker = await BrokerProcess.start({ data: join(volume.folder, 'data') }))
 
 beforeEach(async () => {
-  volume = new SmallVolume(48 << 20, 400)
+  volume = new SmallVolume(48 << 20)
   await start()
 })
 
@@ -50,16 +49,11 @@ test('finished jobs are not stored again after a full disk and a restart', async
 test('health and the error name the inodes, and writes resume when some are free', async () => {
   await broker.setUp('PUT', '/v1/topics/t', { partitions: 1 })
   const findings = async () => JSON.stringify(await (await fetch(`${broker.url}/v1/health`)).json())
-  const others = join(volume.folder, 'others')
-  mkdirSync(others)
-  const leave = (count: number): void => {
-    while (statfsSync(others).ffree > count) writeFileSync(join(others, crypto.randomUUID()), '')
-  }
-  leave(30)
+  volume.leaveInodes(30)
   await waitUntil(async () => (await findings()).includes('inodes-low'))
-  leave(0)
+  volume.leaveInodes(0)
   expect(await (await broker.tryProduce('t', 'one')).text()).toContain('inodes')
   await waitUntil(async () => /disk-refusing.*inodes free/.test(await findings()))
-  rmSync(others, { recursive: true })
+  volume.leaveInodes(1_000)
   await waitUntil(async () => (await broker.tryProduce('t', 'two')).ok)
 })

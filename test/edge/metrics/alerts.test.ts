@@ -84,6 +84,7 @@ const FIRING_SCENARIOS: Readonly<Record<keyof typeof ALERT_RULES, AlertScenario>
   'clock-off': singleSeriesScenario('naru_time_seconds{instance="a"}', '3600+60x60'),
   damaged: singleSeriesScenario('naru_log_damaged_partitions{instance="a"}', '1x60'),
   'disk-refusing': singleSeriesScenario('naru_disk_state{instance="a", state="refusing"}', '1x60'),
+  'inodes-low': singleSeriesScenario('naru_disk_inodes_low{instance="a"}', '1x60'),
   'disk-low': singleSeriesScenario('naru_disk_state{instance="a", state="low"}', '1x60'),
   'archive-stuck': singleSeriesScenario('naru_archive_oldest_pending_seconds{instance="a"}', '900+60x60'),
   'disk-full-soon': {
