@@ -164,7 +164,7 @@ function diskFindings(broker: Broker): HealthFinding[] {
     ]
   if (level === 'ok') {
     const what = `The disk of broker ${nodeId} can hold few more files (${inodes})`
-    return scarceInodes === null ? [] : [{ code: 'inodes-low', subject, what }]
+    return scarceInodes ? [{ code: 'inodes-low', subject, what }] : []
   }
   const freeSpaceText = `${formatMib(freeBytes)} of ${formatMib(totalBytes)} free`
   const what = isLow

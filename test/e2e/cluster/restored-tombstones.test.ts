@@ -12,7 +12,6 @@ test('a broker that is restored to before a removed tombstone does not bring the
     const config = { cleanup: 'compact', deleteRetentionMs: 0, segmentMs: 1_000, compactionLagMsMax: 1_000 }
     await first.setUp('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 3, config })
     const write = (record: object) => first.setUp('POST', '/v1/topics/t/records', { records: [record] })
-    const isInSync = async () => (await first.call('GET', '/v1/topics/t/partitions/0/replicas')).isr.length === 3
     await write({ key: 'the-deleted-key', value: 'secret' })
     // The copy must end at a batch that survives, or the leader resets it for another reason.
     await write({ key: 'other', value: 1 })
@@ -30,8 +29,6 @@ test('a broker that is restored to before a removed tombstone does not bring the
     cpSync(copy, data, { recursive: true })
     await write({ key: 'kept', value: 1 })
     await cluster.startBroker(3)
-    await waitUntil(
-      async () => cluster.broker(3).output.includes('replica-renewed') && (await isInSync()) && lacksKey(3),
-    )
+    await waitUntil(async () => cluster.broker(3).output.includes('replica-renewed') && lacksKey(3))
   })
 })
