@@ -4,244 +4,244 @@ groups:
   - name: naru
     rules:
       - alert: NaruBrokerDown
-        expr: "up{job=\"naru\"} == 0"
+        expr: 'up{job="naru"} == 0'
         for: 1m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A broker has stopped or is unreachable. Leadership of its partitions moves to other brokers that have an in-sync replica."
-          action: "Restart broker BROKER with its existing data directory. If its process is running but unresponsive, kill it first. If its disk is lost, run `naru cluster replace BROKER` and start the broker with an empty data directory. To remove the broker permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget BROKER --lost`. If the broker has the last copy of a partition, `replace` and `forget` also require `--accept-data-loss`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'A broker has stopped or is unreachable. Leadership of its partitions moves to other brokers that have an in-sync replica.'
+          action: 'Restart broker BROKER with its existing data directory. If its process is running but unresponsive, kill it first. If its disk is lost, run `naru cluster replace BROKER` and start the broker with an empty data directory. To remove the broker permanently, run `naru cluster remove-voter BROKER`, then `naru cluster forget BROKER --lost`. If the broker has the last copy of a partition, `replace` and `forget` also require `--accept-data-loss`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/broker-down
       - alert: NaruBrokerImpaired
-        expr: "max by (cluster_id) (naru_brokers_impaired * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'max by (cluster_id) (naru_brokers_impaired * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 1m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A broker is running, but its disk is hung, full or slow, or its process keeps stalling. Other brokers have taken its roles where they can, so its partitions have one in-sync replica fewer."
-          action: "Check the host of broker BROKER with `iostat -x 1`, `df`, `vmstat 1` and `dmesg`. The broker takes its roles back after a quiet period, or when you restart it. Do not stop another broker until then. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'A broker is running, but its disk is hung, full or slow, or its process keeps stalling. Other brokers have taken its roles where they can, so its partitions have one in-sync replica fewer.'
+          action: 'Check the host of broker BROKER with `iostat -x 1`, `df`, `vmstat 1` and `dmesg`. The broker takes its roles back after a quiet period, or when you restart it. Do not stop another broker until then. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/broker-impaired
       - alert: NaruNoController
-        expr: "max by (cluster_id) (naru_raft_has_controller * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) == 0"
+        expr: 'max by (cluster_id) (naru_raft_has_controller * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) == 0'
         for: 30s
-        labels: {severity: critical}
+        labels: { severity: critical }
         annotations:
-          summary: "The cluster has no controller, because a majority of the voters (the brokers in the metadata quorum) cannot elect one. Partitions that have a leader keep serving reads and writes, but topics cannot be created or changed, and a failed partition leader is not replaced."
-          action: "Start the voters that are down, and check the network between those that are running. A controller is elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the voters and their addresses. If most voters are permanently lost, see `naru cluster recover-quorum --help`."
+          summary: 'The cluster has no controller, because a majority of the voters (the brokers in the metadata quorum) cannot elect one. Partitions that have a leader keep serving reads and writes, but topics cannot be created or changed, and a failed partition leader is not replaced.'
+          action: 'Start the voters that are down, and check the network between those that are running. A controller is elected as soon as a majority of the voters can reach each other. `naru cluster status` lists the voters and their addresses. If most voters are permanently lost, see `naru cluster recover-quorum --help`.'
           runbook: /docs/runbooks/no-controller
       - alert: NaruTwoControllers
-        expr: "sum by (cluster_id) (naru_raft_is_controller * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 1"
+        expr: 'sum by (cluster_id) (naru_raft_is_controller * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 1'
         for: 1m
-        labels: {severity: critical}
+        labels: { severity: critical }
         annotations:
-          summary: "Two brokers with the same cluster ID have both reported being the controller for more than a minute. One of them is cut off from the quorum or runs on a copy of a data directory."
-          action: "Run `naru cluster status` against each broker (with `--server`) and compare the controllers. Stop any broker that runs on a copy. Otherwise restart the broker that disagrees with the majority of the voters."
+          summary: 'Two brokers with the same cluster ID have both reported being the controller for more than a minute. One of them is cut off from the quorum or runs on a copy of a data directory.'
+          action: 'Run `naru cluster status` against each broker (with `--server`) and compare the controllers. Stop any broker that runs on a copy. Otherwise restart the broker that disagrees with the majority of the voters.'
           runbook: /docs/runbooks/two-controllers
       - alert: NaruControllerChanges
-        expr: "max by (cluster_id) (changes(naru_raft_term[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 5"
+        expr: 'max by (cluster_id) (changes(naru_raft_term[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 5'
         for: 0m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "There were more than five controller elections in the last hour. Each election delays topic changes and partition failover."
-          action: "Look for a voter with a slow disk (`naru_log_sync_seconds`), a stalled event loop (`naru_loop_stalls_total`) or an unreliable network."
+          summary: 'There were more than five controller elections in the last hour. Each election delays topic changes and partition failover.'
+          action: 'Look for a voter with a slow disk (`naru_log_sync_seconds`), a stalled event loop (`naru_loop_stalls_total`) or an unreliable network.'
           runbook: /docs/runbooks/controller-changes
       - alert: NaruPartitionsOffline
-        expr: "max by (cluster_id) (naru_partitions_offline * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'max by (cluster_id) (naru_partitions_offline * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 1m
-        labels: {severity: critical}
+        labels: { severity: critical }
         annotations:
-          summary: "Some partitions have no leader, because no broker that has all of their acknowledged records is running. These partitions reject reads and writes. No data is lost as long as the disks of those brokers are intact."
-          action: "Start the brokers that store the offline partitions. `naru topic describe TOPIC --json` lists the replicas of each partition. If their disks are lost, you can elect an out-of-sync replica and accept data loss: see `naru cluster recover --help`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'Some partitions have no leader, because no broker that has all of their acknowledged records is running. These partitions reject reads and writes. No data is lost as long as the disks of those brokers are intact.'
+          action: 'Start the brokers that store the offline partitions. `naru topic describe TOPIC --json` lists the replicas of each partition. If their disks are lost, you can elect an out-of-sync replica and accept data loss: see `naru cluster recover --help`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/partitions-offline
       - alert: NaruUnderMinIsr
-        expr: "sum by (cluster_id) (naru_partitions_under_min_isr * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'sum by (cluster_id) (naru_partitions_under_min_isr * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 2m
-        labels: {severity: critical}
+        labels: { severity: critical }
         annotations:
-          summary: "Some partitions have fewer in-sync replicas than `minInSyncReplicas`. They reject writes with `acks=all`, because one more failure could lose those writes. Reads still work."
-          action: "Run `naru cluster status` and start any broker that is down. If all brokers are running, check the logs of the brokers whose replicas are out of sync, and the network between them and the leader."
+          summary: 'Some partitions have fewer in-sync replicas than `minInSyncReplicas`. They reject writes with `acks=all`, because one more failure could lose those writes. Reads still work.'
+          action: 'Run `naru cluster status` and start any broker that is down. If all brokers are running, check the logs of the brokers whose replicas are out of sync, and the network between them and the leader.'
           runbook: /docs/runbooks/under-min-isr
       - alert: NaruReplicaStalled
-        expr: "naru_replica_lag_seconds > 30 and on (namespace, instance) naru_partitions_under_replicated == 0"
+        expr: 'naru_replica_lag_seconds > 30 and on (namespace, instance) naru_partitions_under_replicated == 0'
         for: 1m
-        labels: {severity: critical}
+        labels: { severity: critical }
         annotations:
-          summary: "An in-sync replica has not stored new records for 30 seconds, so its partitions cannot commit them. Writes with `acks=all` time out, and consumers receive nothing new. The usual cause is a hung disk."
-          action: "Check the disk of broker BROKER with `iostat -x 1` and `dmesg`. If the disk hangs, kill that broker, so that the other replicas continue without it. If `minInSyncReplicas` needs all replicas, repair its disk and restart it. If the broker is only a follower, you can instead lower `replicaLagMsMax` of the topic and set `replicaLagMessagesMax` to -1. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'An in-sync replica has not stored new records for 30 seconds, so its partitions cannot commit them. Writes with `acks=all` time out, and consumers receive nothing new. The usual cause is a hung disk.'
+          action: 'Check the disk of broker BROKER with `iostat -x 1` and `dmesg`. If the disk hangs, kill that broker, so that the other replicas continue without it. If `minInSyncReplicas` needs all replicas, repair its disk and restart it. If the broker is only a follower, you can instead lower `replicaLagMsMax` of the topic and set `replicaLagMessagesMax` to -1. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/replica-stalled
       - alert: NaruUnderReplicated
-        expr: "sum by (cluster_id) (naru_partitions_under_replicated * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0 and on (cluster_id) (max by (cluster_id) (naru_reassignments * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) == 0)"
+        expr: 'sum by (cluster_id) (naru_partitions_under_replicated * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0 and on (cluster_id) (max by (cluster_id) (naru_reassignments * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) == 0)'
         for: 10m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "Some partitions have replicas that are out of sync. Reads and writes still work, but the partitions tolerate fewer failures."
-          action: "Run `naru cluster status` and start any broker that is down. A restarted broker catches up automatically. If a running broker stays out of sync, check its disk and network, and run `naru cluster moves` to see whether a reassignment is using the bandwidth."
+          summary: 'Some partitions have replicas that are out of sync. Reads and writes still work, but the partitions tolerate fewer failures.'
+          action: 'Run `naru cluster status` and start any broker that is down. A restarted broker catches up automatically. If a running broker stays out of sync, check its disk and network, and run `naru cluster moves` to see whether a reassignment is using the bandwidth.'
           runbook: /docs/runbooks/under-replicated
       - alert: NaruUncleanElection
-        expr: "sum by (cluster_id) (increase(naru_leader_elections_total{kind=\"unclean\"}[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'sum by (cluster_id) (increase(naru_leader_elections_total{kind="unclean"}[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 0m
-        labels: {severity: critical}
+        labels: { severity: critical }
         annotations:
-          summary: "An operator, or a power loss under `flush: os`, made an out-of-sync replica a partition leader. Acknowledged records that this replica did not have are lost."
+          summary: 'An operator, or a power loss under `flush: os`, made an out-of-sync replica a partition leader. Acknowledged records that this replica did not have are lost.'
           action: "Search the new leader's log for the event `partition-recovered`. Its `lostFrom` field is the first lost offset. Produce the lost records again from their source."
           runbook: /docs/runbooks/unclean-election
       - alert: NaruVoterCountMismatch
-        expr: "naru_raft_voters != naru_raft_voters_target"
+        expr: 'naru_raft_voters != naru_raft_voters_target'
         for: 5m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "The metadata quorum has the wrong number of voters, so the cluster may tolerate fewer broker failures than expected. The target is 1 voter for 1 or 2 brokers, 3 voters for 3 or 4 brokers, and 5 voters for larger clusters. As an exception, a larger cluster uses 3 voters if a quorum of 3 would survive the loss of a rack but a quorum of 5 would not."
-          action: "The controller adjusts the number of voters within seconds after brokers join or are removed. If the finding persists, run `naru cluster status`, then start the brokers that are down or remove them with `naru cluster forget BROKER`. Undo any manual change to the voters. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'The metadata quorum has the wrong number of voters, so the cluster may tolerate fewer broker failures than expected. The target is 1 voter for 1 or 2 brokers, 3 voters for 3 or 4 brokers, and 5 voters for larger clusters. As an exception, a larger cluster uses 3 voters if a quorum of 3 would survive the loss of a rack but a quorum of 5 would not.'
+          action: 'The controller adjusts the number of voters within seconds after brokers join or are removed. If the finding persists, run `naru cluster status`, then start the brokers that are down or remove them with `naru cluster forget BROKER`. Undo any manual change to the voters. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/voter-count-mismatch
       - alert: NaruRackLossStopsWrites
-        expr: "naru_rack_loss_risks > 0"
+        expr: 'naru_rack_loss_risks > 0'
         for: 15m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
           summary: "The failure of a single rack would stop writes, because that rack hosts too many of the metadata quorum's voters or too many replicas of a partition. The cluster works normally while the rack is up."
-          action: "If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over the racks. If the finding names a topic, run `naru cluster balance --replicas` while all brokers are up. `naru cluster status` shows the rack of each broker."
+          action: 'If the cluster has only two racks, add a broker in a third. The controller then spreads the voters over the racks. If the finding names a topic, run `naru cluster balance --replicas` while all brokers are up. `naru cluster status` shows the rack of each broker.'
           runbook: /docs/runbooks/rack-loss-stops-writes
       - alert: NaruHostLossStopsWrites
-        expr: "naru_host_loss_risks > 0"
+        expr: 'naru_host_loss_risks > 0'
         for: 15m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
           summary: "The failure of a single host would stop writes, because its brokers hold too many of the metadata quorum's voters or too many replicas of a partition. Brokers that advertise the same host name or IP address count as one host."
-          action: "If the cluster has only two hosts, add a broker on a third. The controller then spreads the voters over the hosts. If the finding names a topic, run `naru cluster balance --replicas` while all brokers are up."
+          action: 'If the cluster has only two hosts, add a broker on a third. The controller then spreads the voters over the hosts. If the finding names a topic, run `naru cluster balance --replicas` while all brokers are up.'
           runbook: /docs/runbooks/host-loss-stops-writes
       - alert: NaruPeerDown
-        expr: "naru_peer_up == 0"
+        expr: 'naru_peer_up == 0'
         for: 5m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A broker cannot connect to another broker that is still registered as live. Requests that involve both brokers fail or are slow."
-          action: "Check that broker BROKER is running. Then look up its address with `naru cluster status`, and try to connect to that address with curl from the other broker hosts. Look for firewall, DNS and TLS certificate errors. If only large messages do not arrive, compare the MTU of the hosts and of the network between them. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'A broker cannot connect to another broker that is still registered as live. Requests that involve both brokers fail or are slow.'
+          action: 'Check that broker BROKER is running. Then look up its address with `naru cluster status`, and try to connect to that address with curl from the other broker hosts. Look for firewall, DNS and TLS certificate errors. If only large messages do not arrive, compare the MTU of the hosts and of the network between them. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/peer-down
       - alert: NaruPartitionRecovered
-        expr: "naru_partitions_recovered > 0"
+        expr: 'naru_partitions_recovered > 0'
         for: 0m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "Within the last hour, a partition resumed from a replica that may lack acknowledged records. Either all replicas of a topic with `flush: os` lost power, or an operator accepted the loss."
-          action: "Run `naru topic describe TOPIC --json`. Earlier records from the offset `resumedAt` on are lost. Produce them again if they are still needed. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'Within the last hour, a partition resumed from a replica that may lack acknowledged records. Either all replicas of a topic with `flush: os` lost power, or an operator accepted the loss.'
+          action: 'Run `naru topic describe TOPIC --json`. Earlier records from the offset `resumedAt` on are lost. Produce them again if they are still needed. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/partition-recovered
       - alert: NaruMoveBlocked
-        expr: "naru_moves_blocked > 0"
+        expr: 'naru_moves_blocked > 0'
         for: 15m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "A replica is being moved or rebuilt, but would leave its new broker low on disk space. The copy waits, and the partition keeps working with its current replicas."
-          action: "Enlarge the volume of broker BROKER, or free up space on it. The copy then continues automatically. `naru cluster moves` lists the moves. To choose another broker, see `naru cluster reassign --help`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'A replica is being moved or rebuilt, but would leave its new broker low on disk space. The copy waits, and the partition keeps working with its current replicas.'
+          action: 'Enlarge the volume of broker BROKER, or free up space on it. The copy then continues automatically. `naru cluster moves` lists the moves. To choose another broker, see `naru cluster reassign --help`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/move-blocked
       - alert: NaruBackupOld
-        expr: "max by (cluster_id) (naru_backup_age_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 36 * 3600"
+        expr: 'max by (cluster_id) (naru_backup_age_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 36 * 3600'
         for: 5m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "The latest complete backup is more than 36 hours old. A restore would lose everything since then."
-          action: "Check the output and the API key of the scheduled backup, and run it again. After a restore, the age counts from the restored point, and the backups need a new location. Adjust the threshold of this rule if you do not back up daily."
+          summary: 'The latest complete backup is more than 36 hours old. A restore would lose everything since then.'
+          action: 'Check the output and the API key of the scheduled backup, and run it again. After a restore, the age counts from the restored point, and the backups need a new location. Adjust the threshold of this rule if you do not back up daily.'
           runbook: /docs/runbooks/backup-old
       - alert: NaruKeyExpires
-        expr: "max by (cluster_id) (naru_api_keys_expiring * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'max by (cluster_id) (naru_api_keys_expiring * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 5m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "An API key expires within a week. After that, its requests fail with status 401."
-          action: "Find the key with `naru key list`, give its program a new key, and revoke the old one. Rotating a key does not change its expiry."
+          summary: 'An API key expires within a week. After that, its requests fail with status 401.'
+          action: 'Find the key with `naru key list`, give its program a new key, and revoke the old one. Rotating a key does not change its expiry.'
           runbook: /docs/runbooks/key-expires
       - alert: NaruRestoreUnfinished
-        expr: "naru_restores_unfinished > 0"
+        expr: 'naru_restores_unfinished > 0'
         for: 15m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "The restore of a backup is running or was interrupted. Until it has finished, its topics are incomplete and reject writes, and requests about groups, queues and schedules fail."
-          action: "If the restore is no longer running, run the same command again. It continues where it stopped."
+          summary: 'The restore of a backup is running or was interrupted. Until it has finished, its topics are incomplete and reject writes, and requests about groups, queues and schedules fail.'
+          action: 'If the restore is no longer running, run the same command again. It continues where it stopped.'
           runbook: /docs/runbooks/restore-unfinished
       - alert: NaruKafkaListenerMissing
-        expr: "naru_kafka_listeners_missing > 0"
+        expr: 'naru_kafka_listeners_missing > 0'
         for: 15m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "Only some brokers have a Kafka listener. Kafka clients cannot use the partitions that the other brokers lead, or the groups that they coordinate. HTTP clients are not affected."
-          action: "Restart each broker that has no listener with `--kafka-port`."
+          summary: 'Only some brokers have a Kafka listener. Kafka clients cannot use the partitions that the other brokers lead, or the groups that they coordinate. HTTP clients are not affected.'
+          action: 'Restart each broker that has no listener with `--kafka-port`.'
           runbook: /docs/runbooks/kafka-listener-missing
       - alert: NaruPriorityMisplaced
-        expr: "naru_priorities_misplaced > 0"
+        expr: 'naru_priorities_misplaced > 0'
         for: 15m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "A client chooses partitions without knowing that they are priority levels, so its jobs get arbitrary priorities. Kafka clients do that, and so do TypeScript producers before 0.10.0."
-          action: "Upgrade the TypeScript client. Make a Kafka client write to partition 0, which is the default level."
+          summary: 'A client chooses partitions without knowing that they are priority levels, so its jobs get arbitrary priorities. Kafka clients do that, and so do TypeScript producers before 0.10.0.'
+          action: 'Upgrade the TypeScript client. Make a Kafka client write to partition 0, which is the default level.'
           runbook: /docs/runbooks/priority-misplaced
       - alert: NaruKafkaKeyOrder
-        expr: "naru_kafka_key_order_risks > 0"
+        expr: 'naru_kafka_key_order_risks > 0'
         for: 15m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "The records of one key may be read out of order. Producers with different partitioners choose different partitions for the same key, and Kafka consumers read the old and new partitions of a resized topic at the same time. A tombstone erases only the values in its own partition."
-          action: "If the order matters, give all producers one partitioner, and set it with `naru topic alter TOPIC --partitioner NAME`. Upgrade TypeScript producers to 0.6.0 first. Read a resized topic over HTTP. To erase a key, write its tombstone to each partition that holds it. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'The records of one key may be read out of order. Producers with different partitioners choose different partitions for the same key, and Kafka consumers read the old and new partitions of a resized topic at the same time. A tombstone erases only the values in its own partition.'
+          action: 'If the order matters, give all producers one partitioner, and set it with `naru topic alter TOPIC --partitioner NAME`. Upgrade TypeScript producers to 0.6.0 first. Read a resized topic over HTTP. To erase a key, write its tombstone to each partition that holds it. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/kafka-key-order
       - alert: NaruKafkaRecordSize
-        expr: "naru_kafka_record_size_risks > 0"
+        expr: 'naru_kafka_record_size_risks > 0'
         for: 15m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "A Kafka client has set `max.message.bytes` above the limit that the topic enforces. That limit is 10 MiB before compression, or 1 MiB if the value was set below feature level 11. A larger record gets `MESSAGE_TOO_LARGE`."
-          action: "Set `max.message.bytes` again, to at most 10485760. A value above 1 MiB needs feature level 11. If 1 MiB is enough, you can run `naru topic alter TOPIC --config recordBytesMax=null` instead. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'A Kafka client has set `max.message.bytes` above the limit that the topic enforces. That limit is 10 MiB before compression, or 1 MiB if the value was set below feature level 11. A larger record gets `MESSAGE_TOO_LARGE`.'
+          action: 'Set `max.message.bytes` again, to at most 10485760. A value above 1 MiB needs feature level 11. If 1 MiB is enough, you can run `naru topic alter TOPIC --config recordBytesMax=null` instead. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/kafka-record-size
       - alert: NaruKafkaIdShared
-        expr: "naru_kafka_shared_ids > 0"
+        expr: 'naru_kafka_shared_ids > 0'
         for: 15m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "Each API key or JWT subject has its own transactional ids. Producers with different keys therefore do not fence each other, and both can commit the same work."
-          action: "If one producer replaces the other, stop the older one. To end its transaction before the timeout, call `forceTerminateTransaction` with the admin key and no `client.id`. If they are unrelated, give them different ids."
+          summary: 'Each API key or JWT subject has its own transactional ids. Producers with different keys therefore do not fence each other, and both can commit the same work.'
+          action: 'If one producer replaces the other, stop the older one. To end its transaction before the timeout, call `forceTerminateTransaction` with the admin key and no `client.id`. If they are unrelated, give them different ids.'
           runbook: /docs/runbooks/kafka-id-shared
       - alert: NaruUpgradeUnfinished
-        expr: "max by (cluster_id) (naru_feature_level{level=\"in_force\"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) < max by (cluster_id) (naru_feature_level{level=\"known\"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info))"
+        expr: 'max by (cluster_id) (naru_feature_level{level="in_force"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) < max by (cluster_id) (naru_feature_level{level="known"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info))'
         for: 2h
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "The cluster still uses the formats of an earlier version. You can return to that version, but the features and fixes that need the new formats are unavailable."
-          action: "When every broker runs the new version and you are sure that you will not roll back, run `naru cluster upgrade`."
+          summary: 'The cluster still uses the formats of an earlier version. You can return to that version, but the features and fixes that need the new formats are unavailable.'
+          action: 'When every broker runs the new version and you are sure that you will not roll back, run `naru cluster upgrade`.'
           runbook: /docs/runbooks/upgrade-unfinished
       - alert: NaruMixedVersions
-        expr: "count by (cluster_id) (count by (cluster_id, version) (naru_build_info * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info))) > 1"
+        expr: 'count by (cluster_id) (count by (cluster_id, version) (naru_build_info * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info))) > 1'
         for: 2h
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "The brokers run different versions of Naru. This is expected only during a rolling upgrade."
-          action: "Upgrade the remaining brokers one at a time. When all of them run the new version, run `naru cluster upgrade` to enable its features. You cannot downgrade after that command."
+          summary: 'The brokers run different versions of Naru. This is expected only during a rolling upgrade.'
+          action: 'Upgrade the remaining brokers one at a time. When all of them run the new version, run `naru cluster upgrade` to enable its features. You cannot downgrade after that command.'
           runbook: /docs/runbooks/mixed-versions
       - alert: NaruClockOff
-        expr: "abs(naru_time_seconds - timestamp(naru_time_seconds)) > 5"
+        expr: 'abs(naru_time_seconds - timestamp(naru_time_seconds)) > 5'
         for: 5m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "The clocks of two brokers differ by more than 5 seconds. A broker that disagrees with the majority uses the time of the majority. With fewer than three brokers or below feature level 8, each uses its own clock, so delayed delivery, schedules, retention and reads by time can be off by the difference between the clocks."
-          action: "Run `timedatectl` on each host to find the wrong clock, then enable time synchronization on that host with `timedatectl set-ntp true`."
+          summary: 'The clocks of two brokers differ by more than 5 seconds. A broker that disagrees with the majority uses the time of the majority. With fewer than three brokers or below feature level 8, each uses its own clock, so delayed delivery, schedules, retention and reads by time can be off by the difference between the clocks.'
+          action: 'Run `timedatectl` on each host to find the wrong clock, then enable time synchronization on that host with `timedatectl set-ntp true`.'
           runbook: /docs/runbooks/clock-off
       - alert: NaruDamaged
-        expr: "naru_log_damaged_partitions > 0"
+        expr: 'naru_log_damaged_partitions > 0'
         for: 0m
-        labels: {severity: critical}
+        labels: { severity: critical }
         annotations:
-          summary: "Stored records are corrupt: their checksums do not match. Intact records can still be read. If the partition has other replicas, the broker repairs the corrupt batches from them automatically. If no replica has an intact copy of those batches, the partition rejects writes. The health report also uses this code for a coordinator that is offline because it cannot load a record of its internal topic. That finding has its own remedy."
+          summary: 'Stored records are corrupt: their checksums do not match. Intact records can still be read. If the partition has other replicas, the broker repairs the corrupt batches from them automatically. If no replica has an intact copy of those batches, the partition rejects writes. The health report also uses this code for a coordinator that is offline because it cannot load a record of its internal topic. That finding has its own remedy.'
           action: "Check the disk of broker BROKER with `dmesg` and `smartctl`. To read the records after the corruption, run `naru consume TOPIC --partition PARTITION --from OFFSET`. To move a consumer group past the corruption, stop the group's consumers and run `naru group reset GROUP --topic TOPIC --partition PARTITION --to OFFSET` with the group's name. As a last resort, if no replica has an intact copy, run `naru topic trim TOPIC --partition PARTITION --before OFFSET` to allow writes again. This deletes the corrupt records and all earlier records, including the current values of keys in a compacted topic. First save them with `naru consume TOPIC --partition PARTITION --format record`, as the page on disaster recovery describes. If the topic has `protected=data`, a key with `delete` must first set `protected=on`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
           runbook: /docs/runbooks/damaged
       - alert: NaruDiskRefusing
-        expr: "naru_disk_state{state=\"refusing\"} == 1"
+        expr: 'naru_disk_state{state="refusing"} == 1'
         for: 1m
-        labels: {severity: critical}
+        labels: { severity: critical }
         annotations:
-          summary: "A broker rejects writes because its disk is almost full. Reads still work. The broker accepts writes again automatically when enough space is free."
-          action: "Enlarge the volume, or free up space: run `naru topic list --sort bytes` to find the largest topics, then delete them or lower their retention (see `naru topic alter --help`)."
+          summary: 'A broker rejects writes because its disk is almost full. Reads still work. The broker accepts writes again automatically when enough space is free.'
+          action: 'Enlarge the volume, or free up space: run `naru topic list --sort bytes` to find the largest topics, then delete them or lower their retention (see `naru topic alter --help`).'
           runbook: /docs/runbooks/disk-refusing
       - alert: NaruDiskLow
-        expr: "naru_disk_state{state=\"low\"} == 1"
+        expr: 'naru_disk_state{state="low"} == 1'
         for: 10m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A broker is low on disk space. It still accepts writes, but will reject them when its disk is almost full."
-          action: "Enlarge the volume, or run `naru topic list --sort bytes` to find the largest topics and lower their retention (see `naru topic alter --help`)."
+          summary: 'A broker is low on disk space. It still accepts writes, but will reject them when its disk is almost full.'
+          action: 'Enlarge the volume, or run `naru topic list --sort bytes` to find the largest topics and lower their retention (see `naru topic alter --help`).'
           runbook: /docs/runbooks/disk-low
       - alert: NaruInodesLow
         expr: 'naru_disk_inodes_low == 1'
@@ -252,282 +252,282 @@ groups:
           action: 'Run `df -i` on the data directory. Delete files that other programs keep on that volume, or enlarge it.'
           runbook: /docs/runbooks/inodes-low
       - alert: NaruDiskFullSoon
-        expr: "predict_linear(naru_disk_free_bytes[2h], 4 * 3600) < naru_disk_refuse_below_bytes"
+        expr: 'predict_linear(naru_disk_free_bytes[2h], 4 * 3600) < naru_disk_refuse_below_bytes'
         for: 30m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "At the growth rate of the last two hours, a broker will run out of disk space and reject writes within four hours."
-          action: "Enlarge the volume, or run `naru topic list --sort bytes` to find the largest topics and lower their retention (see `naru topic alter --help`)."
+          summary: 'At the growth rate of the last two hours, a broker will run out of disk space and reject writes within four hours.'
+          action: 'Enlarge the volume, or run `naru topic list --sort bytes` to find the largest topics and lower their retention (see `naru topic alter --help`).'
           runbook: /docs/runbooks/disk-full-soon
       - alert: NaruArchiveStuck
-        expr: "naru_archive_oldest_pending_seconds > 600"
+        expr: 'naru_archive_oldest_pending_seconds > 600'
         for: 5m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A broker is not uploading closed segments to the archive. Segments are deleted locally only after they are uploaded, so the disk will fill up. Reads of records that exist only in the archive may fail."
-          action: "Run `naru archive status` to see the storage error, then fix the network, credentials or bucket. Uploads resume automatically. If the broker was started without `--archive`, restart it with that flag."
+          summary: 'A broker is not uploading closed segments to the archive. Segments are deleted locally only after they are uploaded, so the disk will fill up. Reads of records that exist only in the archive may fail.'
+          action: 'Run `naru archive status` to see the storage error, then fix the network, credentials or bucket. Uploads resume automatically. If the broker was started without `--archive`, restart it with that flag.'
           runbook: /docs/runbooks/archive-stuck
       - alert: NaruDescriptorsLow
-        expr: "(process_open_fds{job=\"naru\"} / process_max_fds{job=\"naru\"} > 0.8) or (naru_http_connections / naru_http_connections_limit > 0.9)"
+        expr: '(process_open_fds{job="naru"} / process_max_fds{job="naru"} > 0.8) or (naru_http_connections / naru_http_connections_limit > 0.9)'
         for: 5m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A broker is close to its file descriptor limit, or to the connection limit derived from it. At the limit, the broker rejects new connections."
-          action: "Raise the file descriptor limit (`LimitNOFILE=` in the systemd unit, or `ulimit -n` in the shell) and restart the broker. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'A broker is close to its file descriptor limit, or to the connection limit derived from it. At the limit, the broker rejects new connections.'
+          action: 'Raise the file descriptor limit (`LimitNOFILE=` in the systemd unit, or `ulimit -n` in the shell) and restart the broker. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/descriptors-low
       - alert: NaruMemoryLow
-        expr: "topk by (instance) (1, avg_over_time(naru_memory_use_bytes[5m])) and on (instance) (process_resident_memory_bytes / naru_memory_limit_bytes >= 0.8)"
+        expr: 'topk by (instance) (1, avg_over_time(naru_memory_use_bytes[5m])) and on (instance) (process_resident_memory_bytes / naru_memory_limit_bytes >= 0.8)'
         for: 1m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "A broker is using at least 80% of its memory limit. At the limit, the operating system may kill it."
-          action: "Give the broker more memory, or reduce its largest use. `naru cluster health` names that use and its remedy, and the alert has it in the label `use`."
+          summary: 'A broker is using at least 80% of its memory limit. At the limit, the operating system may kill it.'
+          action: 'Give the broker more memory, or reduce its largest use. `naru cluster health` names that use and its remedy, and the alert has it in the label `use`.'
           runbook: /docs/runbooks/memory-low
       - alert: NaruBudgetFull
-        expr: "naru_budget_used_bytes{pool!~\"recent-writes|archive|place-sends|disk-reads\"} / naru_budget_limit_bytes{pool!~\"recent-writes|archive|place-sends|disk-reads\"} > 0.9"
+        expr: 'naru_budget_used_bytes{pool!~"recent-writes|archive|place-sends|disk-reads"} / naru_budget_limit_bytes{pool!~"recent-writes|archive|place-sends|disk-reads"} > 0.9'
         for: 5m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
           summary: "One of a broker's memory pools is more than 90% full. When the pool is full, requests that need it wait or are rejected with HTTP 429 or 503."
-          action: "Look for clients that send very large requests or read responses slowly. The metric `naru_refusals_total` counts rejected requests by error code."
+          action: 'Look for clients that send very large requests or read responses slowly. The metric `naru_refusals_total` counts rejected requests by error code.'
           runbook: /docs/runbooks/budget-full
       - alert: NaruLimitNear
-        expr: "naru_limit_used / naru_limit_max >= 0.8"
+        expr: 'naru_limit_used / naru_limit_max >= 0.8'
         for: 5m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "Something that accumulates, such as topics, keys or delayed records, has reached 80% of its limit. At the limit, the broker either rejects new entries or forgets the oldest ones."
-          action: "Run `naru cluster health`, which names the limit, what happens when it is reached, and the remedy."
+          summary: 'Something that accumulates, such as topics, keys or delayed records, has reached 80% of its limit. At the limit, the broker either rejects new entries or forgets the oldest ones.'
+          action: 'Run `naru cluster health`, which names the limit, what happens when it is reached, and the remedy.'
           runbook: /docs/runbooks/limit-near
       - alert: NaruJitOff
-        expr: "naru_jit_enabled == 0"
+        expr: 'naru_jit_enabled == 0'
         for: 0m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "The JIT compiler is disabled in a broker process, which makes the broker several times slower."
-          action: "Remove `MemoryDenyWriteExecute=yes` from the systemd unit, or any other policy that forbids writable and executable memory. Then restart the broker."
+          summary: 'The JIT compiler is disabled in a broker process, which makes the broker several times slower.'
+          action: 'Remove `MemoryDenyWriteExecute=yes` from the systemd unit, or any other policy that forbids writable and executable memory. Then restart the broker.'
           runbook: /docs/runbooks/jit-off
       - alert: NaruCertificateExpires
-        expr: "0 < naru_tls_not_after_seconds - time() < 1209600"
+        expr: '0 < naru_tls_not_after_seconds - time() < 1209600'
         for: 0m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
           summary: "A broker's TLS certificate expires within 14 days. After it expires, clients and other brokers cannot connect."
-          action: "Renew the certificate and replace the file that `--tls-cert` points to. The broker reloads it within a minute, without a restart."
+          action: 'Renew the certificate and replace the file that `--tls-cert` points to. The broker reloads it within a minute, without a restart.'
           runbook: /docs/runbooks/certificate-expires
       - alert: NaruCertificateExpired
-        expr: "naru_tls_not_after_seconds < time()"
+        expr: 'naru_tls_not_after_seconds < time()'
         for: 0m
-        labels: {severity: critical}
+        labels: { severity: critical }
         annotations:
           summary: "A broker's TLS certificate has expired. Clients and brokers that verify the certificate cannot connect."
-          action: "Renew the certificate and replace the file that `--tls-cert` points to. The broker reloads it within a minute, without a restart."
+          action: 'Renew the certificate and replace the file that `--tls-cert` points to. The broker reloads it within a minute, without a restart.'
           runbook: /docs/runbooks/certificate-expired
       - alert: NaruSyncSlow
-        expr: "histogram_quantile(0.99, sum by (instance, le) (rate(naru_log_sync_seconds_bucket{job=\"naru\"}[5m]))) > 0.1"
+        expr: 'histogram_quantile(0.99, sum by (instance, le) (rate(naru_log_sync_seconds_bucket{job="naru"}[5m]))) > 0.1'
         for: 10m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
           summary: "The p99 fsync latency of a broker's disk is above 100 ms. This slows down producers, because writes are acknowledged after an fsync. The cause is the disk, or a lack of CPU time if the event loop is late too."
           action: "Run `iostat -x 1` on the broker's host to see how busy the disk is, and check `dmesg` for disk errors."
           runbook: /docs/runbooks/sync-slow
       - alert: NaruProduceErrors
-        expr: "sum by (cluster_id) (rate(naru_requests_total{route=~\"produce.*\", status=\"5xx\"}[5m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) / sum by (cluster_id) (rate(naru_requests_total{route=~\"produce.*\"}[5m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0.01"
+        expr: 'sum by (cluster_id) (rate(naru_requests_total{route=~"produce.*", status="5xx"}[5m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) / sum by (cluster_id) (rate(naru_requests_total{route=~"produce.*"}[5m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0.01'
         for: 5m
-        labels: {severity: critical}
+        labels: { severity: critical }
         annotations:
-          summary: "More than 1% of produce requests fail with an HTTP 5xx status."
-          action: "Run `naru cluster health` to look for the cause. The metric `naru_refusals_total` counts failed requests by error code."
+          summary: 'More than 1% of produce requests fail with an HTTP 5xx status.'
+          action: 'Run `naru cluster health` to look for the cause. The metric `naru_refusals_total` counts failed requests by error code.'
           runbook: /docs/runbooks/produce-errors
       - alert: NaruProduceSlow
-        expr: "histogram_quantile(0.99, sum by (instance, le) (rate(naru_request_seconds_bucket{job=\"naru\", route=~\"produce.*\"}[5m]))) > 0.5"
+        expr: 'histogram_quantile(0.99, sum by (instance, le) (rate(naru_request_seconds_bucket{job="naru", route=~"produce.*"}[5m]))) > 0.5'
         for: 10m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "The p99 latency of produce requests is above 500 ms."
-          action: "Find the bottleneck by comparing `naru_log_sync_seconds` (disk), `naru_loop_lag_seconds` (CPU) and `naru_replica_lag_seconds` (replication)."
+          summary: 'The p99 latency of produce requests is above 500 ms.'
+          action: 'Find the bottleneck by comparing `naru_log_sync_seconds` (disk), `naru_loop_lag_seconds` (CPU) and `naru_replica_lag_seconds` (replication).'
           runbook: /docs/runbooks/produce-slow
       - alert: NaruLoopStalls
-        expr: "rate(naru_loop_stalls_total[5m]) > 0.1"
+        expr: 'rate(naru_loop_stalls_total[5m]) > 0.1'
         for: 10m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
           summary: "A broker's event loop often stalls for more than 50 ms. Either one task runs for too long, or the process does not get enough CPU time."
-          action: "Check `naru_loop_step_seconds`, which shows task durations by kind. If no task is slow, look for another process or a container limit that takes CPU time from the broker."
+          action: 'Check `naru_loop_step_seconds`, which shows task durations by kind. If no task is slow, look for another process or a container limit that takes CPU time from the broker.'
           runbook: /docs/runbooks/loop-stalls
       - alert: NaruGroupStuck
-        expr: "max by (cluster_id, group) (naru_group_lag_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 600 and on (cluster_id, group) (sum by (cluster_id, group) (delta(naru_group_lag_records[10m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) >= 0)"
+        expr: 'max by (cluster_id, group) (naru_group_lag_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 600 and on (cluster_id, group) (sum by (cluster_id, group) (delta(naru_group_lag_records[10m]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) >= 0)'
         for: 10m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A consumer group has had unread records for more than 10 minutes and has not committed an offset in that time."
-          action: "Run `naru group describe {{ $labels.group }}`. If the group has no members, start or restart its consumers. Otherwise check the log of the consumer that is assigned the lagging partitions: it may be failing repeatedly on one record."
+          summary: 'A consumer group has had unread records for more than 10 minutes and has not committed an offset in that time.'
+          action: 'Run `naru group describe {{ $labels.group }}`. If the group has no members, start or restart its consumers. Otherwise check the log of the consumer that is assigned the lagging partitions: it may be failing repeatedly on one record.'
           runbook: /docs/runbooks/group-stuck
       - alert: NaruPartitionHot
-        expr: "naru_partitions_hot > 0"
+        expr: 'naru_partitions_hot > 0'
         for: 10m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
           summary: "One partition receives more than 60% of its topic's records, usually because many records share a key. The consumer of that partition does most of the work, and adding consumers or partitions does not help."
-          action: "Run `naru consume TOPIC --partition PARTITION --from -1000 --json` to find the most frequent key in recent records. If those records do not need to stay in order, produce them without a key or add a varying suffix to the key. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          action: 'Run `naru consume TOPIC --partition PARTITION --from -1000 --json` to find the most frequent key in recent records. If those records do not need to stay in order, produce them without a key or add a varying suffix to the key. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/partition-hot
       - alert: NaruQueueFull
-        expr: "max by (cluster_id, topic, queue) (naru_queue_full * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'max by (cluster_id, topic, queue) (naru_queue_full * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 5m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A queue has too many jobs in flight in a partition, or its unfinished jobs have used up its share of the memory for jobs. It delivers no new jobs from that partition until some of them finish."
-          action: "Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to count the jobs in each state. If most are in flight, check that workers acknowledge the jobs they finish, and restart workers that hang. If most are retrying, fix the cause and run `naru queue retry {{ $labels.topic }} {{ $labels.queue }}`. If most are dead, check that the dead-letter topic accepts writes."
+          summary: 'A queue has too many jobs in flight in a partition, or its unfinished jobs have used up its share of the memory for jobs. It delivers no new jobs from that partition until some of them finish.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to count the jobs in each state. If most are in flight, check that workers acknowledge the jobs they finish, and restart workers that hang. If most are retrying, fix the cause and run `naru queue retry {{ $labels.topic }} {{ $labels.queue }}`. If most are dead, check that the dead-letter topic accepts writes.'
           runbook: /docs/runbooks/queue-full
       - alert: NaruQueueRecordsLost
-        expr: "sum by (cluster_id, topic, queue) (increase(naru_queue_lost_total[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'sum by (cluster_id, topic, queue) (increase(naru_queue_lost_total[1h]) * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 0m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "Within the last hour, retention, a trim or an accepted data loss removed records from a topic before a queue had processed them. The queue will never deliver these records."
-          action: "Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the backlog and whether the queue is paused or limited. If retention deleted the records, start more workers, and increase the retention of the topic or set its `keep` to `both`. Produce the lost records again if they are still needed."
+          summary: 'Within the last hour, retention, a trim or an accepted data loss removed records from a topic before a queue had processed them. The queue will never deliver these records.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the backlog and whether the queue is paused or limited. If retention deleted the records, start more workers, and increase the retention of the topic or set its `keep` to `both`. Produce the lost records again if they are still needed.'
           runbook: /docs/runbooks/queue-records-lost
       - alert: NaruWorkOverdue
-        expr: "naru_work_notices{code=\"work-overdue\"} > 0"
+        expr: 'naru_work_notices{code="work-overdue"} > 0'
         for: 1m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A topic with `keep` refuses new records, because it holds more than `overdueBytesMax` of unfinished records beyond their retention."
-          action: "Run `naru topic describe TOPIC` to see the queue or group that holds them. Let it finish them, or delete it. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'A topic with `keep` refuses new records, because it holds more than `overdueBytesMax` of unfinished records beyond their retention.'
+          action: 'Run `naru topic describe TOPIC` to see the queue or group that holds them. Let it finish them, or delete it. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/work-overdue
       - alert: NaruWritesRefused
-        expr: "naru_work_notices{code=\"writes-refused\"} > 0"
+        expr: 'naru_work_notices{code="writes-refused"} > 0'
         for: 1m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "The settings of a topic keep refusing its writers. The notice ends when the settings change, or ten minutes after the last refusal."
-          action: "Run `naru topic describe TOPIC`, and change the setting or the writer. A compacted topic needs keys and no TTLs, `keyIndex` excludes transactions, and `recordBytesMax` limits sizes. Kafka clients cannot write to a resized topic. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'The settings of a topic keep refusing its writers. The notice ends when the settings change, or ten minutes after the last refusal.'
+          action: 'Run `naru topic describe TOPIC`, and change the setting or the writer. A compacted topic needs keys and no TTLs, `keyIndex` excludes transactions, and `recordBytesMax` limits sizes. Kafka clients cannot write to a resized topic. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/writes-refused
       - alert: NaruHarmfulChange
-        expr: "naru_work_notices{code=\"harmful-change\"} > 0"
+        expr: 'naru_work_notices{code="harmful-change"} > 0'
         for: 1m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "In the last hour, a change was made that may delete or stop the work of others, and no response could warn of it. It came from a Kafka or SQS client, or from a restart with other `--topic-defaults`."
-          action: "Run `naru topic describe TOPIC` to see who uses the topic. Undo the change if it was not intended. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'In the last hour, a change was made that may delete or stop the work of others, and no response could warn of it. It came from a Kafka or SQS client, or from a restart with other `--topic-defaults`.'
+          action: 'Run `naru topic describe TOPIC` to see who uses the topic. Undo the change if it was not intended. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/harmful-change
       - alert: NaruWorkDeleted
-        expr: "naru_work_notices{code=\"work-deleted\"} > 0"
+        expr: 'naru_work_notices{code="work-deleted"} > 0'
         for: 1m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "In the last hour, a topic or queue was deleted, or a queue was purged, while it had unfinished jobs or records."
-          action: "Run `naru cluster changes` to see who did it. If it was not intended, restore the topic from a backup. After a purge or the deletion of a queue, a new queue can run the jobs that the topic still has."
+          summary: 'In the last hour, a topic or queue was deleted, or a queue was purged, while it had unfinished jobs or records.'
+          action: 'Run `naru cluster changes` to see who did it. If it was not intended, restore the topic from a backup. After a purge or the deletion of a queue, a new queue can run the jobs that the topic still has.'
           runbook: /docs/runbooks/work-deleted
       - alert: NaruErasureOverdue
-        expr: "naru_work_notices{code=\"erasure-overdue\"} > 0"
+        expr: 'naru_work_notices{code="erasure-overdue"} > 0'
         for: 1m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "An erasure has been pending for more than seven days, so some files may still have its records."
-          action: "Run `naru topic erasures TOPIC`, and then with the id of the pending erasure, to see what it waits for. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'An erasure has been pending for more than seven days, so some files may still have its records.'
+          action: 'Run `naru topic erasures TOPIC`, and then with the id of the pending erasure, to see what it waits for. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/erasure-overdue
       - alert: NaruWorkAtRisk
-        expr: "naru_work_notices{code=\"work-at-risk\"} > 0"
+        expr: 'naru_work_notices{code="work-at-risk"} > 0'
         for: 1m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "Cleanup may soon delete records that a queue or consumer group has not finished. They have used 75% of the retention of their topic, wait for a retry that is due after it, or can be removed by compaction. Or the topic of a recurring schedule is missing or rejects its record."
-          action: "Process the backlog, and redrive or discard the dead jobs. To protect them instead, run `naru topic alter TOPIC --config keep=both`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'Cleanup may soon delete records that a queue or consumer group has not finished. They have used 75% of the retention of their topic, wait for a retry that is due after it, or can be removed by compaction. Or the topic of a recurring schedule is missing or rejects its record.'
+          action: 'Process the backlog, and redrive or discard the dead jobs. To protect them instead, run `naru topic alter TOPIC --config keep=both`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/work-at-risk
       - alert: NaruWorkLost
-        expr: "naru_work_notices{code=\"work-lost\"} > 0"
+        expr: 'naru_work_notices{code="work-lost"} > 0'
         for: 1m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "Within the last seven days, unfinished jobs were deleted, or records were deleted before a consumer group read them."
-          action: "The description of the queue or group lists the offsets. Produce the records again if they are still needed. To prevent further losses, run `naru topic alter TOPIC --config keep=both`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'Within the last seven days, unfinished jobs were deleted, or records were deleted before a consumer group read them.'
+          action: 'The description of the queue or group lists the offsets. Produce the records again if they are still needed. To prevent further losses, run `naru topic alter TOPIC --config keep=both`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/work-lost
       - alert: NaruGroupIdle
-        expr: "naru_work_notices{code=\"group-idle\"} > 0"
+        expr: 'naru_work_notices{code="group-idle"} > 0'
         for: 1m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "A consumer group has unread records, but has not been used for seven days. It keeps its offsets. After seven days of this notice, `keep` and `deleteDone` no longer wait for it."
-          action: "Start its consumers. If it is no longer needed, run `naru group delete GROUP`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'A consumer group has unread records, but has not been used for seven days. It keeps its offsets. After seven days of this notice, `keep` and `deleteDone` no longer wait for it.'
+          action: 'Start its consumers. If it is no longer needed, run `naru group delete GROUP`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/group-idle
       - alert: NaruDeleteDoneBlocked
-        expr: "naru_work_notices{code=\"delete-done-blocked\"} > 0"
+        expr: 'naru_work_notices{code="delete-done-blocked"} > 0'
         for: 1m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "Only some queues of a topic have `deleteDone`, so finished jobs stay until retention deletes them."
-          action: "Enable `deleteDone` on the other queues, or run `naru topic alter TOPIC --config keep=unfinished`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'Only some queues of a topic have `deleteDone`, so finished jobs stay until retention deletes them.'
+          action: 'Enable `deleteDone` on the other queues, or run `naru topic alter TOPIC --config keep=unfinished`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/delete-done-blocked
       - alert: NaruQueueDead
-        expr: "sum by (cluster_id, topic, queue) (naru_queue_records{state=\"dead\"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'sum by (cluster_id, topic, queue) (naru_queue_records{state="dead"} * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 0m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A queue has dead records: records that used all of their delivery attempts or that a worker rejected permanently. They are retained, but not redelivered automatically."
-          action: "Inspect the dead records with `naru queue jobs {{ $labels.topic }} {{ $labels.queue }} --state dead`. Fix the cause of the failures, then retry the records with `naru queue redrive {{ $labels.topic }} {{ $labels.queue }}`."
+          summary: 'A queue has dead records: records that used all of their delivery attempts or that a worker rejected permanently. They are retained, but not redelivered automatically.'
+          action: 'Inspect the dead records with `naru queue jobs {{ $labels.topic }} {{ $labels.queue }} --state dead`. Fix the cause of the failures, then retry the records with `naru queue redrive {{ $labels.topic }} {{ $labels.queue }}`.'
           runbook: /docs/runbooks/queue-dead
       - alert: NaruQueueFailing
-        expr: "max by (cluster_id, topic, queue) (naru_queue_failing * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'max by (cluster_id, topic, queue) (naru_queue_failing * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 5m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "At least half of the recent attempts of a queue have failed. Its jobs wait for their retries, and become dead when they have no attempts left."
-          action: "Run `naru queue attempts {{ $labels.topic }} {{ $labels.queue }}` to see the failures, and fix the handler or the endpoint. To keep the jobs from using up their attempts meanwhile, run `naru queue pause {{ $labels.topic }} {{ $labels.queue }}`."
+          summary: 'At least half of the recent attempts of a queue have failed. Its jobs wait for their retries, and become dead when they have no attempts left.'
+          action: 'Run `naru queue attempts {{ $labels.topic }} {{ $labels.queue }}` to see the failures, and fix the handler or the endpoint. To keep the jobs from using up their attempts meanwhile, run `naru queue pause {{ $labels.topic }} {{ $labels.queue }}`.'
           runbook: /docs/runbooks/queue-failing
       - alert: NaruQueueWorkersSilent
-        expr: "max by (cluster_id, topic, queue) (naru_queue_workers_silent_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 60"
+        expr: 'max by (cluster_id, topic, queue) (naru_queue_workers_silent_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 60'
         for: 5m
-        labels: {severity: notice}
+        labels: { severity: notice }
         annotations:
-          summary: "The workers that hold the jobs of a queue have sent no request for over a minute. The broker cannot tell whether they have stopped or run long jobs. If they have stopped, those jobs wait until their leases end."
-          action: "Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the workers and when their leases end. Check that they are running, and start them if they are not."
+          summary: 'The workers that hold the jobs of a queue have sent no request for over a minute. The broker cannot tell whether they have stopped or run long jobs. If they have stopped, those jobs wait until their leases end.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the workers and when their leases end. Check that they are running, and start them if they are not.'
           runbook: /docs/runbooks/queue-workers-silent
       - alert: NaruQueueUnattended
-        expr: "max by (cluster_id, topic, queue) (naru_queue_unattended * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'max by (cluster_id, topic, queue) (naru_queue_unattended * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 5m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "Jobs are waiting in a queue, but no receiver has asked for one for over a minute. The jobs stay in the topic until a receiver takes them or retention deletes them."
-          action: "Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see how many jobs are waiting. Start the workers of the queue, or check their logs for connection and permission errors. If the queue is stopped on purpose, run `naru queue pause {{ $labels.topic }} {{ $labels.queue }}`."
+          summary: 'Jobs are waiting in a queue, but no receiver has asked for one for over a minute. The jobs stay in the topic until a receiver takes them or retention deletes them.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see how many jobs are waiting. Start the workers of the queue, or check their logs for connection and permission errors. If the queue is stopped on purpose, run `naru queue pause {{ $labels.topic }} {{ $labels.queue }}`.'
           runbook: /docs/runbooks/queue-unattended
       - alert: NaruPushEndpointDown
-        expr: "max by (cluster_id, topic, queue) (naru_queue_push_down * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'max by (cluster_id, topic, queue) (naru_queue_push_down * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 1m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A queue could not deliver several records in a row to its HTTP endpoint. The broker now tests the endpoint at intervals of up to a minute, until a request succeeds. The endpoint can also have stopped the queue with a long Retry-After or with status 410. The records wait in the topic without using up delivery attempts, but topic retention can still delete them."
-          action: "Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the URL and the last failure. Repair the endpoint or correct the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically. To end a Retry-After, or a pause after status 410, run `naru queue resume {{ $labels.topic }} {{ $labels.queue }}`."
+          summary: 'A queue could not deliver several records in a row to its HTTP endpoint. The broker now tests the endpoint at intervals of up to a minute, until a request succeeds. The endpoint can also have stopped the queue with a long Retry-After or with status 410. The records wait in the topic without using up delivery attempts, but topic retention can still delete them.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the URL and the last failure. Repair the endpoint or correct the URL. If the address is denied, add it to --push-allow on every broker. Delivery resumes automatically. To end a Retry-After, or a pause after status 410, run `naru queue resume {{ $labels.topic }} {{ $labels.queue }}`.'
           runbook: /docs/runbooks/push-endpoint-down
       - alert: NaruQueueResultsBlocked
-        expr: "max by (cluster_id, topic, queue) (naru_queue_results_blocked * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0"
+        expr: 'max by (cluster_id, topic, queue) (naru_queue_results_blocked * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 0'
         for: 1m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A queue cannot store the results of its jobs. It therefore acknowledges none, and holds back deliveries. The jobs wait in the topic, but topic retention can still delete them. If only its progress topic is missing or has no key index, the jobs run, but their progress is lost."
-          action: "Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the results topic. Create it with `keyIndex=on`, restore its replicas, or shorten its retention if it has too many keys. The queue then continues automatically. To continue without results, run `naru queue create {{ $labels.topic }} {{ $labels.queue }} --no-results`."
+          summary: 'A queue cannot store the results of its jobs. It therefore acknowledges none, and holds back deliveries. The jobs wait in the topic, but topic retention can still delete them. If only its progress topic is missing or has no key index, the jobs run, but their progress is lost.'
+          action: 'Run `naru queue describe {{ $labels.topic }} {{ $labels.queue }}` to see the results topic. Create it with `keyIndex=on`, restore its replicas, or shorten its retention if it has too many keys. The queue then continues automatically. To continue without results, run `naru queue create {{ $labels.topic }} {{ $labels.queue }} --no-results`.'
           runbook: /docs/runbooks/queue-results-blocked
       - alert: NaruWebhookRejecting
-        expr: "naru_webhooks_rejecting > 0"
+        expr: 'naru_webhooks_rejecting > 0'
         for: 1m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "An inbound webhook has rejected several consecutive deliveries that were sent to its correct URL. Their events were not stored, and some senders, such as GitHub, do not retry."
-          action: "Run `naru webhook list TOPIC` to see the settings. If the error is signature-invalid, set the same signing secret on the sender and on the webhook, and check the clock of the broker. Then redeliver the failed events from the sender. If the requests do not come from your sender, rotate the URL. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'An inbound webhook has rejected several consecutive deliveries that were sent to its correct URL. Their events were not stored, and some senders, such as GitHub, do not retry.'
+          action: 'Run `naru webhook list TOPIC` to see the settings. If the error is signature-invalid, set the same signing secret on the sender and on the webhook, and check the clock of the broker. Then redeliver the failed events from the sender. If the requests do not come from your sender, rotate the URL. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/webhook-rejecting
       - alert: NaruTransactionHangs
-        expr: "max by (cluster_id) (naru_transactions_oldest_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 300"
+        expr: 'max by (cluster_id) (naru_transactions_oldest_seconds * on (namespace, instance) group_left (cluster_id) max by (namespace, instance, cluster_id) (naru_broker_info)) > 300'
         for: 1m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "A transaction has been open for more than a minute. Consumers that read only committed records are blocked in every partition that the transaction wrote to."
-          action: "Restart the producer that owns the transaction, or abort the transaction with `naru transaction abort TRANSACTION`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values."
+          summary: 'A transaction has been open for more than a minute. Consumers that read only committed records are blocked in every partition that the transaction wrote to.'
+          action: 'Restart the producer that owns the transaction, or abort the transaction with `naru transaction abort TRANSACTION`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/transaction-hangs
       - alert: NaruScheduleLate
-        expr: "histogram_quantile(0.99, sum by (instance, le) (rate(naru_schedule_lateness_seconds_bucket{job=\"naru\"}[5m]))) > 10"
+        expr: 'histogram_quantile(0.99, sum by (instance, le) (rate(naru_schedule_lateness_seconds_bucket{job="naru"}[5m]))) > 10'
         for: 5m
-        labels: {severity: warning}
+        labels: { severity: warning }
         annotations:
-          summary: "Scheduled records are being delivered more than 10 seconds late (p99)."
-          action: "Run `naru cluster health` to check that the destination partitions accept writes."
+          summary: 'Scheduled records are being delivered more than 10 seconds late (p99).'
+          action: 'Run `naru cluster health` to check that the destination partitions accept writes.'
           runbook: /docs/runbooks/schedule-late
