@@ -499,6 +499,19 @@ export type Topic = {
              */
             source: 'topic' | 'broker' | 'default';
         };
+        /**
+         * Effective value and source of the setting. The `TopicConfigPatch` schema describes each setting.
+         */
+        tickets?: {
+            /**
+             * Effective value of the setting.
+             */
+            value: number | string;
+            /**
+             * Source of the value: the topic, the configuration of the broker, or the built-in default.
+             */
+            source: 'topic' | 'broker' | 'default';
+        };
     };
     /**
      * The settings whose stored value is a copy of their default, so that `naru apply` does not reset them.
@@ -831,6 +844,10 @@ export type TopicConfigPatch = {
      * Number of priority levels. Each level is a partition, and queues serve the most urgent one first. A topic with one partition can gain levels once, and its records keep the default level. Resetting or omitting the setting keeps its value.
      */
     priorities?: number;
+    /**
+     * Which tickets can use the topic. With "filtered", a ticket without keys or tags has no access, unless it was created with "unfiltered". Resetting or omitting the setting keeps its value.
+     */
+    tickets?: 'any' | 'filtered';
 };
 
 export type TopicUses = {
@@ -1015,6 +1032,10 @@ export type TopicConfigChange = {
      * Number of priority levels. Each level is a partition, and queues serve the most urgent one first. A topic with one partition can gain levels once, and its records keep the default level. Resetting or omitting the setting keeps its value.
      */
     priorities?: number | null;
+    /**
+     * Which tickets can use the topic. With "filtered", a ticket without keys or tags has no access, unless it was created with "unfiltered". Resetting or omitting the setting keeps its value.
+     */
+    tickets?: 'any' | 'filtered' | null;
 };
 
 export type TopicDeleted = {
@@ -5371,6 +5392,10 @@ export type BackupCut = {
          */
         isDataProtected?: boolean;
         /**
+         * Whether the setting `tickets` is `filtered`.
+         */
+        hasFilteredTickets?: boolean;
+        /**
          * The setting `priorities`, if it is above 1.
          */
         priorities?: number;
@@ -5765,6 +5790,10 @@ export type Ticket = {
      * Relative URL of the event stream for the topics, including the ticket. Pass it to EventSource.
      */
     url: string;
+    /**
+     * Why the ticket may allow more or less than you intended.
+     */
+    warnings?: Array<string>;
 };
 
 export type TicketAsk = {
@@ -5785,13 +5814,43 @@ export type TicketAsk = {
      */
     tags?: Array<string>;
     /**
-     * Name of the end user for whom the ticket is issued. If the topic stores the writer of each record, the `naru-writer` record header has the form `<principal>#<subject>`.
+     * Name of the end user for whom the ticket is issued. If the topic stores the writer of each record, the `naru-writer` record header has the form `<principal>#<subject>`. Only a ticket with a subject can be revoked.
      */
     subject?: string;
+    /**
+     * Lets a ticket without `keys` and `tags` use topics with `tickets=filtered`, and read all their records.
+     */
+    unfiltered?: boolean;
     /**
      * Lifetime of the ticket (a short-lived credential), in milliseconds.
      */
     ttlMs?: number;
+};
+
+export type TicketRevocation = {
+    /**
+     * The users whose tickets have ended.
+     */
+    subjects: Array<string>;
+    /**
+     * The principal whose tickets have ended, or `*` for all. Those of others still work.
+     */
+    creator: string;
+};
+
+export type TicketRevocationAsk = {
+    /**
+     * The user whose tickets end. Give either `subject` or `subjects`.
+     */
+    subject?: string;
+    /**
+     * Several users.
+     */
+    subjects?: Array<string>;
+    /**
+     * The principal that has created the tickets, such as `key:ID`, or `*` for all. The default is `*` for a caller with the `access` permission. Any other caller can revoke only the tickets that it has created.
+     */
+    creator?: string;
 };
 
 export type Access = {
@@ -16003,6 +16062,79 @@ export type CreateTicketResponses = {
 };
 
 export type CreateTicketResponse = CreateTicketResponses[keyof CreateTicketResponses];
+
+export type RevokeTicketsData = {
+    body: TicketRevocationAsk;
+    path?: never;
+    query?: never;
+    url: '/v1/tickets/revoke';
+};
+
+export type RevokeTicketsErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed.
+     */
+    403: Problem;
+    /**
+     * `unknown-key`: API key not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `operation-conflict`: Operation conflicts with the cluster state.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `no-leader`: No leader available. `disk-low`: Not enough disk space. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type RevokeTicketsError = RevokeTicketsErrors[keyof RevokeTicketsErrors];
+
+export type RevokeTicketsResponses = {
+    /**
+     * No broker accepts the earlier tickets of these users.
+     */
+    200: TicketRevocation;
+};
+
+export type RevokeTicketsResponse = RevokeTicketsResponses[keyof RevokeTicketsResponses];
 
 export type GetAccessData = {
     body?: never;

@@ -442,6 +442,16 @@ const LAYERS: readonly Layer[] = [
         'core/services/queues',
       ],
     },
+    'core/services/tickets': {
+      summary: 'Revokes the tickets of users on every broker',
+      imports: [
+        'core/foundation/base',
+        'core/foundation/timers',
+        'core/cluster/metadata',
+        'core/cluster/membership',
+        'core/services/coordinator',
+      ],
+    },
     'core/services/changes': {
       summary: 'Who uses a topic, and what a change will do to them',
       imports: [
@@ -512,6 +522,7 @@ const LAYERS: readonly Layer[] = [
         'core/services/redelivery',
         'core/services/attempts',
         'core/services/queues',
+        'core/services/tickets',
         'core/services/changes',
         'core/services/erasure',
         'core/services/archive',

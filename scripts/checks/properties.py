@@ -233,6 +233,7 @@ def after_load_schema(context, schema) -> None:
         "produceTopics": lambda: {"body": {"records": [{"topic": "orders", "value": 1}]}, **json_type},
         "checkAccess": lambda: {"body": {"action": "read", "topic": "orders"}, **json_type},
         "createTicket": lambda: {"body": {"topics": ["orders"]}, **json_type},
+        "revokeTickets": lambda: {"body": {"subject": "ann"}, **json_type},
         "listWebhooks": lambda: {"path_parameters": orders},
         **{name: lambda: {"path_parameters": webhook()} for name in ("getWebhook", "listWebhookRejections", "deleteWebhook")},
         **{name: lambda: {"path_parameters": webhook(), "body": {}, **json_type} for name in ("putWebhook", "rotateWebhook")},

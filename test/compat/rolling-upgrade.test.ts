@@ -28,6 +28,8 @@ const GATED_REQUESTS = [
     body: { order: 'key', merge: true, mergeKeepsLast: true },
   },
   { level: 15, method: 'PUT', path: '/v1/topics/jobs/queues/stalling', body: { stallsMax: 1 } },
+  { level: 15, method: 'POST', path: '/v1/tickets/revoke', body: { subject: 'ann' } },
+  { level: 15, method: 'PATCH', path: '/v1/topics/jobs', body: { config: { tickets: 'filtered' } } },
   { level: 14, method: 'PATCH', path: '/v1/topics/jobs', body: { config: { protected: 'data' } } },
   { level: 14, method: 'PUT', path: '/v1/topics/levels', body: { config: { priorities: 3 } } },
   { level: 14, method: 'PUT', path: '/v1/topics/jobs/queues/merging', body: { order: 'key', merge: true } },

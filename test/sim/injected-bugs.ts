@@ -93,6 +93,7 @@ const SIMULATION_BY_BUG = {
   'cancel-bound': 'cluster',
   'abort-unknown-commit': 'cluster',
   'allow-without-lease': 'cluster',
+  'revoke-unconfirmed': 'cluster',
   'remove-last-admin': 'cluster',
   'trust-restored-folder': 'cluster',
   'keep-cut-off-leader': 'cluster',

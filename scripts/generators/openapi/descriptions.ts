@@ -350,6 +350,10 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     checkAccess:
       'Reports whether a principal is allowed to perform an action on a topic, a group or the cluster, without ' +
       'performing it.',
+    revokeTickets:
+      'Ends the tickets that have been created for the listed users. Their WebSockets close with code 4401, and their streams ' +
+      'and waiting fetches end. Tickets that are created afterwards are valid. The response waits until every broker has ' +
+      'applied the revocation or lost its lease. Requires feature level 15.',
     createTicket:
       'Creates a ticket that allows reading or writing the listed topics, optionally limited to record keys or tags. ' +
       'Pass it as the `ticket` query parameter ' +

@@ -3,6 +3,7 @@
 
 import { limits } from '../foundation/base/index.ts'
 import type { Broker } from '../broker/index.ts'
+import { revocationShares } from '../cluster/metadata/index.ts'
 import type { Partition } from '../storage/partition/index.ts'
 import type { CapacityName } from './capacity-names.ts'
 import type { HealthFindingSubject } from './finding.ts'
@@ -14,6 +15,8 @@ export interface CapacityUse {
   readonly used: number
   readonly max: number
   readonly subject?: HealthFindingSubject
+  /** The principal whose share or quota this is. */
+  readonly principal?: string
   /** The age at which entries are evicted, if the limit has shortened their lifetime. */
   readonly windowMs?: number | null
   /** Why the broker cannot make room, and the remedy. It is reported at any level of use. */
@@ -27,6 +30,8 @@ export interface EdgeCounts {
   readonly calls: number
   readonly searches?: number
   readonly subscriptionConnections?: CapacityUse
+  /** The long-lived requests of each principal that has a quota for them. */
+  readonly waitingQuotas?: () => Iterable<CapacityUse>
 }
 
 export type Capacity = {
@@ -91,6 +96,16 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     atLimit: 'New API keys are rejected.',
     remedy: 'Delete unused keys, and give tickets to browsers.',
     measure: ({ image }) => [{ used: image.access.keys.size, max: limits.API_KEYS_MAX }],
+  },
+  ticketRevocationsMax: {
+    counts: 'users whose tickets were revoked in the current period of 75 minutes',
+    per: 'cluster',
+    atLimit: 'Revocations of other users are rejected until the next period.',
+    remedy: 'Revoke only when a user loses access. To end all tickets of an API key, rotate that key.',
+    *measure(broker) {
+      for (const { creator, used, max } of revocationShares(broker.image.access.revocations, broker.nowMs()))
+        yield { used, max, principal: creator }
+    },
   },
   webhooksMax: {
     counts: 'webhooks',
@@ -440,6 +455,13 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     remedy: 'Raise `--push-connections-max`, or spread the clients over more brokers.',
     measure: (_, { subscriptionConnections }) =>
       subscriptionConnections === undefined ? [] : [subscriptionConnections],
+  },
+  quotaWaiting: {
+    counts: 'WebSockets, streams and waiting requests',
+    per: 'broker',
+    atLimit: 'Further ones of that principal and of its tickets are rejected.',
+    remedy: 'Raise `--quota-waiting`, or the quota `waiting` of the API key, or spread the clients over more brokers.',
+    measure: (_, { waitingQuotas }) => waitingQuotas?.() ?? [],
   },
   searchesMax: {
     counts: 'running searches',

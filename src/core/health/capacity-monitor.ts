@@ -41,7 +41,9 @@ export class CapacityMonitor {
     this.fullest = fullest
     this.findings = [...near].flatMap(([limit, uses]) => {
       uses.sort((a, b) => urgencyOf(b) - urgencyOf(a))
-      const subjects = Map.groupBy(uses, ({ subject }) => [subject?.topic, subject?.group, subject?.queue].join())
+      const subjects = Map.groupBy(uses, ({ subject, principal }) =>
+        [subject?.topic, subject?.group, subject?.queue, principal].join(),
+      )
       return reportWorst(
         subjects.values(),
         ([use]) => urgencyOf(use),
@@ -73,7 +75,7 @@ function urgencyOf(use: CapacityUse): number {
 function toNotice(
   nodeId: number,
   limit: string,
-  { used, max, subject = {}, windowMs = null, obstacle }: CapacityUse,
+  { used, max, subject = {}, principal, windowMs = null, obstacle }: CapacityUse,
 ): HealthFinding {
   const { counts, per, atLimit, remedy } = CAPACITIES[limit]
   const { topic, partitions, group, queue } = subject
@@ -86,12 +88,13 @@ function toNotice(
     group: `Consumer group ${group}`,
     queue: `Queue ${queue} of topic ${topic}`,
   }[per]
+  const owner = principal === undefined ? '' : ` for ${principal}`
   const window = windowMs === null ? '' : `. They now last ${Math.floor(windowMs / 1_000)} seconds`
   return {
     code: 'limit-near',
     limit,
     subject: per === 'cluster' ? subject : { broker: nodeId, ...subject },
-    what: `${holder} has ${used} of at most ${max} ${counts} (${limit})${window}${obstacle ? `. ${obstacle.what}` : ''}`,
+    what: `${holder} has ${used} of at most ${max} ${counts}${owner} (${limit})${window}${obstacle ? `. ${obstacle.what}` : ''}`,
     doNext: obstacle?.doNext ?? `At the limit, ${atLimit[0].toLowerCase()}${atLimit.slice(1)} ${remedy}`,
   }
 }

@@ -6,7 +6,7 @@
 // negative. Nothing is admitted until it is positive again.
 
 import type { Quota } from '../../core/foundation/access/index.ts'
-import { ADMIN_PRINCIPAL } from '../../core/cluster/metadata/index.ts'
+import { ADMIN_PRINCIPAL, ANONYMOUS_PRINCIPAL } from '../../core/cluster/metadata/index.ts'
 import { Problem } from '../wire/index.ts'
 
 export type QuotaDimension = 'requests' | 'socketOperations' | 'produceBytes' | 'fetchBytes'
@@ -109,6 +109,13 @@ export class PrincipalQuota {
     const buckets = Object.values(this.#buckets)
     const isRested = buckets.every((bucket) => bucket.perS === 0 || this.#refill(bucket) >= bucket.perS * BURST_S)
     return this.#waitingCount === 0 && isRested && this.#tickets?.isFull !== false
+  }
+
+  /** Yields the use of the `waiting` quota, and that of the plain tickets if they have their own. */
+  *waitingUses(): Iterable<{ readonly used: number; readonly max: number }> {
+    const { waiting } = this.#rates
+    if (this.#charged === this && waiting > 0) yield { used: this.#chargedWaitingCount, max: waiting }
+    if (this.#tickets !== null) yield* this.#tickets.waitingUses()
   }
 
   /** Counts the start (1) or end (-1) of a socket, stream or long poll. */
@@ -231,6 +238,14 @@ export class QuotaRegistry {
     const allowance = new PrincipalQuota(this.#rates, own, this.#nowMs, who)
     this.#allowances.set(who, allowance)
     return allowance
+  }
+
+  /** Yields the use of each `waiting` quota. Anonymous clients are left out, because any stranger can fill their own. */
+  *waitingUses(): Iterable<{ readonly used: number; readonly max: number; readonly principal: string }> {
+    for (const [principal, allowance] of this.#allowances) {
+      if (principal.startsWith(ANONYMOUS_PRINCIPAL)) continue
+      for (const use of allowance.waitingUses()) if (use.used > 0) yield { ...use, principal }
+    }
   }
 
   /** Evicts idle entries, or the oldest entry if none is idle. */

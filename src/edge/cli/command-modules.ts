@@ -30,6 +30,7 @@ const COMMAND_MODULES: readonly CommandModule[] = [
   { names: ['schedule'], load: async () => (await import('./schedules/schedule.ts')).addScheduleCommand },
   { names: ['webhook'], load: async () => (await import('./webhook.ts')).addWebhookCommand },
   { names: ['key'], load: async () => (await import('./key.ts')).addKeyCommand },
+  { names: ['ticket'], load: async () => (await import('./ticket.ts')).addTicketCommand },
   { names: ['access'], load: async () => (await import('./access.ts')).addAccessCommand },
   { names: ['transaction'], load: async () => (await import('./transactions/transaction.ts')).addTransactionCommand },
   { names: ['dump'], load: async () => (await import('./records/dump.ts')).addDumpCommand },

@@ -172,6 +172,7 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'POST /v1/access/check': 'somebody',
   // The handler checks each requested action on each topic.
   'POST /v1/tickets': 'describe any-topic',
+  'POST /v1/tickets/revoke': 'describe any-topic',
   'GET /v1/access': 'access cluster',
   'PUT /v1/access': 'access cluster',
   'GET /v1/keys': 'access cluster',

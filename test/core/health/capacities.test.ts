@@ -20,7 +20,7 @@ function measure(rig: BrokerRig, requests = 0): CapacityMonitor {
 test('every row has the name and the value of a published limit', () => {
   const rig = new BrokerRig({ settings: { memoryBytes: 512 << 20 } }).start().create('t')
   const published = {
-    ...limitsView({ ...rig.broker.budgets, pushConnectionsMax: 1 }),
+    ...limitsView({ ...rig.broker.budgets, pushConnectionsMax: 1, quotaWaiting: 1 }),
     overdueBytesMax: TOPIC_SETTINGS.overdueBytesMax.default,
   }
   expect(Object.keys(CAPACITIES).filter((name) => !(name in published))).toEqual([])

@@ -60,13 +60,14 @@ export class AccessRig {
   readonly image = {
     access: { ...OPEN_ACCESS_IMAGE, mode: 'required' } as AccessImage,
     featureLevel: NEWEST_FEATURE_LEVEL as number,
+    topicNamed: () => null,
   }
   hasBegunDrain = false
   readonly member = { hasLease: true, catchUp: async (): Promise<unknown> => null }
   readonly adminKey = generateApiKey(randomFillSync)
   readonly gate: RequestAuthenticator
   readonly #startMs = this.clock.monotonic()
-  onAccess = (): void => {}
+  onAccess = (_hasTopicChanged = false): void => {}
 
   constructor({ tokens = null as JwtVerifier | null, hasAdminKey = true, isClustered = true } = {}) {
     const signer = isClustered ? new ForwardingSigner(() => ['the secret of the cluster']) : null

@@ -26,8 +26,8 @@ class GateFixture {
   readonly adminText = generateKeyText()
   readonly gate = new RequestAuthenticator(this, this.clock, parseApiKey(this.adminText))
 
-  get image(): { access: AccessImage; featureLevel: number } {
-    return { access: this.access, featureLevel: 3 }
+  get image() {
+    return { access: this.access, featureLevel: 3, topicNamed: () => null }
   }
 
   nowMs(): number {

@@ -11,7 +11,7 @@ import { ServedCluster } from './served-cluster.ts'
 export const UNMOVED_OPERATIONS = {
   'They make the moves': 'movePartitionLeader reassignPartition cancelReassignment drainBroker undrainBroker',
   'They use only the controller, and need an admin key or a fourth broker':
-    'putAccess createKey getKey listKeyResources checkAccess alterKey rotateKey removeKey createTicket addVoter removeVoter',
+    'putAccess createKey getKey listKeyResources checkAccess alterKey rotateKey removeKey createTicket revokeTickets addVoter removeVoter',
   'They follow a failure, or fill a new cluster':
     'replaceBroker forgetBroker recoverPartition restoreBackupMetadata restoreBackupBatches restoreArchive',
   'A backup holds its cut at one leader, and starts again after a move': 'readBackupBatches',

@@ -240,5 +240,6 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   alterKey: { parameters: { key: '$key' }, body: { quota: { requestsPerS: 100 } } },
   rotateKey: { parameters: { key: '$key' }, body: { overlapMs: 3600000 } },
   removeKey: { parameters: { key: '$key' } },
+  revokeTickets: { body: { subject: 'ann' } },
   createTicket: { body: { topics: ['invoices'], ttlMs: 600000 } },
 }

@@ -195,6 +195,8 @@ type BrokerBug =
   | 'abort-unknown-commit'
   /** A broker keeps accepting cached credentials after its controller lease has expired. */
   | 'allow-without-lease'
+  /** A revocation of tickets returns before the other brokers have applied it or lost their leases. */
+  | 'revoke-unconfirmed'
   /** The last key with the `access` permission can be removed. */
   | 'remove-last-admin'
   /** A restarted broker leads without comparing logs, although its data folder may have been rolled back. */

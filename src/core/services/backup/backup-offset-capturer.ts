@@ -173,7 +173,7 @@ function describeCoordinators(image: ClusterImage): string {
 
 function defineTopic(topic: TopicImage): TopicDefinition {
   const { id, name, nextPartition: partitionCount, replicationFactor, createdAt, partitions } = topic
-  const { protected: protection, priorities, ...config } = topic.config
+  const { protected: protection, priorities, tickets, ...config } = topic.config
   const existing = new Set(partitions.map(({ partition }) => partition))
   const removed = Array.from({ length: partitionCount }, (_, partition) => partition).filter(
     (one) => !existing.has(one),
@@ -195,6 +195,7 @@ function defineTopic(topic: TopicImage): TopicDefinition {
     ...((protection === 'on' || protection === 'data') && { isProtected: true }),
     ...(protection === 'data' && { isDataProtected: true }),
     ...(priorities !== undefined && priorities > 1 && { priorities }),
+    ...(tickets === 'filtered' && { hasFilteredTickets: true }),
     ...(topic.sqs && { sqs: topic.sqs }),
     ...kafkaFieldsOf(topic),
   }

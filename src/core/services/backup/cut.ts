@@ -59,6 +59,8 @@ export const TOPIC_DEFINITION_SCHEMA = {
   isDataProtected: optional(schema.isBoolean),
   /** The setting `priorities`, for the same reason. */
   priorities: optional(integerBetween(2, limits.PRIORITY_LEVELS_MAX)),
+  /** Whether the setting `tickets` is `filtered`, for the same reason. */
+  hasFilteredTickets: optional(schema.isBoolean),
   createdAt: isCount,
   sqs: optional(isSqsQueueMetadata),
   ...KAFKA_TOPIC_SCHEMA,

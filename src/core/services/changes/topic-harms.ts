@@ -62,6 +62,7 @@ const RULES: RuleTable<TopicSettings, Rule> = {
   overdueBytesMax: [overdueWork],
   protected: [protection],
   priorities: [gainingLevels],
+  tickets: [protection],
 }
 
 export function* findSettingHarms(
@@ -482,6 +483,12 @@ function* protection(before: TopicState, after: TopicState): Iterable<Harm> {
     yield implied('exposes', 'public-caching', 'Shared caches may serve archived records to anyone.')
   if (before.writerHeader === 'on' && after.writerHeader === 'off')
     yield implied('weakens', 'writer-unverified', 'Writers can forge the naru-writer header.')
+  if (before.tickets === 'filtered' && after.tickets === 'any')
+    yield implied(
+      'exposes',
+      'tickets-unfiltered',
+      `A ticket without keys or tags can now read all of topic "${after.name}".`,
+    )
   if (before.protected === 'data' && after.protected !== 'data')
     yield implied(
       'weakens',

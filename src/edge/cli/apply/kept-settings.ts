@@ -31,6 +31,7 @@ export function isDeclarable(name: string): boolean {
 function isNewerThanManifests(name: string, value: unknown): boolean {
   if (name === 'recordBytesMax') return Number(value) > limits.RECORD_BYTES_MAX
   if (name === 'priorities') return true
+  if (name === 'tickets') return value === 'filtered'
   return name === 'protected' && value !== 'off'
 }
 

@@ -85,6 +85,8 @@ function describeWeakening({ setting, from, to }: Difference, { kind }: Resource
     case 'config.protected':
       if (from === 'data') return 'the records and jobs of the topic can be deleted in bulk'
       return from === 'on' && to !== 'data' ? 'the topic can be deleted' : null
+    case 'config.tickets':
+      return from === 'filtered' ? 'a ticket without keys or tags can read every record' : null
     case 'config.writerHeader':
       return from === 'on' ? 'writers may be able to forge the naru-writer header' : null
     case 'config.archiveCaching':

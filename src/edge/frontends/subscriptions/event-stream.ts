@@ -2,7 +2,7 @@
 // therefore resumes at the right record after a lost connection, a broker restart or a system sleep.
 
 import type { MemoryReservation } from '../../../core/foundation/base/index.ts'
-import type { PrincipalQuota } from '../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../auth/index.ts'
 import { OutputStream } from '../../operations/index.ts'
 import { Problem } from '../../wire/index.ts'
 import type { SubscriptionSink, Subscription } from './subscription.ts'
@@ -25,6 +25,7 @@ export class EventStreamConnection implements SubscriptionSink, SlowConsumerConn
   readonly transport = 'sse'
   readonly #output: OutputStream
   readonly #context: SubscriptionContext
+  readonly #caller: AuthenticatedCaller | null
   readonly #onEnd: () => void
   readonly #throttle: SubscriptionQuotaThrottle
   #subscription: Subscription | null = null
@@ -34,8 +35,11 @@ export class EventStreamConnection implements SubscriptionSink, SlowConsumerConn
   #hasEnded = false
 
   /** `onEnd` is called once, whichever side ends the stream. */
-  constructor(context: SubscriptionContext, allowance: PrincipalQuota | null, onEnd: () => void) {
-    this.#throttle = new SubscriptionQuotaThrottle(allowance, context, () => this.#subscription?.resume())
+  constructor(context: SubscriptionContext, caller: AuthenticatedCaller | null, onEnd: () => void) {
+    this.#caller = caller
+    this.#throttle = new SubscriptionQuotaThrottle(caller?.allowance ?? null, context, () =>
+      this.#subscription?.resume(),
+    )
     this.#context = context
     this.#onEnd = onEnd
     this.#output = new OutputStream(context.copies, {
@@ -95,8 +99,14 @@ export class EventStreamConnection implements SubscriptionSink, SlowConsumerConn
     return !this.#hasEnded && !this.#isStalled && !this.#throttle.isThrottled
   }
 
-  /** Sends a chunk and returns its size in bytes. Events have no size limit, so this never fails. */
+  /** Sends a chunk and returns its size in bytes. If the user's ticket has ended, returns -1 and ends the stream. */
   sendChunk(_subscription: Subscription, chunk: RecordChunk, memory: MemoryReservation): number {
+    const denied = this.#caller?.userDenial ?? null
+    if (denied !== null) {
+      // The subscription is still using its reader, so it must not be closed yet.
+      queueMicrotask(() => this.endWith(denied))
+      return -1
+    }
     const { event } = chunk
     this.#output.writeReserved(event, () => chunk.keepEvent(), memory)
     this.#noteStall(event.length)

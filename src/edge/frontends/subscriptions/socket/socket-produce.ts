@@ -53,12 +53,13 @@ export function handleSocketProduce(
   const request = toProduceRequest(context.broker, caller, op)
   if (request instanceof Problem) return socket.respondToProduce(op, request, frameBytes)
   const intake = new Intake(context.bodyMemory, caller.allowance, op.topic)
-  return new SocketProduce(context, op, request, intake, frameBytes, socket).start()
+  return new SocketProduce(context, caller, op, request, intake, frameBytes, socket).start()
 }
 
 /** One `produce` operation in progress. It is a class because a closure for each step would allocate much more. */
 class SocketProduce {
   readonly #context: SubscriptionContext
+  readonly #caller: AuthenticatedCaller
   readonly #op: ProduceOp
   readonly #request: ProduceRequest
   readonly #intake: Intake
@@ -70,6 +71,7 @@ class SocketProduce {
 
   constructor(
     context: SubscriptionContext,
+    caller: AuthenticatedCaller,
     op: ProduceOp,
     request: ProduceRequest,
     intake: Intake,
@@ -77,6 +79,7 @@ class SocketProduce {
     socket: ProduceResponder,
   ) {
     this.#context = context
+    this.#caller = caller
     this.#op = op
     this.#request = request
     this.#intake = intake
@@ -103,6 +106,8 @@ class SocketProduce {
   #read(isReserved: boolean): void | Promise<void> {
     const { broker, bodyMemory } = this.#context
     if (!isReserved) return this.#respond(bodyMemory.refusal())
+    const denied = this.#caller.userDenial
+    if (denied !== null) return this.#respond(denied)
     const { records } = this.#op
     const filled = this.#intake.fill(
       broker,

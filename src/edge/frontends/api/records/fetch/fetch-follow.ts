@@ -4,7 +4,7 @@
 // cannot carry an error.
 
 import type { FetchSession } from '../../../../../core/data/fetch/index.ts'
-import type { PrincipalQuota } from '../../../../auth/index.ts'
+import type { AuthenticatedCaller } from '../../../../auth/index.ts'
 import { refusalToProblem } from '../../../../wire/index.ts'
 import {
   bodyResponse,
@@ -50,7 +50,7 @@ export function streamFollowResponse(
   // The headers carry the start position, so that a client that disconnects before its first record can resume from
   // there.
   const response = bodyResponse(lines.readable, 'application/x-ndjson', fetchPositionHeaders(session))
-  runFollowLoop(path, fetchCall, session, lines, share, call.caller.allowance)
+  runFollowLoop(path, fetchCall, session, lines, share, call.caller)
     .catch((error: unknown) => {
       path.onFailure(error)
       lines.fail(error)
@@ -69,12 +69,14 @@ async function runFollowLoop(
   session: FetchSession,
   lines: LineResponseStream,
   share: ResponseMemoryReservation,
-  allowance: PrincipalQuota | null,
+  caller: AuthenticatedCaller,
 ): Promise<void> {
   lines.writeHeartbeat()
   let recordCount = 0
   while (!lines.isClosed && recordCount < fetchCall.recordsMax) {
-    const gathered = await writeNextChunk(path, fetchCall, session, lines, share, fetchCall.recordsMax - recordCount)
+    const gathered = await gatherNextChunk(path, fetchCall, session, lines, share, fetchCall.recordsMax - recordCount)
+    if (caller.userDenial !== null) return lines.fail(new Error('the ticket has ended'))
+    share.writeTo(lines)
     recordCount += gathered.recordCount
     if (session.positions.some((position) => position.problem !== null)) {
       lines.fail(new Error('a partition can no longer be read'))
@@ -89,7 +91,7 @@ async function runFollowLoop(
       session.dropBuffered()
       await drained
     }
-    await allowance?.throttle('fetchBytes', lines.takeWrittenBytes(), () => lines.isClosed)
+    await caller.allowance?.throttle('fetchBytes', lines.takeWrittenBytes(), () => lines.isClosed)
     if (session.isComplete) break
     // Skip the wait only if this read scanned data or more data is ready. If the loop never waited, it would block the
     // event loop and prevent data from other brokers from arriving.
@@ -101,7 +103,7 @@ async function runFollowLoop(
   lines.close()
 }
 
-async function writeNextChunk(
+async function gatherNextChunk(
   path: DataPathDeps,
   fetchCall: ParsedFetchRequest,
   session: FetchSession,
@@ -115,6 +117,5 @@ async function writeNextChunk(
   await gathering.fill({ recordsMax, bytesMax: CHUNK_BYTES_MAX })
   gathering.recordMetrics(path.broker, 'follow')
   if (out.length === 0 && gathering.isScanLimitReached) lines.writeHeartbeat()
-  share.writeTo(lines)
   return gathering
 }

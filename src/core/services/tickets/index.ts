@@ -1,0 +1,1 @@
+export { TicketRevoker } from './ticket-revoker.ts'
