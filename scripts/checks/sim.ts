@@ -19,6 +19,7 @@
 //   … --job-runs                   runs lost responses, final jobs and last values in one queue, also in `backup`
 //   … --large-records              lowers byte budgets below the size of a record
 //   … --relays                     repeats records with idempotency keys while partitions change
+//   … --tickets                    revokes the tickets of users, and tries them on every broker
 //   … --erasures                   erases keys, and searches every file for their records
 //   … --filters                    compares filtered reads of every topic with scans, also in `backup`
 //   … --resizes                    resizes a topic under its producers and readers, also in `backup`
@@ -151,6 +152,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       kafka: values.kafka || values['kafka-only'] || options.bug === 'timeout-without-fencing',
       filters: values.filters,
       erasures: values.erasures,
+      tickets: values.tickets || options.bug === 'revoke-unconfirmed',
       resizes: values.resizes || options.bug === 'create-before-sealing' || options.bug === 'ignore-deferred-keys',
       impairments: values.impairments,
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',
@@ -246,6 +248,7 @@ const { values } = parseArgs({
     relays: { type: 'boolean', default: false },
     'job-features': { type: 'boolean', default: false },
     'job-runs': { type: 'boolean', default: false },
+    tickets: { type: 'boolean', default: false },
     erasures: { type: 'boolean', default: false },
     filters: { type: 'boolean', default: false },
     resizes: { type: 'boolean', default: false },

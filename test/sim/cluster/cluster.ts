@@ -48,6 +48,7 @@ import { ClusterInvariantError, ReplicationInvariantChecker } from './replicatio
 import { RelayClients } from './relay-clients.ts'
 import { ResizeClients } from './resize-clients.ts'
 import { FREQUENT_CLEANUP, KeptJobClients } from './kept-job-clients.ts'
+import { TicketClients } from './ticket-clients.ts'
 import { ERASURE_LIMITS, ERASURE_TIMEOUT_MS, ErasureClients } from './erasure-clients.ts'
 
 export interface ClusterSimResult {
@@ -141,6 +142,7 @@ export class ClusterSimulation {
   readonly #relays: RelayClients | null
   readonly #kafka: KafkaClients | null
   readonly #resizes: ResizeClients | null
+  readonly #tickets: TicketClients | null
   readonly #erasures: ErasureClients | null
   #nodes = 0
   #clusterId: string | null = null
@@ -235,6 +237,9 @@ export class ClusterSimulation {
     this.#clients.push(...(this.#resizes?.clients ?? []))
     this.filters = options.filters === true ? new FilterClients(new SimRandom(swarm.seed, 'filters')) : null
     this.#clients.push(...(this.filters?.clients ?? []))
+    const running = () => this.brokers.flatMap(({ life }) => (life?.hasEnded === false && life.broker) || [])
+    this.#tickets = options.tickets === true ? new TicketClients(new SimRandom(swarm.seed, 'tickets'), running) : null
+    this.#clients.push(...(this.#tickets?.clients ?? []))
     this.#erasures = options.erasures === true ? new ErasureClients(this, new SimRandom(swarm.seed, 'erasures')) : null
     this.#clients.push(...(this.#erasures?.clients ?? []))
     for (let i = 0; i < swarm.brokers; i++) this.add(i > 0)
@@ -292,6 +297,7 @@ export class ClusterSimulation {
     this.jobRuns?.createQueues()
     for (const client of this.#clients) void this.work(client)
     if (this.#keys !== null) void this.#showKeys(this.#keys)
+    if (this.#tickets !== null) void this.#showKeys(this.#tickets)
     const lastingCut = this.#options.cuts === true ? new LastingCutScenario(this) : null
     lastingCut?.run()
     this.#impairment = this.#options.impairments === true ? new ImpairmentScenario(this) : null
@@ -342,6 +348,7 @@ export class ClusterSimulation {
     for (const { life } of brokers) {
       if (life === null) continue
       this.#keys?.check(life.broker!)
+      this.#tickets?.visit(life.broker!)
       this.finish(this.ledger.check(life.broker!))
     }
     this.jobFeatures?.check(this.#options.jobFeatures === 'leave')
@@ -526,7 +533,7 @@ export class ClusterSimulation {
     this.#working--
   }
 
-  async #showKeys(keys: ApiKeyClients): Promise<void> {
+  async #showKeys(keys: ApiKeyClients | TicketClients): Promise<void> {
     while (!this.isCalm) {
       await this.sleep(KEY_CHECK_INTERVAL_MS)
       try {

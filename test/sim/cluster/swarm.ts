@@ -85,6 +85,7 @@ export interface RequiredWorkloads {
   readonly jobRuns?: 'run' | 'leave' | undefined
   readonly filters?: boolean
   readonly erasures?: boolean
+  readonly tickets?: boolean
   readonly resizes?: boolean
   readonly relays?: boolean
   readonly kafka?: boolean
