@@ -42,6 +42,7 @@ const REQUIRED_FIELDS: readonly (readonly [route: RegExp, field: string])[] = [
   [/^POST .*\/erasures$/, 'topic'],
   [/ producers$/, 'producerId'],
   [/ tickets$/, 'ticket'],
+  [/ tickets\/_$/, 'creator'],
   [/ whoami$/, 'principal'],
 ]
 /** The response of each of these routes has a field that is named like its last segment. */

@@ -163,10 +163,7 @@ export const CREDENTIAL_RULE = rule.where(
 export const CONNECTION_RULES = {
   brokers: rule.required(
     rule.listOf(
-      rule.where(
-        'an http:// or https:// URL, such as http://localhost:7070',
-        (url) => typeof url === 'string' && /^https?:\/\//.test(url) && isUrl(url),
-      ),
+      { expected: 'an http:// or https:// URL, such as http://localhost:7070', read: readBrokerUrl },
       { allowsOne: true },
     ),
   ),
@@ -174,6 +171,15 @@ export const CONNECTION_RULES = {
   key: { ...CREDENTIAL_RULE, read: (value: unknown) => (value === false ? null : CREDENTIAL_RULE.read(value)) },
   followLeader: /* @__PURE__ */ rule.lenient(/* @__PURE__ */ rule.oneOf(['listed', 'any', 'none'])),
   onWarning: rule.callback,
+}
+
+/** A web page may also give a path on its own origin, such as `/naru`. */
+function readBrokerUrl(given: unknown): string | undefined {
+  if (typeof given !== 'string') return undefined
+  const url = /^\/(?!\/)/.test(given)
+    ? `${(globalThis as { location?: { origin: string } }).location?.origin}${given}`
+    : given
+  return /^https?:\/\//.test(url) && isUrl(url) ? url : undefined
 }
 
 function isUrl(text: string): boolean {

@@ -1,4 +1,4 @@
-"""Finds and cancels jobs, pages histories, creates tickets, erases keys, and sends any other request."""
+"""Finds and cancels jobs, pages histories, creates and revokes tickets, erases keys, and sends any other request."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -35,6 +35,8 @@ class _Admin:
         check_integer("timeout_ms", timeout_ms)
         self._brokers = Brokers(brokers, key, ssl)
         self._timeout_ms = timeout_ms
+        # A backend would repeat a warning about its tickets for every page.
+        self._ticket_warnings: set[str] = set()
 
     def _request(
         self,
@@ -118,6 +120,7 @@ class _Admin:
         tags: Sequence[str] | None = None,
         subject: str | None = None,
         ttl_ms: int | None = None,
+        unfiltered: bool = False,
     ) -> Operation[Ticket]:
         """Creates a ticket for the topics, which `keys` or `tags` can limit to some records."""
         body = {
@@ -127,14 +130,28 @@ class _Admin:
             "tags": to_filter("tags", tags),
             "subject": subject,
             "ttlMs": ttl_ms,
+            "unfiltered": unfiltered or None,
         }
         creating = self._request("POST", "/v1/tickets", without_none(body), idempotent=True)
 
         async def create() -> Ticket:
             created = await creating
+            for message in set(created.get("warnings", ())) - self._ticket_warnings:
+                self._ticket_warnings.add(message)
+                warn("ticket-unfiltered", message)
             return Ticket(created["ticket"], created["url"], created["expiresAt"])
 
         return create()
+
+    def _revoke_tickets(
+        self, subjects: str | Sequence[str], *, creator: str | None = None
+    ) -> Operation[dict[str, Any]]:
+        """Ends the tickets of up to 100 users, and closes their connections. Later tickets are valid.
+
+        Without the `access` permission, it ends only the tickets that this client's principal has created.
+        """
+        body = without_none({"subjects": to_list(subjects), "creator": creator})
+        return self._request("POST", "/v1/tickets/revoke", body, idempotent=True)
 
     def _erase_keys(self, topic: str, keys: ErasedKeys, *, dry_run: bool = False) -> Operation[dict[str, Any]]:
         """Permanently erases the records of up to 1,000 keys, with their jobs, results and copies.
@@ -159,6 +176,7 @@ class Admin(_Admin):
     cancel_job = blocking(_Admin._cancel_job)
     history = blocking(_Admin._history)
     create_ticket = blocking(_Admin._create_ticket)
+    revoke_tickets = blocking(_Admin._revoke_tickets)
     erase_keys = blocking(_Admin._erase_keys)
     list_erasures = blocking(_Admin._list_erasures)
 
@@ -171,5 +189,6 @@ class AsyncAdmin(_Admin):
     cancel_job = awaitable(_Admin._cancel_job)
     history = awaitable(_Admin._history)
     create_ticket = awaitable(_Admin._create_ticket)
+    revoke_tickets = awaitable(_Admin._revoke_tickets)
     erase_keys = awaitable(_Admin._erase_keys)
     list_erasures = awaitable(_Admin._list_erasures)

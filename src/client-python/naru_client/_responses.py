@@ -31,6 +31,7 @@ _REQUIRED_FIELDS = [
     (r"^POST .*/erasures$", "topic"),
     (r" producers$", "producerId"),
     (r" tickets$", "ticket"),
+    (r" tickets/_$", "creator"),
     (r" whoami$", "principal"),
 ]
 # The response of each of these routes has a field that is named like its last segment.

@@ -18,7 +18,10 @@ export type Transport = 'websocket' | 'events' | 'poll'
 
 /** Options for a `Consumer`. */
 export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptions, ValueOptions, WarningOptions {
-  /** One or more broker URLs. Any broker can serve any partition. The consumer fails over between them. */
+  /**
+   * One or more broker URLs. Any broker can serve any partition. The consumer fails over between them.
+   * A web page may give a path, such as `/naru`.
+   */
   brokers: string | readonly string[]
   /**
    * API key or JWT, if the cluster requires authentication. You can also pass a function that returns it. The function
@@ -27,7 +30,8 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptio
   key?: ApiKeySource | undefined
   /**
    * A ticket to use instead of `key`, as a web page does. If you pass a function, which may be async, the consumer calls
-   * it again before the ticket expires. Cannot be used with `group`.
+   * it again before the ticket expires, and after a revocation. If it throws, it is called again, unless the error is a
+   * `StopConsumerError`. Cannot be used with `group`.
    */
   ticket?: TicketSource | undefined
   /**
@@ -88,6 +92,8 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptio
    * Called when the connection fails, before the consumer reconnects. If it throws, the consumer stops with that error.
    */
   onInterrupted?: ((error: unknown) => void | Promise<void>) | undefined
+  /** Called when the consumer has connected, also after an interruption. If it throws, the consumer stops with that error. */
+  onConnected?: (() => void | Promise<void>) | undefined
 }
 
 const GROUP_RULES: OptionRules<GroupOptions> = {
@@ -131,6 +137,7 @@ export const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>
   onReset: rule.callback,
   onStateComplete: rule.callback,
   onInterrupted: rule.callback,
+  onConnected: rule.callback,
   tracing: rule.boolean,
 }
 

@@ -39,6 +39,8 @@ export interface ConsumerTransportContext {
    * a parser needs JSON text. Also false once a batch has failed to decode.
    */
   acceptsBatches: boolean
+  /** Continues on the open connection with a new ticket. Null unless the transport can do that at the moment. */
+  replaceTicket: (() => void) | null
   readonly valueFormat: ValueFormat
   /** Parses a message from the broker. */
   readonly read: (text: string) => unknown
@@ -47,6 +49,8 @@ export interface ConsumerTransportContext {
    * offsets.
    */
   onConnected(cursor: string | null): void
+  /** Called when a broker has accepted the credential of a socket. */
+  onAuthenticated(): void
   /** Called if the broker has stopped its search for the last matches at its limit. */
   onSearchTruncated(): void
   /** Called when the cursor advances without any records being delivered. */
@@ -58,6 +62,9 @@ export type ConsumerTransportLoop = (context: ConsumerTransportContext, signal: 
 
 /** Thrown if a record is too large for a WebSocket frame and must be fetched over HTTP. */
 export class RecordExceedsFrameSizeError extends Error {}
+
+/** Ends a socket that could not take a new ticket. The consumer connects again at once, and reports no interruption. */
+export class TicketNotReplacedError extends Error {}
 
 /** A batch of records from one topic, in the form common to all transports. */
 export interface ReceivedRecords {

@@ -163,6 +163,7 @@ export const TYPESCRIPT_CALLS: Table = {
   'Admin.rotateWebhook': once('t', 'w', { overlapMs: 0 }),
   'Admin.deleteWebhook': (id) => deleting(`/v1/topics/t/webhooks/${id}`, {}, 't', id),
   'Admin.createTicket': plain({ topics: ['t'] }),
+  'Admin.revokeTickets': () => ({ args: [['ann']], result: { subjects: ['ann'] } }),
 }
 
 const FIELDS = { key: { $bytes: 'record-key' }, headers: { a: 'b' }, tags: ['tag'] }
@@ -197,6 +198,7 @@ export const PYTHON_CALLS: Table = {
   'Admin.cancel_job': plain('t', 'q', 'job'),
   'Admin.history': () => ({ args: ['in'], result: { records: INPUT.map((value) => ({ value })) } }),
   'Admin.create_ticket': plain(['t']),
+  'Admin.revoke_tickets': () => ({ args: [['ann']], result: { subjects: ['ann'] } }),
   'Admin.erase_keys': once('grown', 'nobody'),
   'Admin.list_erasures': plain('grown'),
 }
@@ -213,6 +215,7 @@ export const CALLS_WITHOUT_ROWS: Readonly<Record<string, string>> = {
   'Consumer.connections': 'sends nothing',
   'Consumer.pause': 'sends nothing',
   'Consumer.resume': 'sends nothing',
+  'Consumer.renewTicket': 'Consumer.open',
   'Consumer.stop': 'Consumer.iterate',
   'Consumer.close': 'Consumer.iterate',
   'Consumer.shutdown': 'Consumer.open',
