@@ -29,7 +29,7 @@ export class Deliveries {
 
 /** Opens a socket for each user, and waits for the text that confirms its subscription. */
 export async function openSockets(
-  url: string,
+  url: string | ((user: number) => string),
   count: number,
   subscribe: (user: number) => string,
   confirmation: string,
@@ -38,7 +38,7 @@ export async function openSockets(
   const sockets: WebSocket[] = []
   const connect = async (): Promise<void> => {
     while (sockets.length < count) {
-      const socket = new WebSocket(url)
+      const socket = new WebSocket(typeof url === 'string' ? url : url(sockets.length))
       const message = subscribe(sockets.push(socket) - 1)
       await new Promise<void>((resolve, reject) => {
         let isConfirmed = false
