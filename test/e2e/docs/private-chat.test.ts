@@ -1,117 +1,139 @@
-// Runs the chat example of the manual in a real browser, against a broker that requires API keys.
+// Runs the chat example in a real browser, behind nginx, on three brokers that require API keys.
 
 import { expect } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
-import { writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import type { Route } from 'playwright-core'
+import type { Page } from 'playwright-core'
 import { generateApiKey } from '../../../src/edge/auth/index.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
+import { binaryPath, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
-import { readDocExample } from '../../support/doc-examples.ts'
+import { FailoverCluster } from '../../support/cluster.ts'
 import { findFreePort } from '../../support/free-port.ts'
+import { findProgram } from '../../support/host.ts'
+import { callAs } from '../../support/pages.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { ShellRun } from '../../support/shell.ts'
-import { TEST_TIMEOUT_MS } from '../../support/test-timeout.ts'
+import { runShellScript } from '../../support/shell.ts'
 
-const test = testRequiring('chromium', 'node')
+const ROOT = join(import.meta.dir, '../../..')
+const test = testRequiring('chromium', 'node', 'nginx')
 
-test('the chat example shows each user only the messages of their room, each with its authenticated author, retries a failed ticket request, sends from eight tabs, survives a restart, and finds or reports a missing history', async () => {
-  await using cleanup = new AsyncDisposableStack()
-  const { folder, remove } = createScratchFolder('private-chat')
-  cleanup.defer(remove)
+/** Installs the example and the client in `folder`, and serves it with the brokers on one port. */
+async function startSite(stack: AsyncDisposableStack, folder: string, brokers: string[], port: number): Promise<void> {
+  const spawn = (command: string[], env = {}): void => {
+    const child = Bun.spawn(command, { cwd: folder, env: { ...process.env, ...env }, stdout: 'ignore' })
+    stack.defer(async () => (child.kill(), void (await child.exited)))
+  }
+  cpSync(join(ROOT, 'docs/examples/chat'), folder, { recursive: true })
+  const client = join(folder, 'node_modules/naru-client')
+  mkdirSync(client, { recursive: true })
+  await Bun.build({ entrypoints: [join(ROOT, 'src/client/index.ts')], outdir: client, target: 'browser' })
+  writeFileSync(join(client, 'package.json'), '{"type":"module","exports":"./index.js"}')
+  const environment = { NARU_SERVER: brokers.join(), NARU_KEY_FILE: 'admin.key' }
+  await runShellScript('sh setup.sh', folder, {
+    ...environment,
+    PATH: `${dirname(binaryPath())}:${process.env['PATH']}`,
+  })
+  const backendPort = findFreePort()
+  spawn(['node', 'web.mjs'], { ...environment, NARU_PUBLIC_URL: '/naru', PORT: String(backendPort) })
+  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`)
+  writeFileSync(
+    join(folder, 'nginx.conf'),
+    `daemon off; master_process off; pid pid; error_log stderr crit; events {}
+    http { access_log off; ${temporary.join(' ')}
+      upstream naru { ${brokers.map((url) => `server ${new URL(url).host} max_fails=0;`).join(' ')} }
+      server { listen 127.0.0.1:${port};
+        location / { proxy_pass http://127.0.0.1:${backendPort}; }
+        location /naru/ { proxy_pass http://naru/; proxy_http_version 1.1; proxy_set_header Host $http_host;
+          proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection; } } }`,
+  )
+  spawn([findProgram('nginx')!, '-e', 'stderr', '-p', folder, '-c', 'nginx.conf'])
+  await waitUntil(async () => (await fetch(`http://127.0.0.1:${port}`)).ok)
+}
+
+test('in the chat example, members miss no message through a restart and a kill, a removed member gets none, and a closed tab leaves', async () => {
+  await using stack = new AsyncDisposableStack()
+  const { folder } = stack.adopt(createScratchFolder('chat'), ({ remove }) => remove())
   const adminKey = generateApiKey(randomFillSync)
   writeFileSync(join(folder, 'admin.key'), adminKey, { mode: 0o600 })
-  writeFileSync(join(folder, 'chat.mjs'), readDocExample('private-chat'))
-  const port = await findFreePort()
+  const port = findFreePort()
   const site = `http://127.0.0.1:${port}`
-  const flags = [
-    '--admin-key-file',
-    join(folder, 'admin.key'),
-    '--allow-origins',
-    site,
-    '--port',
-    String(findFreePort()),
-  ]
-  let broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })
-  cleanup.defer(() => broker.kill())
-  const environment = `export PATH="${dirname(binaryPath())}:$PATH" NARU_SERVER=${broker.url} PORT=${port}`
-  const backend = new ShellRun(`${environment}\n${readDocExample('private-chat-start')}`, folder, {}, TEST_TIMEOUT_MS)
-  cleanup.defer(async () => void (await backend.end()))
-  const browser = await startChromium()
-  cleanup.defer(() => browser.close())
-  await pollUntilTrue(Date.now() + 30_000, () =>
-    fetch(site, { proxy: '' }).then(
-      ({ ok }) => ok,
-      () => false,
-    ),
+  const cluster = new FailoverCluster(['--admin-key-file', join(folder, 'admin.key')])
+  stack.defer(() => cluster.end())
+  await cluster.startBroker(1)
+  await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
+  const ask = async (path: string) => (await callAs(adminKey, 'GET', `${cluster.urlOf(1)}/v1/${path}`)).json
+  await waitUntil(async () => (await ask('cluster')).voters.length === 3)
+  await startSite(
+    stack,
+    folder,
+    cluster.up.map((id) => cluster.urlOf(id)),
+    port,
   )
+  const browser = stack.adopt(await startChromium(), (started) => started.close())
 
-  // The tabs of one context share the browser's limit of six HTTP connections.
-  const context = await browser.newContext()
   const errors: Error[] = []
-  const enter = async (user: string, room: string, text: string, failures: ((route: Route) => unknown)[] = []) => {
-    const page = await context.newPage()
+  const joinRoom = async (page: Page, room: string): Promise<void> => {
+    await page.getByLabel('Room', { exact: true }).fill(room)
+    await page.getByText('Join').click()
+    await waitUntil(async () => (await page.getByLabel('Room', { exact: true }).inputValue()) === '')
+  }
+  const enter = async (user: string) => {
+    const page = await (await browser.newContext()).newPage()
+    const traffic = { frames: '' }
     page.on('pageerror', (error) => errors.push(error))
-    await page.route('**/ticket?*', (route) => (failures.length > 0 ? failures.shift()!(route) : route.continue()))
-    const streaming = page.waitForEvent('websocket')
-    await page.goto(`${site}/?user=${user}&room=${room}`)
-    await streaming
-    await page.waitForFunction('document.querySelector("form").onsubmit !== null')
-    await page.getByLabel('Message').fill(text)
-    await page.getByText('Send').click()
-    await page.getByText(`${user}: ${text}`).waitFor()
-    return page.locator('li')
+    page.on('websocket', (socket) => socket.on('framereceived', ({ payload }) => (traffic.frames += String(payload))))
+    await page.goto(site)
+    await page.getByLabel('Name').fill(user)
+    await page.getByText('Sign in').click()
+    await joinRoom(page, 'deck')
+    return Object.assign(page, { traffic })
   }
-  const ann = await enter('ann', 'deck', '<b>hello</b>')
-  const eve = await enter('eve', 'galley', 'anyone?', [
-    (route) => route.abort(),
-    (route) => route.fulfill({ status: 502, body: '<html>' }),
-  ])
-  const bob = await enter('bob', 'deck', 'hi')
-  await ann.nth(1).waitFor()
-  for (const messages of [ann, bob]) expect(await messages.allTextContents()).toEqual(['ann: <b>hello</b>', 'bob: hi'])
-  expect(await eve.allTextContents()).toEqual(['eve: anyone?'])
+  const expectList = (page: Page, id: string, expected: string[]): Promise<void> =>
+    waitUntil(async () => {
+      const texts = await page.locator(`#${id} li`).allTextContents()
+      expect(id === 'present' ? texts.map((text) => text.replace(' Remove', '')).sort() : texts).toEqual(expected)
+      return true
+    })
+  const said: string[] = []
+  const say = async (text: string): Promise<void> => {
+    await ann.getByLabel('Message').fill(text)
+    await ann.getByText('Send').click()
+    await waitUntil(async () => (await ann.getByLabel('Message').inputValue()) === '')
+    said.push(`ann: ${text}`)
+  }
 
-  for (let tab = 4; tab <= 8; tab++) await enter('eve', 'galley', `tab ${tab}`)
-  await eve.nth(5).waitFor()
+  const ann = await enter('ann')
+  await say('<b>before the others</b>')
+  const [bob, eve] = [await enter('bob'), await enter('eve')]
+  await expectList(ann, 'present', ['ann', 'bob', 'eve'])
+  await bob.getByLabel('Message').fill('hm')
+  await expectList(ann, 'present', ['ann', 'bob is typing', 'eve'])
+  await joinRoom(eve, 'galley')
+  await expectList(eve, 'messages', [])
 
-  const produce = async (key: string, values: string[]): Promise<void> => {
-    const headers = { authorization: `Bearer ${adminKey}`, 'content-type': 'application/json' }
-    const body = JSON.stringify({ records: values.map((value) => ({ key, value })) })
-    expect((await fetch(`${broker.url}/v1/topics/rooms/records`, { method: 'POST', headers, body })).ok).toBe(true)
-  }
-  for (const tab of context.pages().slice(1)) await tab.close()
-  await produce(
-    'quiet',
-    Array.from({ length: 60 }, (_, i) => `message ${i}`),
-  )
-  const noise = Array.from({ length: 100 }, () => randomFillSync(Buffer.alloc(7_500)).toBase64())
-  for (let i = 0; i < 80; i++) await produce('busy', noise)
-  await broker.stop()
-  broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })
-  await produce('deck', ['back'])
-  await ann.nth(2).waitFor()
-  expect(await ann.allTextContents()).toEqual(['ann: <b>hello</b>', 'bob: hi', expect.stringMatching(/: back$/)])
-  const page = await browser.newPage()
-  const expectHistory = async (): Promise<void> => {
-    await page.goto(`${site}/?user=ann&room=quiet`)
-    await page.getByText('message 59').waitFor()
-    expect([await page.locator('li').count(), await page.locator('p').textContent()]).toEqual([50, ''])
-  }
-  await expectHistory()
-  await page.getByText('Show earlier').click()
-  await page.getByText('Show earlier').waitFor({ state: 'hidden' })
-  const numbers = (await page.locator('li').allTextContents()).map((text) => Number(text.split(' ').at(-1)))
-  expect(numbers).toEqual(Array.from({ length: 60 }, (_, i) => i))
-  let truncations = 1
-  await page.routeWebSocket(/v1\/ws/, (socket) => {
-    if (truncations-- <= 0) return void socket.connectToServer()
-    socket.onMessage(() => socket.send('{"op":"subscribed","id":"room","cursor":"c","searchTruncated":true}'))
-  })
-  await expectHistory()
-  truncations = Infinity
-  await page.reload()
-  await page.getByText('Older messages may be missing.').waitFor()
+  await Promise.all([cluster.stop(2).then(() => cluster.startBroker(2)), say('during the restart')])
+  await expectList(bob, 'messages', said)
+  await waitUntil(async () => eve.traffic.frames.includes('during the restart'))
+  const removal = ann.waitForResponse(/remove/)
+  await ann.locator('#present li', { hasText: 'eve' }).getByText('Remove').click()
+  expect((await removal).status()).toBe(200)
+  await say('secret one')
+  await waitUntil(async () => (await ask('topics/messages')).partitions[0].isr.length === 3)
+  await cluster.kill((await ask('topics/messages')).partitions[0].leader)
+  await say('secret two')
+  for (const page of [ann, bob]) await expectList(page, 'messages', said)
+
+  // The removed member still has her other room.
+  await eve.getByText('Online').waitFor()
+  await eve.getByLabel('Message').fill('anyone?')
+  await eve.getByText('Send').click()
+  await expectList(eve, 'messages', ['eve: anyone?'])
+  expect(eve.traffic.frames).not.toContain('secret')
+
+  await bob.close({ runBeforeUnload: true })
+  await ann.locator('#present li', { hasText: 'bob' }).waitFor({ state: 'detached' })
+  await eve.getByText('Sign out').click()
+  await eve.getByText('Signed out').waitFor()
   expect(errors).toEqual([])
 })
