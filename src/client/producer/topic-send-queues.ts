@@ -81,6 +81,8 @@ interface TopicMetadata {
 }
 
 const LEVEL_CHECK_INTERVAL_MS = 1_000
+/** A larger burst does not wait for the check, because too many waiting records are an error. */
+const LEVEL_CHECK_RECORDS_MAX = 1_000
 
 function lacksLevel({ levels }: TopicMetadata, priority: number | undefined): boolean {
   return Number.isInteger(priority) && (levels === 1 || priority! > levels)
@@ -104,6 +106,8 @@ export class TopicSendQueues {
   #isLoading = false
   /** From this time, a priority that the topic lacks reloads the metadata. */
   #levelCheckAtMs = 0
+  /** Whether new records wait for that reload. */
+  #awaitsLevels = false
   /** Why the latest metadata request failed. Null if it succeeded or has not ended. */
   #metadataFailure: NaruError | null = null
   /** True once a send queue was discarded. A new queue for its partition must not reuse its sequence numbers. */
@@ -147,9 +151,14 @@ export class TopicSendQueues {
     // The topic may have gained levels since it was loaded.
     if (this.#route !== null && lacksLevel(this.#route, record.priority) && Date.now() >= this.#levelCheckAtMs) {
       this.#levelCheckAtMs = Date.now() + LEVEL_CHECK_INTERVAL_MS
-      this.refreshMetadata()
+      this.#awaitsLevels = true
+      void this.#load()
     }
-    if (this.#route === null || this.#waiting.count > 0 || !this.#mayAdd(record)) return null
+    if (this.#awaitsLevels && this.#waiting.count >= LEVEL_CHECK_RECORDS_MAX) {
+      this.#awaitsLevels = false
+      this.resume()
+    }
+    if (this.#route === null || this.#awaitsLevels || this.#waiting.count > 0 || !this.#mayAdd(record)) return null
     return this.#addToBatch(record, this.#encoder.encode(record), this.#route)
   }
 
@@ -168,6 +177,7 @@ export class TopicSendQueues {
 
   /** Moves waiting records into batches while the buffer has space. */
   resume(): void {
+    if (this.#awaitsLevels && this.#waiting.count > 0) return
     while (this.#route !== null && this.#waiting.count > 0 && this.#mayAdd(this.#waiting.first()!.record.fields)) {
       const waiting = this.#waiting.shift()!
       const { fields, spans } = waiting.record
@@ -298,7 +308,7 @@ export class TopicSendQueues {
       else this.#route = { ...this.#route, loadedAtMs: Date.now() }
       if (this.#closedQueues.length > 0) await this.#drain()
     } finally {
-      this.#isLoading = false
+      this.#isLoading = this.#awaitsLevels = false
     }
     if (failure !== null) this.#failRejected(failure)
     this.resume()

@@ -79,6 +79,14 @@ test('both clients use the last level for a higher priority, and warn once', asy
   await stage.until(async () => (await stage.describeQueue()).priorities?.at(-1)?.waiting === 5)
 })
 
+test('a burst of priorities that the topic lacks does not fill the buffer', async () => {
+  await using stage = world.createStage()
+  await using producer = new Producer({ ...stage.connection, onWarning: () => {} })
+  await producer.send(stage.topic, { value: 'before' })
+  const sends = Array.from({ length: 12_000 }, (_, value) => producer.send(stage.topic, { value, priority: 1 }))
+  expect(await Promise.all(sends)).toHaveLength(12_000)
+})
+
 test('a running producer obeys a priority as soon as its topic has levels', async () => {
   await using stage = world.createStage()
   const { topic, brokers } = stage
