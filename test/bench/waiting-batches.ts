@@ -3,7 +3,7 @@
 //   scripts/build && bun test/bench/waiting-batches.ts OTHER_EXECUTABLE [SECONDS]
 
 import { resolve } from 'node:path'
-import { Producer, Worker } from '../../src/client/index.ts'
+import { Worker } from '../../src/client/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { median } from './runner/results.ts'
 import { processCpuSeconds } from './servers.ts'
@@ -15,8 +15,8 @@ const seconds = Number(process.argv[3] ?? 30)
 
 async function measureRate(broker: BrokerProcess, topic: string): Promise<number> {
   await broker.setUp('PUT', `/v1/topics/${topic}/queues/q`, {})
-  await using producer = new Producer({ brokers: broker.url })
-  await Promise.all(Array.from({ length: JOBS }, (_, value) => producer.send(topic, { value })))
+  const records = Array.from({ length: JOBS }, (_, value) => ({ value }))
+  await broker.setUp('POST', `/v1/topics/${topic}/records`, { records })
   const worker = new Worker({ brokers: broker.url, topic, queue: 'q', concurrency: 100 })
   const startMs = performance.now()
   let left = JOBS
