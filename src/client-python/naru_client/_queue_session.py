@@ -23,7 +23,7 @@ from ._errors import (
 )
 from ._job import AbortSignal
 from ._progress import ProgressReporter
-from ._receive_ids import ReceiveIds
+from ._receive_ids import NAMED_SILENCE_S, ReceiveIds
 from ._records import encode_json
 from ._runtime import run_until, spawn
 from ._send_queue import count_fitting
@@ -138,6 +138,7 @@ class QueueSession:
         body = _encode_acks(acks) if acks else None
         request = Request("POST", f"{self._path}/receive", body, query, {"naru-receiver": self._name}, wait_ms)
         self._receive_ids.name(query)
+        request.silence_s = lambda: NAMED_SILENCE_S if query["id"] else None
         request.amend = lambda error: self._receive_ids.note_failure(query, error)
         started_at = monotonic()
         try:
