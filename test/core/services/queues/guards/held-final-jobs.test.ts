@@ -1,6 +1,6 @@
 // The broker delivers a final job only after its batch or its deadline, and lets it delay no other job.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import type { QueueSettings } from '../../../../../src/core/services/queues/index.ts'
 import type { TestRecordInput } from '../../../../support/broker-rig.ts'
 import { decodeDelivery, JOBS_QUEUE } from '../queue-rig.ts'
@@ -74,6 +74,13 @@ test.each(SCHEDULERS)('after a long pause, an overdue final job follows its batc
   expect(drain(rig)).toEqual(['b0', 'b1', 'b2', 'final'])
 })
 
+test.each(SCHEDULERS)('a final job that becomes overdue while it is held follows its batch with %j', (settings) => {
+  const rig = start(settings)
+  rig.settle(rig.receive(1))
+  rig.pass(2 * DEADLINE_MS)
+  expect(drain(rig)).toEqual(['b1', 'b2', 'final'])
+})
+
 test('an overdue final job stops yielding when nothing else can run', () => {
   const rig = start({ order: 'key' }, [finalJob(), ...jobsOf().map((job) => ({ ...job, key: 'k' }))])
   rig.pass(2 * DEADLINE_MS)
@@ -83,9 +90,34 @@ test('an overdue final job stops yielding when nothing else can run', () => {
 test('an overdue final job does not yield to jobs that were sent after its first hold', () => {
   const rig = start()
   rig.receive(5)
-  rig.produce('jobs', ['later', 'later', 'later'])
   rig.pass(2 * DEADLINE_MS)
-  expect([1, 1].flatMap((count) => valuesOf(rig.receive(count)))).toContain('final')
+  rig.add(10)
+  expect(drain(rig).slice(0, 2)).toContain('final')
+})
+
+test('a receive without a wait is not delayed by a batch that is still running', () => {
+  const rig = start({}, [finalJob()])
+  const startMs = rig.broker.monotonicMs()
+  expect(rig.receive(5)).toEqual([])
+  expect(rig.broker.monotonicMs() - startMs).toBeLessThan(100)
+})
+
+test.each(['cancelled', 'deleted with its queue'])('the watch of a job that is %s ends', (how) => {
+  const rig = start({}, [finalJob()])
+  const { queues, keys } = rig.broker
+  rig.receive(5)
+  const job = { partition: 0, offset: 0 }
+  rig.run<unknown>(how === 'cancelled' ? queues.cancel({ ...JOBS_QUEUE, job }) : queues.delete(JOBS_QUEUE))
+  const read = spyOn(keys, 'read')
+  rig.pass(DEADLINE_MS / 2)
+  expect(read).not.toHaveBeenCalled()
+})
+
+test('a hold stores its deadline both as a time and as a duration', () => {
+  const rig = start({}, [finalJob()])
+  rig.receive(5)
+  const { timerMs, dueAt } = rig.queue.partitions.get(0)!.at(0)!
+  for (const ms of [timerMs, dueAt! - rig.clock.now()]) expect(ms).toBeWithin(DEADLINE_MS - 1_000, DEADLINE_MS + 1_001)
 })
 
 test('a hold ends with its batch after a crash', () => {
