@@ -39,7 +39,7 @@ _LIST_ROUTE = re.compile(
     r"^GET (?:topics.*/)?(topics|queues|uses|jobs?|attempts|scheduled|schedules|webhooks|rejections|keys|erasures)$"
 )
 # The ETag of a key: its offset, and the leader epoch and append time in base 36. A proxy that compresses the body may
-# weaken the tag or append the coding. Since 2009, the time cannot be read as hexadecimal, unlike Apache's tags of files.
+# weaken the tag or append the coding. Since 2009, the time is never hexadecimal, unlike in Apache's tags of files.
 _KEY_ETAG = re.compile(r'(W/)?"\d+-[0-9a-z]+-([g-z]|1[0-9a-z])[0-9a-z]{7}(-[a-z]+)?"')
 _KEY_ROUTE = "GET topics/_/keys/_"
 # A stored value may be empty or a web page. Behind a proxy that hides `Naru-` headers, these tell it from the proxy's.
@@ -108,7 +108,8 @@ def error_of_response(url: str, method: str, path: str, response: Response, has_
         message = f"The request is too large for {url}. Check the body size limit of the broker and of its proxy"
         return NaruError("body-too-large", message, problem={"status": 413})
     lacks = f" without {_describe_proof(_route_of(method, path))}" if response.status < 300 else ""
-    message = f"{url} returned status {response.status}{lacks} from a server that is not a Naru broker, such as a proxy."
+    status = f"{response.status}{lacks}"
+    message = f"{url} returned status {status} from a server that is not a Naru broker, such as a proxy."
     return NaruError("unreachable", f"{message} {_excerpt_of(response.body)}".rstrip(), "unknown", retryable=True)
 
 
