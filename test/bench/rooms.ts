@@ -92,6 +92,12 @@ const ratio = median(rates.map(([one, another]) => one / another)).toFixed(2)
 console.log(
   `deliveries per CPU second with ${sockets} sockets: ${ownRate}, the other executable ${otherRate}, ratio ${ratio}`,
 )
+const [revocations, cpuBefore] = [Math.min(200, sockets), cpuSeconds(own.broker.pid)]
+for (let step = 1; step <= revocations; step++)
+  await own.broker.call('POST', '/v1/tickets/revoke', { subject: `u${sockets - step}` })
+console.log(
+  `CPU time of a revocation: ${((1_000 * (cpuSeconds(own.broker.pid) - cpuBefore)) / revocations).toFixed(2)} ms`,
+)
 await probe(own.broker, 'without revocations', async () => {})
 await probe(own.broker, `with ${REVOCATIONS_PER_S} revocations a second`, (step) =>
   own.broker.call('POST', '/v1/tickets/revoke', { subject: `u${step}` }),

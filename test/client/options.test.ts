@@ -231,3 +231,18 @@ test('a callback is called with the options object as this', () => {
 test('the error for an invalid key does not contain the key', () => {
   expect(() => new Admin({ brokers, key: 'secret\nline' })).not.toThrow('secret')
 })
+
+test('a page can give a path as its broker, and a program without a location cannot', async () => {
+  const requests: string[] = []
+  using server = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    fetch: ({ url }) => (requests.push(new URL(url).pathname), Response.json({ topic: 't' })),
+  })
+  expect(() => new Admin({ brokers: '/naru' })).toThrow('http://')
+  using restore = new DisposableStack()
+  restore.defer(() => Reflect.deleteProperty(globalThis, 'location'))
+  Object.assign(globalThis, { location: { origin: server.url.origin } })
+  await new Admin({ brokers: '/naru' }).getTopic('t')
+  expect(requests).toEqual(['/naru/v1/topics/t'])
+})

@@ -84,3 +84,10 @@ test('a socket sends no record after its ticket has ended, even before it is not
   rig.pass(100)
   expect([ann, bob].map(({ messages }) => messages.some(({ op }) => op === 'records'))).toEqual([false, true])
 })
+
+test('a ticket with an invalid signature does not reveal that its subject is revoked', () => {
+  const rig = new AccessRig()
+  const { identity } = openTicket(rig)
+  revoke(rig, 'ann')
+  expect(rig.gate.callerForIdentity(`${identity}x`).userDenial?.detail).toContain('invalid signature')
+})

@@ -13,6 +13,7 @@ import {
   newlyRevokedSubjects,
   OPEN_ACCESS_IMAGE,
   type RevocableTicket,
+  revocationShares,
 } from '../../../../src/core/cluster/metadata/index.ts'
 import { limits } from '../../../../src/core/foundation/base/index.ts'
 
@@ -83,6 +84,12 @@ test('a creator that has used its share is refused until the next period, and le
   expect(controller.revoke(APP, ['user-7'])).toBe('tickets-revoked')
   expect(controller.revoke(OTHER, ['one-more'])).toBe('tickets-revoked')
   expect(controller.revoke(OTHER, ['two-more'])).toBe('tickets-revoked')
+  expect(
+    Object.fromEntries(
+      [...revocationShares(controller.access.revocations, START_MS)].map(({ creator, max }) => [creator, max]),
+    ),
+  ).toEqual({ [APP]: share - 1, [OTHER]: share / 2 })
+  expect(controller.revoke(APP, ['one-more'])).toBe('too-many-revocations')
   // The others have made its share smaller than its use, but a user who is already listed needs no room.
   expect(controller.revoke(APP, ['user-7'])).toBe('tickets-revoked')
   controller.nowMs += REVOCATION_PERIOD_MS
@@ -97,7 +104,8 @@ test('the controller refuses a revocation below its level, for an unknown key, a
   expect(controller.revoke('*', ['ann'], { level: 14 })).toBe('level-too-low')
   expect(controller.revoke('key:abcdefghijkl', ['ann'])).toBe('unknown-key')
   expect(controller.revoke('*', ['ann'], { by: 'anonymous' })).toBe('not-allowed')
-  expect(controller.access.revocations.latest).toBe(0)
+  // A broker below that level could not read a snapshot with a record about tickets.
+  expect([...accessSnapshotRecords(controller.access)].map(({ kind }) => kind)).toEqual(['access-set'])
   expect(controller.revoke('anonymous', ['ann'], { by: 'anonymous' })).toBe('tickets-revoked')
   expect(controller.revoke(ADMIN_PRINCIPAL, ['ann'])).toBe('tickets-revoked')
 })
