@@ -3,7 +3,7 @@
 import { expect } from 'bun:test'
 import { $ } from 'bun'
 import { join } from 'node:path'
-import type * as client from '../../src/client/index.ts'
+import * as client from '../../src/client/index.ts'
 import { BrokerProcess, createScratchFolder, waitUntil } from '../support/broker-process.ts'
 import { callAs } from '../support/pages.ts'
 import { releasedBinary, stopReleasedBroker } from '../support/released.ts'
@@ -26,6 +26,17 @@ test("an earlier release's tickets work until they are revoked, and its consumer
   const say = (value: string, room: string) => broker.setUp('POST', '/v1/topics/t/records', { value, tags: [room] })
   const released = await createTicket(['deck'])
   await say('first', 'deck')
+  // That broker refuses a newer ticket on an open socket, so this build's consumer connects again.
+  const onInterrupted = (error: unknown) => Promise.reject(error)
+  const renewing = new client.Consumer({
+    brokers: broker.url,
+    topics: 't',
+    ticket: () => createTicket(['deck']),
+    onInterrupted,
+  })
+  await renewing.open()
+  await renewing.renewTicket()
+  await renewing.close()
   await stopReleasedBroker(broker)
   broker = await BrokerProcess.start({ data })
 
