@@ -40,7 +40,8 @@ class Cell {
   #stored: string[] = []
   #cursor = ''
   /** The settings of the queue before the change. It has none if the topic has refused them. */
-  #queue: { tags?: string[]; order?: string } = {}
+  #queue: { tags?: string[]; order?: string; merge?: boolean; mergeKeepsLast?: boolean } = {}
+  #hadQueue = false
 
   constructor(
     readonly rig: FrontEndRig,
@@ -77,7 +78,8 @@ class Cell {
     const { records, cursor } = this.#call('GET', '/records?preview=1KiB')
     this.#stored = seedsOf(records)
     if (this.readers !== 'none') {
-      if (this.#call('PUT', '/queues/q', { ...column.queue }).ok) this.#queue = { ...column.queue }
+      this.#hadQueue = this.#call('PUT', '/queues/q', { ...column.queue }).ok
+      if (this.#hadQueue) this.#queue = { ...column.queue }
       if (this.readers === 'two' && !('deleteDone' in { ...column.queue })) {
         this.#call('PUT', '/queues/other', { deleteDone: true })
         this.#call('POST', '/queues/other/receive?limit=100&ack=now&wait=20ms')
@@ -154,18 +156,22 @@ class Cell {
     harm(isLost && (readers === 'backlog' || readers === 'idle'), 'deletes', 'group')
     this.#checkSettings()
     if (readers !== 'none') {
-      const { tags, order } = this.#queue
+      const { tags, order, merge, mergeKeepsLast } = this.#queue
       const own = SEEDS.filter((seed) => tags?.includes(seed.tags[0]) ?? true).map(({ value }) => value)
+      // A queue that goes on merging has promised at most the last value of each key.
+      const keepsMerging = merge === true && !('merge' in { ...this.column.request[2] })
+      const lastValues = [...new Map(SEEDS.map(({ key, value }) => [key, value])).values()]
+      const promised = keepsMerging ? (mergeKeepsLast ? lastValues : []) : own
       const deliveries = this.#drain()
       const jobs = seedsOf(deliveries?.flat())
       harm(deliveries === null, 'stops', 'queue')
       harm(
-        readers === 'backlog' && own.some((value) => this.#stored.includes(value) && !jobs.includes(value)),
+        readers === 'backlog' && promised.some((value) => this.#stored.includes(value) && !jobs.includes(value)),
         'deletes',
         'queue',
       )
       harm(
-        (readers === 'finished' || readers === 'two') && own.some((value) => jobs.includes(value)),
+        this.#hadQueue && (readers === 'finished' || readers === 'two') && own.some((value) => jobs.includes(value)),
         'repeats',
         'queue',
       )
