@@ -23,10 +23,10 @@ async def awaiting():
         for _ in range(RECORDS):
             await producer.add("t", PAYLOAD)
 def measure(run):
-    started = time.monotonic()
+    started, used = time.monotonic(), time.process_time()
     run()
-    return RECORDS / (time.monotonic() - started)
-print(json.dumps([measure(blocking), measure(lambda: asyncio.run(awaiting()))]))`
+    return [RECORDS / (time.monotonic() - started), RECORDS / (time.process_time() - used)]
+print(json.dumps(measure(blocking) + measure(lambda: asyncio.run(awaiting()))))`
 
 await using cleanup = new AsyncDisposableStack()
 const { folder } = cleanup.adopt(createScratchFolder('python-add'), ({ remove }) => remove())
@@ -43,7 +43,12 @@ for (let round = 0; round <= ROUNDS; round++)
     const measured = await $`${PYTHON} -c ${PROGRAM} ${source} ${broker.url}`.json()
     if (round > 0) rates[i].push(measured)
   }
-for (const [column, name] of ['add', 'add with asyncio'].entries()) {
+for (const [column, name] of [
+  'add',
+  'add, by CPU time',
+  'add with asyncio',
+  'add with asyncio, by CPU time',
+].entries()) {
   const [now, before] = rates.map((rounds) => rounds.map((one) => one[column]).sort((a, b) => a - b)[ROUNDS >> 1])
   console.log(`${name}: ${Math.round(now)} records/s, ${(now / before).toFixed(2)} times the rate of ${commit}`)
 }

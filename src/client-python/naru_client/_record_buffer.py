@@ -15,7 +15,7 @@ from ._callers import Caller, FailureLedger
 from ._errors import NaruError, warn
 from ._exits import before_host_exit
 from ._runtime import EXIT_TIMEOUT_S, call, get_runtime, submit
-from ._send_queue import EncodedRecord, SendQueue
+from ._send_queue import RANDOM_ID_BYTES, EncodedRecord, SendQueue
 from ._sigterm import delay_exit
 
 # How long a record waits for others. The caller of `add` does not wait for it.
@@ -159,7 +159,9 @@ def _callers_of(records: list[EncodedRecord]) -> list[Caller]:
 
 
 def _size_of(records: list[EncodedRecord]) -> int:
-    return sum([record.caller_bytes for record in records]) + len(records) * RECORD_OVERHEAD_BYTES
+    """Excludes the random idempotency keys, which records can gain while they are queued."""
+    text_bytes = sum([len(record.text) - RANDOM_ID_BYTES * record.has_random_id for record in records])
+    return text_bytes + len(records) * RECORD_OVERHEAD_BYTES
 
 
 def _register(buffer: RecordBuffer) -> None:
