@@ -34,6 +34,8 @@ test('finished jobs are not stored again after a full disk and a restart', async
   await waitUntil(async () => (await broker.call('GET', '/v1/topics/jobs/queues/q')).completed === JOBS)
   await worker.close()
   await running
+  // This job keeps the segment, so that removing the others frees nothing.
+  await broker.setUp('POST', '/v1/topics/jobs/records', { value: 'unfinished' })
   await broker.setUp('PATCH', '/v1/topics/jobs', { config: { keep: 'unfinished' } })
   volume.fill()
   // A broker that wrongly removes the jobs does so within this time. A slower one only weakens the test.
@@ -43,7 +45,7 @@ test('finished jobs are not stored again after a full disk and a restart', async
   await start()
   const repeated = await broker.setUp('POST', '/v1/topics/jobs/records', { records })
   expect(repeated.records.filter(({ duplicate }: { duplicate: boolean }) => duplicate)).toHaveLength(JOBS)
-  await waitUntil(async () => (await broker.readValues('jobs')).length === 0)
+  await waitUntil(async () => (await broker.readValues('jobs')).length === 1)
 })
 
 test('health and the error name the inodes, and writes resume when some are free', async () => {

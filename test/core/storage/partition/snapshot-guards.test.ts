@@ -1,5 +1,6 @@
 // Tests that an idempotency key holds for its whole window, and that the snapshots that preserve it do not accumulate.
 
+import { drainMicrotasks } from 'bun:jsc'
 import { expect, test } from 'bun:test'
 import { loseAllUnsynced } from '../../../sim/disk.ts'
 import { createIdempotencyEntry, PARTITION_DIRECTORY, PartitionRig } from './partition-bench.ts'
@@ -99,4 +100,37 @@ test('rolls before the first deletion do not remove the snapshot on which it rel
   rig.run(rig.partition.trim(2))
   rig.crash(loseAllUnsynced)
   expect(rig.append([LARGE], keyed(1)).kind).toBe('duplicate')
+})
+
+test.each([0, 1, 2, 3])(
+  'a trim keeps its keys if the log rolls after %i of its steps, and the power then fails',
+  (steps) => {
+    const rig = new PartitionRig({ segmentBytes: 1, flush: 'os' }).open()
+    append(rig, LARGE, keyed(1))
+    rig.append([LARGE], keyed(2))
+    const trimming = rig.partition.trim(1)
+    drainMicrotasks()
+    for (let step = 0; step < steps; step++) rig.clock.world.step()
+    // These rolls take snapshots that are newer than the trim's, without waiting for a sync.
+    for (let i = 0; i < 4; i++) {
+      rig.append([LARGE])
+      rig.clock.pass(0)
+    }
+    expect(rig.run(trimming)).toBe('trimmed')
+    rig.crash(loseAllUnsynced)
+    expect(rig.append([LARGE], keyed(1)).kind).toBe('duplicate')
+  },
+)
+
+test('a full disk gives up redundant snapshots to make room for one that a deletion needs', () => {
+  const rig = new PartitionRig().open()
+  for (const fields of [keyed(1), {}]) {
+    append(rig, 'job', fields)
+    rig.reopen()
+  }
+  append(rig, 'job')
+  rig.fill()
+  expect(rig.run(rig.partition.deleteFinished(1))).toBe('trimmed')
+  rig.crash(loseAllUnsynced).makeRoom()
+  expect(rig.append(['job'], keyed(1)).kind).toBe('duplicate')
 })
