@@ -93,6 +93,28 @@ def test_a_task_that_times_out_disturbs_no_other(stage, proxy, write):
     expect_stored(stage, stage.topic, GOOD)
 
 
+@pytest.mark.parametrize("earlier", [[], ["shares its request"]])
+def test_an_add_that_is_cancelled_while_the_buffer_is_full_has_no_effect(stage, proxy, earlier):
+    stage.create_topic()
+    arrived, resume = proxy.hold("/records")
+
+    async def main():
+        async with stage.producer(AsyncProducer, brokers=proxy.url, buffer_bytes=1_000) as producer:
+            await producer.add(stage.topic, "held")
+            await asyncio.to_thread(arrived.wait, WAIT_S)
+            for value in earlier:
+                await producer.add(stage.topic, value)
+            buffer = producer._writes.buffer
+            adding = asyncio.create_task(producer.add(stage.topic, "x" * 1_000))
+            await asyncio.to_thread(until, lambda: buffer._queued_count == len(earlier) + 2)
+            adding.cancel()
+            await asyncio.to_thread(until, lambda: buffer._queued_count == len(earlier) + 1)
+            resume.set()
+
+    asyncio.run(main())
+    assert stage.stored() == ["held", *earlier]
+
+
 @pytest.mark.parametrize("style", ["flush", "no flush", "async", "async helpers"])
 def test_exactly_the_jobs_whose_added_records_are_stored_complete(stage, style):
     stage.create_queue(COUNT, attemptsMax=1)

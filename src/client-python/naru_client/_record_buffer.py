@@ -95,13 +95,19 @@ class RecordBuffer:
                 for job in jobs:
                     job.track(send)
 
-    async def make_room(self, caller: Caller) -> None:
+    async def make_room(self, path: str, record: EncodedRecord, caller: Caller) -> None:
         """Nothing sends records after the process has begun to exit, so a late one is sent now."""
         if self._pid in _exiting_processes:
             return await self.flush(caller)
         self.collect()
-        while self._queued_bytes >= self._bytes_max:
-            await asyncio.wait(self._sends, return_when=asyncio.FIRST_COMPLETED)
+        try:
+            while self._queued_bytes >= self._bytes_max:
+                await asyncio.wait(self._sends, return_when=asyncio.FIRST_COMPLETED)
+        except asyncio.CancelledError:
+            # The caller sees its `add` fail, and may repeat it.
+            if self._open_queue(path).withdraw(record):
+                self._settle([record], None)
+            raise
 
     async def wait(self) -> None:
         """Waits until the records that were added so far are stored or have failed."""
