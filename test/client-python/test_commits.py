@@ -40,7 +40,7 @@ def test_a_member_stops_its_heartbeats_and_commits_only_processed_records(proces
     async def send(request, should_retry):
         return SimpleNamespace(body=await respond(request, "" if should_retry() else " once"))
 
-    feed = GroupFeed(SimpleNamespace(call=respond, send=send), "g", {"sessionMs": 1000}, {})
+    feed = GroupFeed(SimpleNamespace(call=respond, send=send), "g", {"sessionMs": 1000}, {"limit": 10})
     feed.page, feed._committed = Page(RECORDS, "end", processed=processed), committed
     feed._heartbeats = SimpleNamespace(cancel=lambda: stops.append(True))
     try:
