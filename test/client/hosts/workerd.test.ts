@@ -54,6 +54,22 @@ describe.each(['2024-01-01', '2026-12-01'])('with the compatibility date %s', (d
     expect(await stage.fixture.broker.readValues('burst')).toEqual(range(2_500))
   })
 
+  test('send succeeds for exactly the requests whose records are stored', async () => {
+    await stage.fixture.broker.setUp('PUT', '/v1/topics/keyed', { partitions: 1, config: { cleanup: 'compact' } })
+    const good = range(20).filter((value) => value % 5 !== 0)
+    const send = (value: number) =>
+      stage.call('send', 'keyed', { value, ...(good.includes(value) && { key: `k${value}` }) })
+    const results = await Promise.allSettled(range(20).map(send))
+    expect(range(20).filter((value) => results[value].status === 'fulfilled')).toEqual(good)
+    expect(new Set(await stage.fixture.broker.readValues('keyed'))).toEqual(new Set(good))
+  })
+
+  test('overlapping flushes log a warning', () =>
+    waitUntil(async () => {
+      await Promise.all(range(10).map((value) => stage.call('add', 'overlap', { value })))
+      return stage.output.includes('Calls of flush() overlap')
+    }))
+
   for (const kind of ['hold-request', 'hold-answer'] as const)
     test.each(['send', 'add', 'put', 'schedule'])(
       `a request that is cancelled during %s stops no other (${kind})`,
