@@ -22,6 +22,11 @@ const HTML_INJECTION_TEXT = '<img src=x onerror="document.title=1"> it\'s text'
 /** Size budget for the gzip-compressed assets of a first visit. */
 const SIZE_BYTES_MAX = 150 * 1024
 
+const BLOCKED_WEBSOCKET = `window.WebSocket = class {
+  constructor() { setTimeout(() => this.onclose({ code: 1006, reason: '' })) }
+  close() {}
+}`
+
 const data = createScratchFolder('console')
 let broker: BrokerProcess
 let browser: Browser
@@ -183,10 +188,7 @@ test("the console's live view shows new records, pauses while the user scrolls, 
   await produce(0, 60)
   const small = await browser.newContext({ colorScheme: 'dark', viewport: { width: 360, height: 740 } })
   small.setDefaultTimeout(WAIT_TIMEOUT_MS)
-  await small.addInitScript(`window.WebSocket = class {
-      constructor() { setTimeout(() => this.onclose({ code: 1006, reason: '' })) }
-      close() {}
-    }`)
+  await small.addInitScript(BLOCKED_WEBSOCKET)
   const phone = await small.newPage()
   for (const tab of [page, phone]) {
     await tab.goto(`${broker.url}/#/topics/busy?live=1`)
@@ -450,4 +452,17 @@ test('the console fits its size budget, logs no errors and sends no requests to 
   expect(Bun.gzipSync(texts.join('')).length).toBeLessThan(SIZE_BYTES_MAX)
   expect(parts[0].headers.get('content-security-policy')).toContain("require-trusted-types-for 'script'")
   expect(pageProblems).toEqual([])
+})
+
+test('the live view reads a topic with tickets=filtered over an EventSource, which needs a ticket', async () => {
+  await broker.call('PUT', '/v1/topics/private', { config: { tickets: 'filtered' } })
+  const grants = [{ actions: ['read'], topics: ['private'] }]
+  const { key } = await broker.call<{ key: string }>('POST', '/v1/keys', { name: 'support', grants })
+  await using blocked = await browser.newContext()
+  await blocked.addInitScript(`sessionStorage.setItem('naru.key ${broker.url}/', '${key}')`)
+  await blocked.addInitScript(BLOCKED_WEBSOCKET)
+  const tab = await blocked.newPage()
+  const streaming = tab.waitForRequest(/ticket=/)
+  await tab.goto(`${broker.url}/#/topics/private?live=1`)
+  expect((await (await streaming).response())?.status()).toBe(200)
 })

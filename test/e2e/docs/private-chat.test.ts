@@ -133,6 +133,18 @@ test('in the chat example, members miss no message through a restart and a kill,
 
   await bob.close({ runBeforeUnload: true })
   await ann.locator('#present li', { hasText: 'bob' }).waitFor({ state: 'detached' })
+  await ann.getByText('Online').waitFor()
+  const backlog = Array.from({ length: 60 }, (_, value) => ({ value, tags: ['library'] }))
+  const stored = await callAs(adminKey, 'POST', `${cluster.urlOf(cluster.up[0])}/v1/topics/messages/records`, backlog)
+  expect(stored.status).toBe(200)
+  // This moves the cursor past the backlog, which would otherwise arrive as live messages.
+  await say('last')
+  await expectList(ann, 'messages', said)
+  await joinRoom(ann, 'library')
+  const lines = backlog.map(({ value }) => `key:admin-file: ${value}`)
+  await expectList(ann, 'messages', lines.slice(10))
+  await ann.getByText('Show earlier').click()
+  await expectList(ann, 'messages', lines)
   await eve.getByText('Sign out').click()
   await eve.getByText('Signed out').waitFor()
   expect(errors).toEqual([])
