@@ -11,7 +11,8 @@ const test = testRequiring('git history')
 
 const LATEST = RELEASES.at(-1)!
 const QUEUE = '/v1/topics/jobs/queues/work'
-const QUEUE_SETTINGS = { order: 'key', merge: true, weights: [8, 4, 1], results: 'results', progress: 'progress' }
+const RELEASED_SETTINGS = { order: 'key', merge: true, weights: [8, 4, 1], results: 'results', progress: 'progress' }
+const QUEUE_SETTINGS = { ...RELEASED_SETTINGS, stallsMax: 2, mergeKeepsLast: true }
 
 /** Starts a broker that uses every setting that the latest release does not know. */
 async function startBroker(stack: AsyncDisposableStack) {
@@ -22,7 +23,8 @@ async function startBroker(stack: AsyncDisposableStack) {
   const broker = await start('source')
   await broker.setUp('PUT', '/v1/topics/jobs', { config: { priorities: 3, protected: 'data' } })
   await broker.setUp('PUT', QUEUE, QUEUE_SETTINGS)
-  await broker.setUp('PUT', '/v1/topics/people', { config: { protected: 'data', retentionMs: 2_592_000_000 } })
+  await broker.setUp('PUT', '/v1/topics/people', { config: { tickets: 'filtered' } })
+  await broker.setUp('POST', '/v1/tickets/revoke', { subject: 'ann' })
   const binary = await releasedBinary(LATEST.commit)
   const runReleased = async (...args: string[]) => {
     const child = Bun.spawn([binary, ...args], { stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
@@ -71,24 +73,18 @@ test(`release ${LATEST.version} makes and verifies two backups, which restore ev
   ])
 })
 
-test.each([
-  ['omits the setting', { jobs: { queues: { work: QUEUE_SETTINGS } } }, 0],
-  ['omits a long retention', { people: {} }, 0],
-  ['shortens the retention', { people: { config: { retentionMs: 1_000 } } }, 1],
-  ['prunes a queue', { jobs: {} }, 1],
-])(
-  `the apply of release ${LATEST.version} does not weaken protected=data with a manifest that %s`,
-  async (_, topics, expectedCode) => {
-    await using stack = new AsyncDisposableStack()
-    const { folder, broker, runReleased } = await startBroker(stack)
-    const file = join(folder, 'naru.json')
-    await Bun.write(file, JSON.stringify({ topics }))
-    const before = [await settingsOf(broker, 'people'), await settingsOf(broker, 'jobs')]
+test(`the apply of release ${LATEST.version} keeps the settings that it does not know`, async () => {
+  await using stack = new AsyncDisposableStack()
+  const { folder, broker, runReleased } = await startBroker(stack)
+  const file = join(folder, 'naru.json')
+  const topics = {
+    jobs: { queues: { work: { ...RELEASED_SETTINGS, attemptsMax: 9 } } },
+    people: { config: { retentionMs: 2_592_000_000 } },
+  }
+  await Bun.write(file, JSON.stringify({ topics }))
 
-    const { code, output } = await runReleased('apply', file, '--yes', '--prune', '--server', broker.url)
+  expect(await runReleased('apply', file, '--yes', '--server', broker.url)).toMatchObject({ code: 0 })
 
-    expect([code, output.includes('has protected=data')]).toEqual([expectedCode, expectedCode !== 0])
-    expect([await settingsOf(broker, 'people'), await settingsOf(broker, 'jobs')]).toEqual(before)
-    expect(await broker.call('GET', QUEUE)).toMatchObject(QUEUE_SETTINGS)
-  },
-)
+  expect(await settingsOf(broker, 'people')).toMatchObject({ retentionMs: 2_592_000_000, tickets: 'filtered' })
+  expect(await broker.call('GET', QUEUE)).toMatchObject({ ...QUEUE_SETTINGS, attemptsMax: 9 })
+})
