@@ -174,7 +174,7 @@ test('a harmful change needs --yes only with --strict, and a dry run lists its e
   expect(await compact('--dry-run')).toMatchObject({ code: 0, out: expect.stringContaining('deletes: The queue "a"') })
   expect(await compact('--strict')).toMatchObject({ code: 1, err: expect.stringContaining('Pass --yes') })
   expect((await broker.cli('topic', 'describe', 'tenants')).out).toMatch(
-    /cleanup +delete.*\nprotected +off +default\npriorities +1 +default\n$/s,
+    /cleanup +delete.*\nprotected +off +default\npriorities +1 +default\ntickets +any +default\n$/s,
   )
   const admin = new Admin({ brokers: broker.url })
   expect(await admin.alterTopic('tenants', { config: { cleanup: 'compact' } }, { dryRun: true })).toMatchObject({
