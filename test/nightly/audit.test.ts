@@ -181,6 +181,7 @@ const CASES: Partial<Record<OperationName, Case>> = {
     ...sets('name', 'renamed'),
   },
   rotateKey: { body: { overlapMs: 5_000 } },
+  revokeTickets: { body: { subject: SECRET } },
   removeKey: { shows: { changes: { name: { from: 'renamed' } } } },
   putAccess: { body: { anonymous: { grants } }, ...sets('anonymous', grants) },
   upgradeCluster: { body: {}, shows: unchanged },

@@ -15,7 +15,7 @@ test('the topic config keys are exactly those of the public API', () => {
       'retentionMs retentionBytes segmentBytes segmentMs cleanup deleteRetentionMs minInSyncReplicas recordBytesMax ' +
       'replicaLagMessagesMax replicaLagMsMax flush compression idempotencyMs archive archiveCaching archiveRetentionMs ' +
       'archiveRetentionBytes writerHeader keyIndex compactionLagMs compactionLagMsMax kafkaProducers keep overdueBytesMax ' +
-      'protected priorities'
+      'protected priorities tickets'
     )
       .split(' ')
       .sort(),
