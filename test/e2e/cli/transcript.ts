@@ -33,6 +33,7 @@ const READ_ONLY_COMMANDS = [
   'naru cluster balance --dry-run',
   'naru cluster upgrade --dry-run',
   'naru key list',
+  'naru ticket revoke ann',
   'naru access check read --topic orders',
   'naru archive status',
   'naru archive verify orders',
