@@ -111,6 +111,7 @@ export function findDeletingSetting(before: QueueSettings | null, after: QueueSe
   if (before === null) return null
   if (selectsMore(before.tags, after.tags)) return 'tags'
   if (after.merge && !before.merge) return 'merge'
+  if (after.merge && before.mergeKeepsLast && !after.mergeKeepsLast) return 'mergeKeepsLast'
   if (before.deadLetterExpired && !after.deadLetterExpired) return 'deadLetterExpired'
   if (before.keepDead && !after.keepDead) return 'keepDead'
   // That would lift the protection of the dead-letter topic, which has the only copies of the earlier dead jobs.
