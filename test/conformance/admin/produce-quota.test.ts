@@ -126,7 +126,8 @@ test('every request that stores records uses up the produce quota, and stores no
       let key = isExhausted ? exhausted : await createKey()
       let requests = await prepareRequests(operation, key)
       let count = await countRecords()
-      const step = isExhausted ? 1 : Math.ceil(requests.length / ACCEPTED_REQUESTS_MAX)
+      // Few of the requests that settle a job have a value, so a sample could miss them.
+      const step = isExhausted || takesReceipt(operation) ? 1 : Math.ceil(requests.length / ACCEPTED_REQUESTS_MAX)
       for (let i = 0; i < requests.length; i += step) {
         const { status } = await send(operation, requests[i], key)
         // A schedule delivers its record after the response, and so does a write without an acknowledgement.
