@@ -145,6 +145,20 @@ test('a job that is redriven before its batch has ended is awaited again', () =>
   expect(valuesOf(rig.receive(5, { waitMs: 1_000 }))).toEqual(['final'])
 })
 
+test.each([true, false])(
+  'a batch with a failure has ended only if no redrive has followed (redrive: %p)',
+  (redrives) => {
+    const rig = start()
+    const jobs = rig.receive(5)
+    rig.settle(jobs.slice(0, 2))
+    rig.settle([jobs[2]], REJECT)
+    rig.pass(1_000)
+    if (redrives) rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', Infinity))
+    rig.pass(1_000)
+    expect(drain(rig)).toEqual(redrives ? ['b2', 'final'] : ['final'])
+  },
+)
+
 test.each([
   ['in its own topic', { results: 'other' }, []],
   ['with its own results', { topic: 'other' }, []],
