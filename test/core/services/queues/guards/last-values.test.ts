@@ -80,3 +80,8 @@ test('mergeKeepsLast requires merge, but does not prevent its end', () => {
   expect(() => GuardRig.with({ ...SETTINGS, merge: false })).toThrow('not-merging')
   expect(drain(send(GuardRig.with(SETTINGS).put({ merge: false }), 'a', 'b', 'c'))).toEqual(['a', 'b', 'c'])
 })
+
+test('mergeKeepsLast ends with merge, so that the settings of a queue are valid for a new one', () => {
+  const rig = GuardRig.with(SETTINGS).put({ merge: false })
+  expect(rig.run(rig.broker.queues.describe(JOBS_QUEUE))).toMatchObject({ settings: { mergeKeepsLast: false } })
+})
