@@ -7524,6 +7524,10 @@ export type Received = {
      */
     cancelled?: Array<string>;
     /**
+     * Present if the acknowledgements in the body are not on disk yet. Confirm them by repeating them, with their `values`, in a request to `/ack`.
+     */
+    provisional?: true;
+    /**
      * Present if the record is delivered on its own because it may have crashed its previous receivers. Do not process other records at the same time. If you release the record, it is delivered on its own again.
      */
     alone?: true;
@@ -19144,6 +19148,10 @@ export type ReceiveData = {
          * Up to 16 comma-separated ids of earlier requests whose responses did not arrive. The jobs that are still leased to them become ready, without using an attempt.
          */
         lost?: string;
+        /**
+         * `later` lets a standalone broker respond before the acknowledgements in the body are on disk. The response then has `provisional`, and a crash of the broker can repeat those jobs until you have confirmed them.
+         */
+        confirm?: 'now' | 'later';
     };
     url: '/v1/topics/{topic}/queues/{queue}/receive';
 };

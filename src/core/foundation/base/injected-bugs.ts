@@ -171,6 +171,12 @@ type BrokerBug =
   | 'release-seen-jobs'
   /** The report of a lost response releases nothing. */
   | 'keep-lost-jobs'
+  /** The confirmation of a provisional acknowledgement does not wait for the disk. */
+  | 'confirm-unstored-acks'
+  /** A queue accepts provisional acknowledgements however many are unstored. */
+  | 'unbounded-provisional-acks'
+  /** The acknowledgement of a job's last attempt can be provisional. */
+  | 'provisional-last-attempt'
   /** A job gets the attempts of its queue, although it has asked for fewer. */
   | 'ignore-own-attempts'
   /** A progress report is stored although its worker has lost the lease. */

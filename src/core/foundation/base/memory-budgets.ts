@@ -121,6 +121,12 @@ export const MEMORY_BUDGETS = {
     holds: 'Progress reports that wait to be stored',
     whenFull: 'Further reports are dropped',
   },
+  provisionalAcksBytesMax: {
+    limit: 'PROVISIONAL_ACKS_BYTES_MAX',
+    share: null,
+    holds: 'Provisional acknowledgements',
+    whenFull: 'Acknowledgements wait for the disk',
+  },
   recentBytesMax: {
     limit: 'RECENT_BYTES_MAX',
     share: 1 / 32,

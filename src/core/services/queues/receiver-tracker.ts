@@ -8,7 +8,7 @@ import { pushOrigin } from './machine/stored/push-settings.ts'
 import { AttemptOutcomes, type RecentFailures } from './attempt-outcomes.ts'
 import { SILENT_MS_MAX } from './limits/causes.ts'
 import { findHoard, type Hoard, type Holding, type LeaseRuns } from './limits/hoarding.ts'
-import type { CompletedRun } from './machine/commands.ts'
+import type { CompletedRun, DeliveryReceipt } from './machine/commands.ts'
 
 export const RECEIVER_TRANSPORTS = ['http', 'websocket', 'sqs', 'push'] as const
 
@@ -56,6 +56,8 @@ interface LeaseHolder {
   readonly leasedAtMs: number
   readonly returned: ReadonlySet<number> | undefined
   runs: LeaseRuns | undefined
+  /** The times of its provisional acknowledgements, by offset. */
+  finishedAtMs?: Map<number, number>
   /** Whether the previous sweep found no leased record. The holder is kept until the next one for late lookups. */
   hasEnded: boolean
 }
@@ -122,6 +124,17 @@ export class ReceiverTracker {
     this.#activeAtMs = nowMs
     const holder = this.#holders.get(lease)
     if (holder !== undefined) holder.receiver.activeAtMs = nowMs
+  }
+
+  /** Registers a provisional acknowledgement, so that its wait for the disk does not count as part of the job's run. */
+  finished({ lease, offset }: DeliveryReceipt, nowMs: number): void {
+    const holder = this.#holders.get(lease)
+    if (holder !== undefined) (holder.finishedAtMs ??= new Map()).set(offset, nowMs)
+  }
+
+  /** Returns the time of a job's provisional acknowledgement, if it had one. */
+  finishedAtMs({ lease, offset }: DeliveryReceipt): number | undefined {
+    return this.#holders.get(lease)?.finishedAtMs?.get(offset)
   }
 
   /** Registers the acknowledgement of `count` jobs of this lease. */

@@ -30,16 +30,17 @@ export function observeWaits(clock: Clock, { waits }: ReceiverTracker, parts: re
   if (count > 0) waits.observe(sumMs / count, count, clock.monotonic())
 }
 
-/** Call it once the acknowledgements are committed. They were submitted at the monotonic time `endMs`. */
+/** Call it once the acknowledgements are committed. They were submitted at the monotonic time `submittedAtMs`. */
 export function recordCompletions(
   { attempts, clock }: FailureRecordingContext,
   queue: QueueState,
   receivers: ReceiverTracker,
   runs: readonly CompletedRun[],
-  endMs: number,
+  submittedAtMs: number,
 ): void {
   const owner = { topicId: queue.name.topicId, name: queue.name.queue, createdAt: queue.record!.createdAt }
-  for (const { lease, count } of runs) receivers.completed(lease, count, endMs)
+  const endOf = (run: CompletedRun): number => receivers.finishedAtMs(run) ?? submittedAtMs
+  for (const run of runs) receivers.completed(run.lease, run.count, endOf(run))
   const record = (kind: 'completions' | 'recoveries', own: readonly CompletedRun[]): void =>
     attempts.record(
       kind,
@@ -47,6 +48,7 @@ export function recordCompletions(
       (index) => {
         const { partition, offset, count, lease, attempt } = own[index]
         const leasedAtMs = receivers.leasedAtMs(lease)
+        const endMs = endOf(own[index])
         return {
           at: Math.round(clock.now() - clock.monotonic() + endMs),
           outcome: 'delivered',
