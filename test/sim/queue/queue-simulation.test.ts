@@ -15,7 +15,7 @@ test(
     const realLimits = { ...limits }
     const results = repetitions(SEEDS, 2 * WORKLOAD_SHAPE_NAMES.length).map((seed) => ({ seed, ...runQueueSim(seed) }))
     expect(results.filter(({ failure }) => failure !== null)).toEqual([])
-    for (const reached of ['deferred', 'beyond-guarantee'])
+    for (const reached of ['deferred', 'beyond-guarantee', 'repeat (provisional)'])
       expect(results.some(({ faults }) => faults.has(reached))).toBe(true)
     expect({ ...limits }).toEqual(realLimits)
   },
@@ -39,11 +39,14 @@ test.each(
       ['ignore-key-order', 'M10'],
       ['free-cancelled-key', 'M10'],
       ['count-failure-twice', 'M3'],
+      ['confirm-unstored-acks', 'A2'],
+      ['unbounded-provisional-acks', 'A3'],
       ['return-without-turns', 'P1'],
       ['skip-late-keys', 'P2'],
       ['empty-rate-buckets', 'P3'],
+      ['provisional-last-attempt', 'A4'],
     ] as const,
-    5,
+    7,
   ),
 )(
   'the queue simulation detects the injected bug %s as a violation of invariant %s',

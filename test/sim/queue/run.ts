@@ -7,7 +7,7 @@
 //   M8  A fair queue serves a key with the fewest leased jobs.
 //   M9  The counts of the queue, of a redrive and of a retry are exact.
 //
-// Each seed also runs the simulations of progress.ts and merging.ts.
+// Each seed also runs the simulations of progress.ts and merging.ts, and every third seed that of provisional.ts.
 
 import { type InjectedBug, limits } from '../../../src/core/foundation/base/index.ts'
 import type { QueueDelivery, QueueSettlement } from '../../../src/core/services/queues/index.ts'
@@ -21,6 +21,7 @@ import { ATTEMPTS_MAX, BACKOFF_MS, LONG_BACKOFF_MS, QueueModel } from './model.t
 import { ProgressSimulation } from './progress.ts'
 import { withDepartureCheck } from './departure-check.ts'
 import { simulateMerging } from './merging.ts'
+import { simulateProvisionalAcks } from './provisional.ts'
 
 export interface QueueSimResult {
   /** The failure message, or null if the run passed. */
@@ -62,6 +63,9 @@ export function runQueueSim(seed: number, { bug, print }: QueueSimOptions = {}):
     withLimits(drawn, () => withInjectedBug(bug, () => withDepartureCheck(() => simulation.run())))
     withInjectedBug(bug, () => new ProgressSimulation(seed, print).run())
     if (bug === undefined) simulateMerging(seed)
+    if (seed % 3 === 0)
+      for (const [event, count] of withInjectedBug(bug, () => simulateProvisionalAcks(seed)))
+        simulation.faults.set(`${event} (provisional)`, count)
   } catch (error) {
     simulation.fail(error)
   }
