@@ -23,6 +23,7 @@ class FaultyProxy(ThreadingHTTPServer):
         self.leader = None
         self.body_bytes_max = math.inf
         self.rewrite = lambda path: path
+        self.on_body = lambda path, body: None
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def once(self, part, fault):
@@ -44,6 +45,7 @@ class _Handler(BaseHTTPRequestHandler):
     def forward(self):
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
         self.server.paths.append(self.path)
+        self.server.on_body(self.path, body)
         fault = self.server.fault(self.path)
         connection = http.client.HTTPConnection(self.server.broker)
         with contextlib.suppress(OSError), contextlib.closing(connection):

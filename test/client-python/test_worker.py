@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 import pickle
 import threading
 import time
@@ -477,3 +478,35 @@ def test_urgent_jobs_run_first_and_a_job_has_its_own_attempts_and_backoff(stage)
     until(lambda: stage.counts("dead") == [1])
     worker.close()
     assert runs == [(2, 1, False), (1, 2, False), (0, 3, False), (0, 3, True)]
+
+
+@each_kind
+def test_jobs_continue_after_provisional_acknowledgements_and_are_reported_once_confirmed(stage, proxy, kind):
+    stage.create_topic(topic=stage.output, keyIndex="on")
+    stage.create_queue(60, results=stage.output)
+    if "provisional" not in acknowledge_provisionally(stage):
+        pytest.skip("a cluster has no provisional acknowledgements")
+    started, bodies = [], []
+
+    def handle(job):
+        started.append(job.value)
+        return job.value
+
+    arrived, resume = proxy.hold("/ack")
+    proxy.on_body = lambda path, body: "/ack" in path and bodies.append(json.loads(body))
+    worker = stage.work(handle, kind, brokers=proxy.url, provisional_acks=True)
+    assert arrived.wait(WAIT_S)
+    unconfirmed = bodies[0]["values"]
+    until(lambda: started[-1] > max(unconfirmed))
+    assert set(unconfirmed).isdisjoint(worker.values)
+    resume.set()
+    until(lambda: len(started) >= 40)
+    worker.close()
+    assert (sorted(worker.values), worker.failures) == (list(range(2, 2 + len(started))), [])
+    assert [result["value"] for result in stage.stored(stage.output)].count(None) == 1
+
+
+def acknowledge_provisionally(stage):
+    """Takes the first two jobs, and returns the response to the acknowledgement of the first."""
+    (record,) = stage.admin.request("POST", f"{stage.queue_path}/receive?wait=30s")["records"]
+    return stage.admin.request("POST", f"{stage.queue_path}/receive?confirm=later", {"receipts": [record["receipt"]]})

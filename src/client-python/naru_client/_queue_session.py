@@ -29,6 +29,7 @@ from ._runtime import run_until, spawn
 from ._send_queue import count_fitting
 
 DELAY_MS_MAX = 30 * 86_400_000
+RECEIPTS_MAX = 1_000
 REASON_CHARS_MAX = 200
 DETAIL_BYTES_MAX = 8_000
 SETTINGS_CACHE_S = 30
@@ -36,6 +37,10 @@ SETTINGS_CACHE_S = 30
 PROGRESS_TIMEOUT_S = 5
 # How long an acknowledgement waits for a receive request to become possible.
 ACK_WAIT_S = 0.02
+# The provisional acknowledgements of this period share one confirmation.
+CONFIRM_INTERVAL_S = 0.02
+# While a confirmation is this late, further acknowledgements wait for the disk.
+CONFIRM_LATE_S = 0.12
 # How long a stopping worker keeps retrying a request that settles a job.
 SETTLE_RETRY_S = 30
 # A smaller response cannot have been slow by its size, so a long poll has spent its time waiting.
@@ -74,12 +79,29 @@ class Lease:
 class _Ack:
     lease: Lease
     result: bytes | None
-    failure: asyncio.Future[Exception | None] = field(default_factory=asyncio.Future)
+    outcome: "asyncio.Future[AckOutcome]" = field(default_factory=asyncio.Future)
+
+
+@dataclass
+class Provisional:
+    """An acknowledgement that the broker has accepted, but may not have on disk yet."""
+
+    confirmation: "asyncio.Future[AckOutcome]"
+
+
+# None if the acknowledgement is on disk, or else the reason why it has failed.
+AckOutcome = Exception | Provisional | None
 
 
 class QueueSession:
     def __init__(
-        self, brokers: Brokers, path: str, name: str | None, lease_ms: int | None, extend_interval_ms: int | None
+        self,
+        brokers: Brokers,
+        path: str,
+        name: str | None,
+        lease_ms: int | None,
+        extend_interval_ms: int | None,
+        allows_provisional_acks: bool,
     ) -> None:
         self._brokers = brokers
         self._path = path
@@ -95,6 +117,11 @@ class QueueSession:
         self._extending: asyncio.Task[None] | None = None
         self._acknowledging: asyncio.Task[None] | None = None
         self._acks: list[_Ack] = []
+        self._allows_provisional_acks = allows_provisional_acks
+        self._confirming: asyncio.Task[None] | None = None
+        self._confirmations: list[_Ack] = []
+        # The time of each provisional acknowledgement that is not confirmed yet, oldest first.
+        self.unconfirmed: dict[Lease, float] = {}
         # While the queue has a backlog, acknowledgements wait for the next receive request, and travel with it.
         self._has_backlog = False
         self._receive_ids = ReceiveIds()
@@ -109,6 +136,11 @@ class QueueSession:
     @property
     def has_waiting_acks(self) -> bool:
         return self._has_backlog and bool(self._acks)
+
+    @property
+    def _unconfirmed_s(self) -> float:
+        now = monotonic()
+        return now - next(iter(self.unconfirmed.values()), now)
 
     async def wait_for_change(self) -> None:
         """Waits for `changed`. A slow callback can delay it, so waiting acknowledgements are then sent alone."""
@@ -131,12 +163,14 @@ class QueueSession:
         if self.stopping.is_set():
             return []
         self._name = self._name or f"{socket.gethostname()}:{os.getpid()}"
-        acks = self._take_acks() if self._has_backlog else []
+        acks = _take_acks(self._acks) if self._has_backlog else []
         is_refill = self._has_backlog
         limit = free_slots + len(acks)
         query = {"limit": limit, "lease": f"{self._lease_ms}ms", "wait": f"{0 if is_refill else wait_ms}ms"}
         body = _encode_acks(acks) if acks else None
         request = Request("POST", f"{self._path}/receive", body, query, {"naru-receiver": self._name}, wait_ms)
+        if acks and self._allows_provisional_acks and self._unconfirmed_s < CONFIRM_LATE_S:
+            query["confirm"] = "later"
         self._receive_ids.name(query)
         request.silence_s = lambda: NAMED_SILENCE_S if query["id"] else None
         request.amend = lambda error: self._receive_ids.note_failure(query, error)
@@ -152,7 +186,10 @@ class QueueSession:
         self._receive_ids.note_success(query)
         delivery = response.body
         for ack in acks:
-            self._finish(ack, ack.lease.find_loss(delivery))
+            if "provisional" in delivery:
+                self._confirm_later(ack)
+            else:
+                self._finish(ack, ack.lease.find_loss(delivery))
         records, unheld = delivery["records"], set[str]()
         waited_ms = 0 if is_refill or response.size >= SLOW_BYTES_MIN else wait_ms
         if records and (monotonic() - started_at) * 1000 - waited_ms >= self._lease_ms / 2:
@@ -250,11 +287,14 @@ class QueueSession:
         try:
             while True:
                 started_at, interval_s_max = monotonic(), self._lease_ms / 3000
-                if held := [lease for lease in self.leases if lease.is_held]:
-                    request = spawn(self._extend(held))
-                    requests.add(request)
-                    request.add_done_callback(requests.discard)
-                    await asyncio.wait([request], timeout=interval_s_max)
+                held = [lease for lease in self.leases if lease.is_held]
+                # A finished job is still leased until its acknowledgement is stored.
+                finished = list(self.unconfirmed)[:RECEIPTS_MAX] if self._unconfirmed_s >= CONFIRM_LATE_S else []
+                if started := [spawn(self._extend(leases)) for leases in (held, finished) if leases]:
+                    for request in started:
+                        requests.add(request)
+                        request.add_done_callback(requests.discard)
+                    await asyncio.wait(started, timeout=interval_s_max)
                 await asyncio.sleep(started_at + min(interval_s_max, self._extend_interval_ms / 1000) - monotonic())
         finally:
             for request in requests:
@@ -286,15 +326,14 @@ class QueueSession:
                 lease.extended_at, lease.expiry = sent_at, lease.expire_after(sent_at + lease_s - monotonic())
         return True
 
-    async def ack(self, lease: Lease, result: bytes | None) -> Exception | None:
-        """Acknowledges a job. Returns the reason if the acknowledgement failed."""
+    async def ack(self, lease: Lease, result: bytes | None) -> AckOutcome:
         ack = _Ack(lease, result)
         self._acks.append(ack)
         if self._has_backlog:
             self.changed.set()
         else:
             self.flush_acks()
-        return await ack.failure
+        return await ack.outcome
 
     def flush_acks(self) -> None:
         """Sends acknowledgements in requests of their own, until a receive request finds a backlog again."""
@@ -302,14 +341,23 @@ class QueueSession:
         if self._acks and (self._acknowledging is None or self._acknowledging.done()):
             self._acknowledging = spawn(self._send_all_acks())
 
-    def _take_acks(self) -> list[_Ack]:
-        count = count_fitting([ack.result or b""] for ack in self._acks)
-        taken, self._acks = self._acks[:count], self._acks[count:]
-        return taken
+    def _confirm_later(self, ack: _Ack) -> None:
+        """The confirmation repeats the result, which a crash of the broker may have lost."""
+        confirmation = _Ack(ack.lease, ack.result)
+        self._finish(ack, Provisional(confirmation.outcome))
+        self.unconfirmed[ack.lease] = monotonic()
+        self._confirmations.append(confirmation)
+        if self._confirming is None or self._confirming.done():
+            self._confirming = spawn(self._send_all_confirmations())
+
+    async def _send_all_confirmations(self) -> None:
+        while self._confirmations:
+            await asyncio.sleep(CONFIRM_INTERVAL_S - self._unconfirmed_s)
+            await self._send_acks(_take_acks(self._confirmations))
 
     async def _send_all_acks(self) -> None:
         while self._acks and not self._has_backlog:
-            await self._send_acks(self._take_acks())
+            await self._send_acks(_take_acks(self._acks))
         self.changed.set()
 
     async def _send_acks(self, acks: list[_Ack]) -> None:
@@ -324,7 +372,7 @@ class QueueSession:
                         self._finish(ack, error)
                 await self._send_acks(own)
             elif has_results and error.code == "queue-differs":  # The queue no longer stores results.
-                await self._send_acks([_Ack(ack.lease, None, ack.failure) for ack in acks])
+                await self._send_acks([_Ack(ack.lease, None, ack.outcome) for ack in acks])
             elif not (has_results and is_content_rejected(error)):
                 for ack in acks:
                     self._finish(ack, error)
@@ -339,10 +387,11 @@ class QueueSession:
             for ack in acks:
                 self._finish(ack, ack.lease.find_loss(response))
 
-    def _finish(self, ack: _Ack, failure: Exception | None) -> None:
+    def _finish(self, ack: _Ack, outcome: AckOutcome) -> None:
         self.forget(ack.lease)
-        if not ack.failure.cancelled():
-            ack.failure.set_result(failure)
+        self.unconfirmed.pop(ack.lease, None)
+        if not ack.outcome.cancelled():
+            ack.outcome.set_result(outcome)
 
     async def nack(self, lease: Lease, error: BaseException) -> None:
         """Reports a failed attempt. If the request fails, the lease expires, which counts as a failed attempt too."""
@@ -408,7 +457,7 @@ class QueueSession:
 
     def close(self) -> None:
         self._progress.close()
-        for task in (self._extending, self._acknowledging, self._refreshing):
+        for task in (self._extending, self._acknowledging, self._confirming, self._refreshing):
             if task is not None:
                 task.cancel()
 
@@ -416,6 +465,13 @@ class QueueSession:
 def unstorable_result_error(cause: Exception) -> NonRetryableError:
     """The job is not retried, because it would repeat its effects and return the same result."""
     return NonRetryableError(f"the result cannot be stored: {cause}")
+
+
+def _take_acks(waiting: list[_Ack]) -> list[_Ack]:
+    """Removes the acknowledgements that fit in one request."""
+    taken = waiting[: count_fitting([ack.result or b""] for ack in waiting)]
+    del waiting[: len(taken)]
+    return taken
 
 
 def _encode_acks(acks: list[_Ack]) -> bytes:
