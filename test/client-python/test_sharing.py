@@ -223,3 +223,53 @@ def test_a_task_that_keeps_adding_lets_others_run_and_gathered_adds_keep_their_o
 
     asyncio.run(main())
     assert stage.stored() == list(range(2_000))
+
+
+@pytest.mark.parametrize("adds_itself", [False, True])
+def test_each_task_learns_of_the_failures_of_its_helper_tasks_although_another_flushes_first(stage, adds_itself):
+    stage.create_topic(cleanup="compact")
+
+    async def handle(producer, n, turn):
+        if adds_itself:
+            await producer.add(stage.topic, -1, key="header")
+        await asyncio.gather(producer.add(stage.topic, n, key=key_of(n)))
+        async with turn:
+            await producer.flush()
+
+    async def main():
+        turn = asyncio.Lock()
+        async with stage.producer(AsyncProducer) as producer:
+            return await asyncio.gather(*(handle(producer, n, turn) for n in range(COUNT)), return_exceptions=True)
+
+    assert {n for n, result in enumerate(asyncio.run(main())) if result is None} <= set(GOOD)
+
+
+def add_with_pool_and_flush(producer, topic, n, pool):
+    producer.add(topic, -1, key="header")
+    pool.submit(producer.add, topic, n, key=key_of(n)).result(WAIT_S)
+    producer.flush()
+
+
+@pytest.mark.parametrize("caller", ["job", "thread", "thread of another pool", "task"])
+def test_a_caller_that_also_adds_learns_of_the_failures_of_a_pool_that_stays(stage, caller):
+    stage.create_topic(topic=stage.output, cleanup="compact")
+    producer = stage.producer()
+    with ThreadPoolExecutor(2) as pool, ThreadPoolExecutor(4) as server:
+
+        def handle(n):
+            add_with_pool_and_flush(producer, stage.output, n, pool)
+
+        async def handle_async(n):
+            handle(n)
+
+        if caller == "job":
+            stage.create_queue(COUNT, attemptsMax=1)
+            work = stage.work(lambda job: handle(job.value), concurrency=4)
+            until(lambda: len(work.values) + len(work.failures) == COUNT)
+            succeeded = work.values
+        else:
+            start = server.submit if caller == "thread of another pool" else in_thread
+            run = (lambda n: asyncio.run(handle_async(n))) if caller == "task" else handle
+            calls = [start(run, n) for n in (0, 5)]
+            succeeded = [n for n, call in zip((0, 5), calls, strict=True) if call.exception(WAIT_S) is None]
+    assert set(succeeded) <= set(GOOD)

@@ -1,6 +1,7 @@
 """Tells apart the threads, tasks and jobs that share a producer, so that each learns the outcome of its own records."""
 
 import asyncio
+import re
 import threading
 import weakref
 from contextvars import ContextVar
@@ -12,6 +13,10 @@ from ._runtime import JobWrites, job_writes
 
 # Each time that this many more callers have failed, the failures of those that have ended are merged.
 FAILED_CALLERS_STEP = 1_024
+# The name of a thread of a `ThreadPoolExecutor`. The group is the name of the pool.
+POOL_THREAD_PATTERN = re.compile(r"(.+)_\d+")
+
+Runner = threading.Thread | asyncio.Task[Any]
 
 
 class _Presence:
@@ -30,6 +35,10 @@ class Caller:
     def __init__(self, presence: _Presence, task: asyncio.Task[Any] | None, parent: "Caller | None") -> None:
         self.thread_id = threading.get_ident()
         self.task = None if task is None else weakref.ref(task)
+        self.runner = weakref.ref(threading.current_thread() if task is None else task)
+        self.loop = None if task is None else weakref.ref(task.get_loop())
+        # The running callers of one kind are taken to be independent, like the requests of a server.
+        self.kind = "task" if task is not None else _get_pool_name()
         self.job = job_writes.get()
         # The caller whose context this one has inherited. It may have delegated its flush, as `wait_for` does.
         self.parent = None if parent is None else weakref.ref(parent)
@@ -43,9 +52,18 @@ class Caller:
             return self._presence() is None
         return (task := self.task()) is None or task.done()
 
+    def may_help(self, other: "Caller") -> bool:
+        """Whether this caller may have added its records for the other, which then has to report their failure."""
+        return self.has_ended or self.kind != other.kind or (self.parent is not None and self.parent() is other)
+
     @property
     def is_main_program(self) -> bool:
         return self.task is None and self.job is None and self.thread_id == threading.main_thread().ident
+
+
+def _get_pool_name() -> str:
+    match = POOL_THREAD_PATTERN.fullmatch(threading.current_thread().name)
+    return "" if match is None else match[1]
 
 
 def get_caller() -> Caller:
@@ -66,7 +84,7 @@ class FailureLedger:
     """Decides which flush raises the failure of an added record. Only `note_add` may run outside the I/O thread.
 
     Invariant: nothing but a caller's own flush takes its failure away from it, and nothing but a flush within a job
-    takes a failure away from that job.
+    takes a failure away from that job. A helper's failure reaches each caller for which it may have worked.
     """
 
     def __init__(self) -> None:
@@ -78,6 +96,8 @@ class FailureLedger:
         self._inheritable: weakref.WeakKeyDictionary[Caller, NaruError] = weakref.WeakKeyDictionary()
         # The failures that no flush has raised, each with the time of its caller's latest one.
         self._unreported: dict[Caller, tuple[NaruError, float]] = {}
+        # A helper's failure that one flush has raised, for each other thread and task that was running then.
+        self._owed: weakref.WeakKeyDictionary[Runner, NaruError] = weakref.WeakKeyDictionary()
         # Each flush that is waiting also learns of the failures that another flush takes meanwhile.
         self._flushes: dict[object, dict[Caller, tuple[NaruError, float]]] = {}
 
@@ -112,19 +132,37 @@ class FailureLedger:
         caller.ledger = None
         if not has_added and caller.parent is not None and (parent := caller.parent()) is not None:
             errors.append(self._inheritable.pop(parent, None))
+        if caller.job is None and (runner := caller.runner()) is not None:
+            errors.append(self._owed.pop(runner, None))
+        taken: dict[object, tuple[Caller, NaruError]] = {}
         for other, (error, failed_at) in self._flushes.pop(flush).items():
             # Nobody else may be left to report the failure, as when a caller has shared its work with a pool.
-            is_covered = not has_added or caller.is_main_program or (other.has_ended and other in self._unreported)
+            is_helper = other is not caller and other in self._unreported and other.may_help(caller)
+            is_covered = not has_added or caller.is_main_program or is_helper
             if other is caller or (is_covered and _may_be_helper(other, caller.job, failed_at)):
                 errors.append(error)
                 # Any of the running jobs may have started a thread that belongs to no job, so each must learn of it.
                 if caller.job is None or other.job is caller.job:
                     self._unreported.pop(other, None)
+                if is_helper and caller.job is None and other.job is None:
+                    taken.setdefault(other.loop, (other, error))
+        for helper, error in taken.values():
+            self._owe_to_others(error, helper, caller)
         if caller.job is not None:
             for ledger, other in list(caller.job.failures):
                 if ledger is self and (other is caller or not has_added or other.has_ended):
                     errors.append(caller.job.failures.pop((ledger, other)))
         return next(filter(None, errors), None)
+
+    def _owe_to_others(self, error: NaruError, helper: Caller, taker: Caller) -> None:
+        """Any thread or task that is running may be the one that has started the helper."""
+        runners: set[Runner] = set(threading.enumerate())
+        for reference in {helper.loop, taker.loop}:
+            if reference is not None and (loop := reference()) is not None:
+                runners |= asyncio.all_tasks(loop)
+        parent = None if taker.parent is None else taker.parent()
+        for runner in runners - {one.runner() for one in (helper, taker, parent) if one is not None}:
+            self._owed.setdefault(runner, error)
 
     def forget_job(self, job: JobWrites) -> None:
         """The worker has taken over the failures of this job."""
@@ -133,10 +171,12 @@ class FailureLedger:
 
     def close(self, caller: Caller) -> NaruError | None:
         """Like a flush, but also returns any failure that no flush has raised."""
+        self._owed.clear()
         self.begin_flush(flush := object())
         errors = [error for error, _ in self._unreported.values()]
         own = self.end_flush(flush, caller)
         self._unreported.clear()
+        self._owed.clear()
         return own or next(iter(errors), None)
 
 
