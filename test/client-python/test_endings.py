@@ -72,3 +72,42 @@ def test_add_leaves_sigterm_to_a_host_that_handles_it(stage, install):
     ending = "os.kill(os.getpid(), signal.SIGTERM); producer.flush()"
     child = stage.spawn(f"{install}; producer = Producer(); producer.add(topic, 1); {ending}")
     assert (child.wait(WAIT_S), stage.stored()) == (0, [1])
+
+
+# What a host does after the first `add`, and the exit status that it has without that call.
+LATER_HOSTS = {
+    "restores the earlier handler": (
+        "earlier = handle(lambda *_: handle(earlier)); {kill}; sys.exit(3)",
+        3,
+    ),
+    "chains to the earlier handler": (
+        "earlier = handle(lambda *a: earlier(*a) if callable(earlier) else sys.exit(3)); {kill}",
+        3,
+    ),
+    "replaces only the default": (
+        "signal.getsignal(signal.SIGTERM) is signal.SIG_DFL and handle(lambda *_: sys.exit(3)); {kill}",
+        3,
+    ),
+    "wants the wake-up descriptor": ("sys.exit(3 if signal.set_wakeup_fd(-1) == -1 else 4)", 3),
+    "handles the signal for a while": (
+        "handle(handle(signal.SIG_IGN)); producer.flush(); producer.add(topic, 1); {kill}",
+        -signal.SIGTERM,
+    ),
+    "closes the producer and holds the interpreter lock": (
+        "producer.close(); os.system(f'(sleep 0.2; kill {{os.getpid()}}) &'); sum(range(10**13))",
+        -signal.SIGTERM,
+    ),
+    "terminates a child that it has just forked": (
+        "pid = os.fork() or time.sleep(999); os.kill(pid, signal.SIGTERM); sys.exit(os.waitpid(pid, 0)[1])",
+        signal.SIGTERM,
+    ),
+}
+
+
+@pytest.mark.parametrize("host", LATER_HOSTS)
+def test_add_does_not_change_what_a_later_host_does_with_sigterm(stage, host):
+    stage.create_topic()
+    statements, status = LATER_HOSTS[host]
+    ending = statements.format(kill="os.kill(os.getpid(), signal.SIGTERM); producer.flush()")
+    ending = f"handle = lambda handler: signal.signal(signal.SIGTERM, handler); {ending}"
+    assert (run(stage, "global", ending)[0], set(stage.stored())) == (status, {1})

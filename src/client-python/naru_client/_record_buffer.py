@@ -16,7 +16,7 @@ from ._errors import NaruError, warn
 from ._exits import before_host_exit
 from ._runtime import EXIT_TIMEOUT_S, call, get_runtime, submit
 from ._send_queue import RANDOM_ID_BYTES, EncodedRecord, SendQueue
-from ._sigterm import delay_exit
+from ._termination import delay_termination, end_delay
 
 # How long a record waits for others. The caller of `add` does not wait for it.
 LINGER_S = 0.005
@@ -180,7 +180,13 @@ def _register(buffer: RecordBuffer) -> None:
                 _exiting_processes.add(os.getpid())
     buffers.add(buffer)
     before_host_exit(_flush_at_exit)
-    delay_exit(_flush_at_termination)
+    delay_termination(_flush_at_termination)
+
+
+def release_sigterm() -> None:
+    """Call it after closing a producer. The next `add` delays the termination again."""
+    if all(buffer.is_empty and not buffer._is_collection_due for buffer in list(_buffers.get(os.getpid(), ()))):
+        end_delay()
 
 
 async def _flush_at_termination() -> None:
