@@ -1,22 +1,25 @@
 import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
-import { Admin } from 'naru-client'
+import { Admin, send } from 'naru-client'
 
 const brokers = (process.env.NARU_SERVER ?? 'http://localhost:7070').split(',')
-const admin = new Admin({ brokers, key: readFileSync('chat.key', 'utf8').trim() })
+const options = { brokers, key: readFileSync('chat.key', 'utf8').trim() }
+const admin = new Admin(options)
 const page = readFileSync('index.html', 'utf8').replace('NARU_URL', process.env.NARU_PUBLIC_URL ?? brokers[0])
 const client = readFileSync(new URL(import.meta.resolve('naru-client')))
 
 // A real application has a database, passwords, and rules for who may join a room or remove a member.
 const sessions = new Map()
 const memberships = new Map()
+const tabs = new Map()
 const roomsOf = (user) => [...(memberships.get(user) ?? [])]
 
 async function createTickets(session, tab) {
   for (;;) {
     const subject = sessions.get(session)
     if (subject === undefined) return null
+    tabs.set(subject, new Set(tabs.get(subject)).add(tab))
     const rooms = roomsOf(subject)
     // A filter cannot be empty, so a user without rooms has a tag that no room can have.
     const tags = rooms.length > 0 ? rooms : ['#none']
@@ -51,7 +54,11 @@ const routes = {
   async 'POST /remove'({ user, room }, session) {
     if (!roomsOf(sessions.get(session)).includes(room)) return {}
     memberships.get(user)?.delete(room)
-    return admin.revokeTickets(user)
+    await admin.revokeTickets(user)
+    // The user's pages can no longer announce that they have left.
+    for (const tab of tabs.get(user) ?? [])
+      await send(options, 'presence', { key: `${room}:${user}:${tab}`, tags: [room], tombstone: true })
+    return {}
   },
   async 'POST /sign-out'(_, session) {
     const user = sessions.get(session)

@@ -118,6 +118,7 @@ test('in the chat example, members miss no message through a restart and a kill,
   const removal = ann.waitForResponse(/remove/)
   await ann.locator('#present li', { hasText: 'eve' }).getByText('Remove').click()
   expect((await removal).status()).toBe(200)
+  await expectList(ann, 'present', ['ann', 'bob'])
   await say('secret one')
   await waitUntil(async () => (await ask('topics/messages')).partitions[0].isr.length === 3)
   await cluster.kill((await ask('topics/messages')).partitions[0].leader)
