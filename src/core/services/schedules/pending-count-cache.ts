@@ -6,6 +6,7 @@ import type { Clock } from '../../foundation/ports/index.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
 import type { TopicScheduledRecords } from './machine/topic-schedule.ts'
 import { countWaiting } from './pending-records.ts'
+import type { PendingCount } from './requests.ts'
 
 /** A wheel with at most this many entries is scanned on every call. */
 const EXACT_ENTRIES_MAX = 1_000
@@ -13,14 +14,14 @@ const ENTRIES_PER_REUSED_MS = 100
 
 export class PendingCountCache {
   readonly #clock: Clock
-  readonly #counts = new WeakMap<TopicScheduledRecords, { untilMs: number; count: Promise<number> }>()
+  readonly #counts = new WeakMap<TopicScheduledRecords, { untilMs: number; count: Promise<PendingCount> }>()
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
-  count(machine: ScheduleMachine, topic: TopicScheduledRecords | null): Promise<number> | number {
-    if (topic === null) return 0
+  count(machine: ScheduleMachine, topic: TopicScheduledRecords | null): Promise<PendingCount> | PendingCount {
+    if (topic === null) return { count: 0, cancelled: new Map() }
     const nowMs = this.#clock.monotonic()
     const cached = this.#counts.get(topic)
     const entries = topic.due.count

@@ -6,7 +6,7 @@ import type { CancelScheduledRecordsCommand } from './machine/commands.ts'
 import { DEBOUNCE_ID_PREFIX } from './machine/debounce.ts'
 import type { ScheduleMachine } from './machine/schedule-machine.ts'
 import type { TopicScheduledRecords } from './machine/topic-schedule.ts'
-import type { ScheduledRecordCount, ScheduleServiceRefusal } from './requests.ts'
+import type { PendingCount, ScheduledRecordCount, ScheduleServiceRefusal } from './requests.ts'
 import type { ScheduleCoordinator } from './schedule-coordinator.ts'
 
 /** The prefix of the ids of delayed copies, such as a consumer group's retries. Clients cannot use or cancel these ids. */
@@ -24,20 +24,26 @@ export async function countPendingRecords(
   const settled = await coordinator.submit({ kind: 'settle' })
   if (settled.kind !== 'done') return settled as ScheduleServiceRefusal
   const { machine } = coordinator
-  return { kind: 'scheduled-count', count: await countWaiting(machine, machine.topic(topicId), yieldToEventLoop) }
+  const { count } = await countWaiting(machine, machine.topic(topicId), yieldToEventLoop)
+  return { kind: 'scheduled-count', count }
 }
 
 export async function countWaiting(
   machine: ScheduleMachine,
   topic: TopicScheduledRecords | null,
   yieldToEventLoop: () => Promise<void>,
-): Promise<number> {
+): Promise<PendingCount> {
   let count = 0
+  const cancelled = new Map<string, number>()
   const steps = topic?.due.scanAll((position) => {
-    if (machine.isWaiting(position)) count++
+    if (!machine.isWaiting(position)) return
+    count++
+    if (machine.cancellations.size === 0) return
+    for (const queue of machine.cancellations.get(position)?.queues ?? [])
+      cancelled.set(queue, (cancelled.get(queue) ?? 0) + 1)
   })
   for (const _ of steps ?? []) await yieldToEventLoop()
-  return count
+  return { count, cancelled }
 }
 
 /** Cancels the records that were stored before this call and whose delivery has not started, except delayed copies. */
