@@ -1987,17 +1987,6 @@ export type GroupReset = {
     create?: boolean;
 };
 
-export type QueuePage = {
-    /**
-     * The queues on this page, ordered by `<topic>/<queue>`.
-     */
-    queues: Array<Queue>;
-    /**
-     * Pagination token to pass as `after` for the next page. Null on the last page.
-     */
-    after: string | null;
-};
-
 export type Queue = {
     /**
      * Name of the topic.
@@ -2504,6 +2493,204 @@ export type QueueLoss = {
      * Offset after that range.
      */
     until: number;
+};
+
+/**
+ * Settings of a queue with one name. Omitted settings keep their current value. A new queue has `results`, `progress` and a `stallsMax` of 1 by default. Turning `merge` on also sets `order` to `key`, and `mergeKeepsLast`.
+ */
+export type JobQueuePut = {
+    /**
+     * Start position of a new queue: `earliest` (default), `latest`, a negative count such as `-10` (the last 10 records of each partition), or a time such as `@-1h` (one hour ago). Ignored if the queue exists.
+     */
+    from?: string;
+    /**
+     * If true, a new queue starts paused, which requires the `alter` permission. Ignored if the queue exists.
+     */
+    paused?: boolean;
+    /**
+     * Deliver only records that have at least one of these tags. An empty list delivers all records.
+     */
+    tags?: Array<string>;
+    /**
+     * Default lease duration in milliseconds. A record that is not acknowledged within its lease is redelivered. Defaults to 30000.
+     */
+    leaseMs?: number;
+    /**
+     * Number of failed deliveries after which a record is dead. 0 means no limit. Defaults to 5.
+     */
+    attemptsMax?: number;
+    /**
+     * Redelivery delays in milliseconds. The first value applies after the first failure, the second after the second failure, and so on. The last value applies to all further failures. Defaults to [1000, 5000, 30000, 120000].
+     */
+    backoffMs?: Array<number>;
+    /**
+     * Delivery order. With `key`, records with the same key are delivered one at a time, each after the previous one is acknowledged or dead. To change it later, use the `order` operation of the queue. Defaults to `none`.
+     */
+    order?: 'none' | 'key';
+    /**
+     * If true, a record is deleted from the topic once every queue of the topic has finished processing it and every consumer group has consumed it. It takes effect once all queues of the topic have it. The topic setting `keep` also protects unfinished records from retention. Defaults to false.
+     */
+    deleteDone?: boolean;
+    /**
+     * Dead-letter topic that receives a copy of each dead record. It must not be compacted. Null disables the copies. Defaults to {topic}.{queue}.dead.
+     */
+    deadLetter?: string | null;
+    /**
+     * If true, the queue dead-letters any unacknowledged record whose TTL expires. If false (the default), the queue skips the expired record.
+     */
+    deadLetterExpired?: boolean;
+    /**
+     * Maximum number of deliveries per second across all receivers, including redeliveries. 0.5 allows one delivery every two seconds. Null (the default) means no limit.
+     */
+    ratePerS?: number | null;
+    /**
+     * Maximum number of leased records across all receivers. Null (the default) means no limit.
+     */
+    inFlightMax?: number | null;
+    /**
+     * If true, a record that may crash its receivers is redelivered without other records. This applies after its lease has expired twice, or has expired before its last attempt. Defaults to true.
+     */
+    redeliverAlone?: boolean;
+    /**
+     * If true, a dead record stays in the queue for a redrive. If false, the queue removes it once its copy is in the dead-letter topic. Defaults to true.
+     */
+    keepDead?: boolean;
+    /**
+     * Topic with a key index in which the queue stores the result of each acknowledged or dead job. It is created if it does not exist. Null (the default) stores no results.
+     */
+    results?: string | null;
+    /**
+     * If true, the next record comes from the key with the fewest leased records, and equal keys take turns. The backlog of one key then does not delay the others. Defaults to false.
+     */
+    fair?: boolean;
+    /**
+     * Maximum number of leased records with the same key. Requires `fair`. Null (the default) means no limit.
+     */
+    inFlightPerKeyMax?: number | null;
+    /**
+     * Maximum number of deliveries per second for each key. Requires `fair`. Null (the default) means no limit.
+     */
+    ratePerKeyPerS?: number | null;
+    /**
+     * If true, a successful run covers the jobs with its key that were readable before it began. They complete without a delivery, and their values are ignored. Requires `order: key`. Defaults to false.
+     */
+    merge?: boolean;
+    /**
+     * Shares of the deliveries for the priority levels of the topic that have jobs, most urgent first. The last value applies to all further levels. With an empty list, a level waits for all more urgent ones.
+     */
+    weights?: Array<number>;
+    /**
+     * Topic with a key index in which the queue stores the latest progress of each job. If it does not exist, it is created with compaction and one day of retention. Null (the default) stores no progress.
+     */
+    progress?: string | null;
+    /**
+     * Number of times that a job may lose its lease or its connection without using an attempt. It then runs again at once, even if `attemptsMax` is 1. Further losses count as failed attempts. Defaults to 0.
+     */
+    stallsMax?: number;
+    /**
+     * If true, a merging queue also runs the last job of each key, unless its value is the one that has just run. A backlog of a key then usually takes two runs. Requires `merge`. Defaults to false.
+     */
+    mergeKeepsLast?: boolean;
+    /**
+     * Makes the broker send each record to a URL. Null stops pushing and deletes the signing secret. Requires the `push` permission on the topic. If the queue has the default retry settings, enabling push changes them to 9 attempts over about 24 hours.
+     */
+    push?: {
+        /**
+         * URL that receives one POST request per record. The broker's `--push-allow` setting must allow it.
+         */
+        url: string;
+        /**
+         * Maximum number of concurrent requests. Defaults to 8.
+         */
+        concurrency?: number;
+        /**
+         * Time in milliseconds within which the endpoint must respond. Defaults to 15000.
+         */
+        timeoutMs?: number;
+        /**
+         * The request body: `value` is the exact value of the record, `record` is the record as a JSON object, and `cloudevents` is a CloudEvent in structured mode. Defaults to `value`.
+         */
+        format?: 'value' | 'record' | 'cloudevents';
+        /**
+         * If true, a response with status 410 (Gone) pauses the queue and does not count as a failed attempt. Defaults to false.
+         */
+        pauseOnGone?: boolean;
+        /**
+         * If true, every request that reaches the endpoint counts as an attempt, also during an outage. `attemptsMax` then limits how often the endpoint runs a job, but a long outage can make jobs dead. Defaults to false.
+         */
+        countAllAttempts?: boolean;
+        /**
+         * Additional request headers, such as `Authorization`. Their values are never returned. If this field is omitted, the stored headers are kept, unless the scheme, host or port of the URL changes.
+         */
+        headers?: {
+            [key: string]: string;
+        };
+    } | null;
+    /**
+     * Number of priority levels, which is a setting of the topic. A queue can gain its levels once.
+     */
+    priorities?: number;
+};
+
+export type JobQueueDeleted = {
+    /**
+     * Name of the topic.
+     */
+    topic: string;
+    /**
+     * Name of the queue.
+     */
+    queue: string;
+    /**
+     * True in the response to a dry run.
+     */
+    dryRun?: boolean;
+    /**
+     * What the change does to those who use the topic.
+     */
+    effects?: Array<Effect>;
+    /**
+     * The messages of the effects that are not implied.
+     */
+    warnings?: Array<string>;
+    /**
+     * With `topics=true`, the topics that were deleted.
+     */
+    topics?: Array<string>;
+};
+
+export type JobOutcome = {
+    /**
+     * Outcome of the job.
+     */
+    status: 'completed' | 'failed';
+    /**
+     * The value with which a completed job was acknowledged.
+     */
+    value?: unknown;
+    /**
+     * Reason why the last attempt failed.
+     */
+    reason?: string | null;
+    /**
+     * Number of attempts of a failed job.
+     */
+    attempts?: number;
+    /**
+     * Id of the job whose run has covered this one. `value` is its value.
+     */
+    mergedInto?: string;
+};
+
+export type QueuePage = {
+    /**
+     * The queues on this page, ordered by `<topic>/<queue>`.
+     */
+    queues: Array<Queue>;
+    /**
+     * Pagination token to pass as `after` for the next page. Null on the last page.
+     */
+    after: string | null;
 };
 
 export type JobList = {
@@ -7580,6 +7767,51 @@ export type HeldRecords = {
     }>;
 };
 
+export type AddedJobs = {
+    /**
+     * Id of the job.
+     */
+    id: string;
+    /**
+     * True if the queue already had a job with this id, so that nothing was stored.
+     */
+    duplicate: boolean;
+    /**
+     * True if the job that already had the id has completed.
+     */
+    finished?: boolean;
+    /**
+     * What may not be as you intended.
+     */
+    warnings?: Array<string>;
+} | {
+    /**
+     * The outcome of each job, if the format allows several.
+     */
+    jobs: Array<{
+        /**
+         * Id of the job.
+         */
+        id: string;
+        /**
+         * True if the queue already had a job with this id, so that nothing was stored.
+         */
+        duplicate: boolean;
+        /**
+         * True if the job that already had the id has completed.
+         */
+        finished?: boolean;
+    }>;
+    /**
+     * The results topic, which the final job of a batch names.
+     */
+    results?: string | null;
+    /**
+     * What may not be as you intended.
+     */
+    warnings?: Array<string>;
+};
+
 export type ListTopicsData = {
     body?: never;
     path?: never;
@@ -9594,6 +9826,247 @@ export type ResetGroupOffsetsResponses = {
 };
 
 export type ResetGroupOffsetsResponse = ResetGroupOffsetsResponses[keyof ResetGroupOffsetsResponses];
+
+export type DeleteJobQueueData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+        /**
+         * Also deletes the topic with all its records, and the default topics of the results, progress and dead letters. The queue need not exist any more.
+         */
+        topics?: boolean;
+    };
+    url: '/v1/queues/{queue}';
+};
+
+export type DeleteJobQueueErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `topic-protected`: Topic is protected from deletion. `queue-differs`: Queue settings conflict.
+     */
+    409: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `copies-pending`: Dead-letter copies are pending. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type DeleteJobQueueError = DeleteJobQueueErrors[keyof DeleteJobQueueErrors];
+
+export type DeleteJobQueueResponses = {
+    /**
+     * The queue was deleted.
+     */
+    200: JobQueueDeleted;
+};
+
+export type DeleteJobQueueResponse = DeleteJobQueueResponses[keyof DeleteJobQueueResponses];
+
+export type PutJobQueueData = {
+    body?: JobQueuePut;
+    path: {
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: {
+        /**
+         * Validate the request and list its `effects`, but change nothing. The response omits offsets and backlogs.
+         */
+        dryRun?: boolean;
+        /**
+         * States that the caller only wants to use the queue, as a starting worker does. A missing queue is then created only if the broker creates topics automatically, and the response warns of its creation.
+         */
+        implicit?: boolean;
+    };
+    url: '/v1/queues/{queue}';
+};
+
+export type PutJobQueueErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `topic-protected`: Topic is protected from deletion. `queue-differs`: Queue settings conflict.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type PutJobQueueError = PutJobQueueErrors[keyof PutJobQueueErrors];
+
+export type PutJobQueueResponses = {
+    /**
+     * The queue already existed and now has the given settings.
+     */
+    200: Queue;
+    /**
+     * The queue was created.
+     */
+    201: Queue;
+};
+
+export type PutJobQueueResponse = PutJobQueueResponses[keyof PutJobQueueResponses];
+
+export type GetJobResultData = {
+    body?: never;
+    path: {
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query: {
+        /**
+         * Id of the job.
+         */
+        id: string;
+        /**
+         * How long to wait for the result, such as 30s.
+         */
+        wait?: string;
+    };
+    url: '/v1/queues/{queue}/result';
+};
+
+export type GetJobResultErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found. `key-not-found`: Record key not found.
+     */
+    404: Problem;
+    /**
+     * `queue-differs`: Queue settings conflict.
+     */
+    409: Problem;
+    /**
+     * `unsupported`: Feature not supported.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `results-unavailable`: Job results cannot be stored. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type GetJobResultError = GetJobResultErrors[keyof GetJobResultErrors];
+
+export type GetJobResultResponses = {
+    /**
+     * The job has completed or failed.
+     */
+    200: JobOutcome;
+};
+
+export type GetJobResultResponse = GetJobResultResponses[keyof GetJobResultResponses];
 
 export type ListAllQueuesData = {
     body?: never;
@@ -19316,3 +19789,144 @@ export type GetQueueRecordsResponses = {
 };
 
 export type GetQueueRecordsResponse = GetQueueRecordsResponses[keyof GetQueueRecordsResponses];
+
+export type AddJobsData = {
+    body: unknown;
+    headers?: {
+        /**
+         * Makes the request safe to repeat. The jobs without an `id` get ids that derive from the key and the body.
+         */
+        'Idempotency-Key'?: string;
+    };
+    path: {
+        /**
+         * Name of the queue.
+         */
+        queue: string;
+    };
+    query?: {
+        /**
+         * Id of the job, which also prevents duplicates. By default, it is random.
+         */
+        id?: string;
+        /**
+         * Run the jobs after this delay, such as 10m (at most one year).
+         */
+        delay?: string;
+        /**
+         * Run the jobs at this time, such as @2026-12-24T08:00:00Z. A past time means now.
+         */
+        at?: string;
+        /**
+         * Key of the record. Not allowed if the body contains record objects, which have their own `key` field.
+         */
+        key?: string;
+        /**
+         * Level of the records in a topic with `priorities`. 1 is the most urgent. JSON records can set their own.
+         */
+        priority?: number;
+        /**
+         * Number of failed deliveries after which each job is dead. JSON records can set their own.
+         */
+        attemptsMax?: number;
+        /**
+         * Comma-separated redelivery delays of each job in milliseconds. JSON records can set their own.
+         */
+        backoffMs?: string;
+        /**
+         * Comma-separated tags of the record. Not allowed if the body contains record objects, which have their own `tags` field.
+         */
+        tags?: string;
+        /**
+         * A tag to attach to the record. The tag may contain commas. Repeat the parameter for more tags. Not allowed if the body contains record objects.
+         */
+        tag?: Array<string>;
+        /**
+         * Time to live of the records, such as 10m, counted from when they are appended. Expired records are not returned to consumers. JSON records can set `ttlMs` instead.
+         */
+        ttl?: string;
+        /**
+         * Set to `lines` to stream the body and store each line as a record. Set to `array` to store each element of a JSON array as a record value.
+         */
+        split?: 'lines' | 'array';
+        /**
+         * How to read the body. `value`: JSON that becomes the value. `record`: record objects, each with its own options and with its id in the header `job-id`. `raw`: bytes. Defaults to `value` for JSON and NDJSON.
+         */
+        format?: 'value' | 'record' | 'raw';
+        /**
+         * States that the ids are random, so that only a retry can repeat one. The broker then skips most lookups.
+         */
+        randomIds?: boolean;
+    };
+    url: '/v1/queues/{queue}/jobs';
+};
+
+export type AddJobsErrors = {
+    /**
+     * `malformed`: Malformed request. `unknown-parameter`: Unknown query parameter.
+     */
+    400: Problem;
+    /**
+     * `token-missing`: Authentication required. `token-invalid`: Invalid credentials. `token-expired`: Credentials have expired.
+     */
+    401: Problem;
+    /**
+     * `not-allowed`: Permission denied. `forbidden-host`: Host name not allowed. `forbidden-origin`: Origin not allowed. `internal-topic`: Topic is internal.
+     */
+    403: Problem;
+    /**
+     * `unknown-topic`: Topic not found. `unknown-queue`: Queue not found.
+     */
+    404: Problem;
+    /**
+     * `upload-stalled`: Request body timed out.
+     */
+    408: Problem;
+    /**
+     * `queue-differs`: Queue settings conflict.
+     */
+    409: Problem;
+    /**
+     * `body-too-large`: Request body too large. `record-too-large`: Record too large.
+     */
+    413: Problem;
+    /**
+     * `unsupported-media-type`: Unsupported media type.
+     */
+    415: Problem;
+    /**
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     */
+    422: Problem;
+    /**
+     * `quota`: Quota exceeded.
+     */
+    429: Problem;
+    /**
+     * `internal`: Internal broker error.
+     */
+    500: Problem;
+    /**
+     * `issuer-unreachable`: Token issuer unreachable. `busy`: Broker is overloaded. `not-leader`: Broker is not the partition leader. `not-coordinator`: Broker is not the coordinator. `partition-offline`: Partition is offline. `no-leader`: No leader available. `results-unavailable`: Job results cannot be stored. `work-overdue`: Too much unfinished work. `disk-low`: Not enough disk space. `loading`: Broker is loading state. `shutting-down`: Broker is shutting down.
+     */
+    503: Problem;
+    /**
+     * `outcome-unknown`: Outcome unknown.
+     */
+    504: Problem;
+};
+
+export type AddJobsError = AddJobsErrors[keyof AddJobsErrors];
+
+export type AddJobsResponses = {
+    /**
+     * Every job was a duplicate, so nothing was stored.
+     */
+    200: AddedJobs;
+    /**
+     * The jobs are stored, except duplicates.
+     */
+    201: AddedJobs;
+};
+
+export type AddJobsResponse = AddJobsResponses[keyof AddJobsResponses];

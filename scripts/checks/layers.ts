@@ -659,6 +659,7 @@ const LAYERS: readonly Layer[] = [
         'core/data/produce',
         'core/services/coordinator',
         'core/services/groups',
+        'core/services/keys',
         'core/services/schedules',
         'core/services/transactions',
         'core/services/queues',

@@ -20,7 +20,12 @@ import {
 } from '../../../src/edge/wire/index.ts'
 import { ServerSentEventSchema } from '../../../src/edge/frontends/subscriptions/index.ts'
 import { POLL_QUERY } from '../../../src/edge/frontends/api/groups/index.ts'
-import { PEEK_QUERY, RECEIVE_QUERY } from '../../../src/edge/frontends/api/queues/index.ts'
+import {
+  ADD_JOBS_QUERY,
+  AddedJobsSchema,
+  PEEK_QUERY,
+  RECEIVE_QUERY,
+} from '../../../src/edge/frontends/api/queues/index.ts'
 import { WebhookDeliverySchema } from '../../../src/edge/frontends/api/webhooks/index.ts'
 import { ATOMIC_PRODUCE_QUERY } from '../../../src/edge/frontends/api/transactions/index.ts'
 import {
@@ -441,6 +446,32 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
       'results-unavailable',
       'record-too-large',
       'unsupported',
+    ],
+  },
+  addJobs: {
+    tag: 'queues',
+    summary: 'Add jobs to a queue with one name',
+    query: listQueryParameters(ADD_JOBS_QUERY),
+    headers: [
+      {
+        name: 'Idempotency-Key',
+        about:
+          'Makes the request safe to repeat. The jobs without an `id` get ids that derive from the key and the body.',
+        shape: z.string().min(1),
+      },
+    ],
+    bodies: { 'application/json': z.unknown(), 'application/x-ndjson': Lines, 'application/octet-stream': Binary },
+    answers: {
+      200: {
+        about: 'Every job was a duplicate, so nothing was stored.',
+        content: { 'application/json': AddedJobsSchema },
+      },
+      201: { about: 'The jobs are stored, except duplicates.', content: { 'application/json': AddedJobsSchema } },
+    },
+    problems: [
+      ...queueProblems,
+      ...(['key-conflict', 'queue-differs', 'record-too-large', 'limit-reached', 'results-unavailable'] as const),
+      ...(['busy', 'work-overdue', 'key-required'] as const),
     ],
   },
   getQueueRecords: {

@@ -243,6 +243,22 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     getQueueStats:
       'Returns the completed jobs and failed attempts per second for the last hour, at intervals of 10 seconds. ' +
       'They cover only the current coordinator of the queue. The `history` route also covers the earlier ones.',
+    putJobQueue:
+      'Creates or changes the queue NAME of the topic NAME. A new queue gets its own topic with `keep=both`, and ' +
+      'stores results in `NAME.results` and progress in `NAME.progress`. Creating it also needs `create` or `alter` on ' +
+      'its topic, and `write` and `create` on those topics and on its dead-letter topic. Changing `order` or ' +
+      '`priorities` needs `alter`. In every other queue operation, `/v1/queues/NAME` is short for `/v1/topics/NAME/queues/NAME`.',
+    deleteJobQueue:
+      'Deletes the queue NAME of the topic NAME. Its topics remain unless you pass `topics=true`, which needs `delete` on each.',
+    addJobs:
+      'Stores the body as the value of a job, or each line of an NDJSON body as one. The jobs are not stored ' +
+      'atomically. A missing queue is created as by `PUT /v1/queues/{queue}`, if the broker creates topics ' +
+      'automatically. If an id belongs to a job that is dead, cancelled or purged, the other jobs are stored, and the ' +
+      'request fails with `key-conflict`, whose field `jobs` has the outcome of each.',
+    getJobResult:
+      'Returns the result of a job, and waits for it with `wait`. It needs `read` on the results topic. A job that ' +
+      'has left the queue without a result, as in a purge, is reported as failed. If there is no result yet, the ' +
+      'request fails with `key-not-found`.',
     putQueue:
       'Creates a queue on a topic, or changes the given settings of an existing queue. A queue leases each ' +
       'record to one receiver at a time and redelivers the record until it is acknowledged or dead-lettered. ' +

@@ -20,7 +20,7 @@ export interface FanOutResponse<View> {
 }
 
 /** Whether another broker forwarded this request, in which case the response must cover only this broker. */
-export function isForwardedRequest({ headers }: ControlRequestContext): boolean {
+export function isForwardedRequest({ headers }: Pick<ControlRequestContext, 'headers'>): boolean {
   return headers[FORWARDED_HEADER] !== undefined
 }
 

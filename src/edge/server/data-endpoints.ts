@@ -23,6 +23,7 @@ export const dataEndpoints = [
   { id: 'poll', method: 'POST', path: '/v1/groups/{group}/members/{member}/poll' },
   { id: 'receive', method: 'POST', path: '/v1/topics/{topic}/queues/{queue}/receive' },
   { id: 'getQueueRecords', method: 'GET', path: '/v1/topics/{topic}/queues/{queue}/records' },
+  { id: 'addJobs', method: 'POST', path: '/v1/queues/{queue}/jobs' },
 ] as const
 
 export type DataEndpoint = (typeof dataEndpoints)[number]

@@ -124,6 +124,8 @@ function parsePathParams(
       }
     }
   }
+  // A queue with one name belongs to the topic of that name.
+  if (address?.topic === '') address.topic = address.queue
   return address ?? EMPTY_ADDRESS
 }
 

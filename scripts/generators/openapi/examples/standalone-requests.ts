@@ -108,6 +108,13 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
       ],
     },
   },
+  putJobQueue: { parameters: { queue: 'images' }, body: { attemptsMax: 3 } },
+  addJobs: { parameters: { queue: 'images', id: 'cat-1' }, body: { file: 'cat.png' } },
+  getJobResult: {
+    before: [['cancelJob', { parameters: { topic: 'images', queue: 'images' }, body: { id: 'cat-1' } }]],
+    parameters: { queue: 'images', id: 'cat-1', wait: '30s' },
+  },
+  deleteJobQueue: { parameters: { queue: 'images', topics: true } },
   putQueue: { parameters: QUEUE, body: { leaseMs: 60000, attemptsMax: 3 } },
   pauseQueue: { parameters: QUEUE },
   resumeQueue: { parameters: QUEUE },

@@ -3,8 +3,8 @@
 import type { ControlPathDeps, ControlRequestContext } from './table.ts'
 
 export function forwardControlRequest(
-  path: ControlPathDeps,
-  { caller, request, body }: ControlRequestContext,
+  path: Pick<ControlPathDeps, 'forwardToBroker'>,
+  { caller, request, body }: Pick<ControlRequestContext, 'caller' | 'request' | 'body'>,
   address: string,
 ): Promise<Response> {
   const headers = new Headers(request.headers)

@@ -69,6 +69,8 @@ export interface OperationRule {
    * settings never evict deletions. An operation on one record, record key or job must not be listed.
    */
   readonly lists?: readonly [kind: 'deletion' | 'setting', phrase: string]
+  /** The operation that the audit log and the list of changes name instead, because this one is its short form. */
+  readonly auditedAs?: 'putQueue' | 'deleteQueue' | 'produce' | 'getKeyValue'
   /** The parameters that the audit log omits, because they can contain a secret or a record. */
   readonly hides?: readonly string[]
 }

@@ -34,6 +34,7 @@ import {
   OPERATIONS,
   isAdministrative,
   Permit,
+  type StepLog,
 } from '../../operations/index.ts'
 import { REQUEST_ID_HEADER } from '../request-log.ts'
 import type { RouteMatch } from '../route.ts'
@@ -147,10 +148,24 @@ export class AdmissionController {
       route.audit !== undefined || (route.quota !== undefined && this.#broker.image.topicNamed(topic) === null)
     if (!mayCreate || route.needs === 'open') return
     const { principal, name: principalName } = call.caller
-    const action = route.operation?.id ?? route.path
+    const action = route.auditedAs ?? route.operation?.id ?? route.path
     call.caller = call.caller.withCreationListener((created) =>
       this.#http.auditCreation({ principal, principalName, address: this.#clientAddressOf(call), action }, created),
     )
+  }
+
+  /** Returns the log for the changes that a request makes on its way, as if each had been a request of its own. */
+  stepLogOf(call: ClientConnection & Pick<HttpRequestContext, 'caller'>): StepLog {
+    const recorder = this.#http
+    const { principal, name: principalName } = call.caller
+    return {
+      isExact: recorder.isAuditing,
+      record: (action, step) => {
+        const entry = { principal, principalName, address: this.#clientAddressOf(call), action, ...step }
+        recorder.audit(entry)
+        recorder.changes.add(action, entry)
+      },
+    }
   }
 
   /** Counts a completed request, and writes its audit entry if it needs one. `seconds` is NaN for long polls and streams. */
@@ -175,7 +190,7 @@ export class AdmissionController {
     if (details === null) return
     const entry = { ...this.#describe(found, call, response, settings), ...details }
     recorder.audit(entry)
-    const operation = performed?.operation ?? found?.route.operation?.id
+    const operation = performed?.operation ?? rule.auditedAs ?? found?.route.operation?.id
     if (operation !== undefined && !isDenial(response.status)) recorder.changes.add(operation, entry)
   }
 
@@ -196,7 +211,7 @@ export class AdmissionController {
       principal: caller.principal,
       principalName: caller.name,
       address: this.#clientAddressOf({ request, connection }),
-      action: found?.route.operation?.id ?? found?.route.path ?? 'unknown',
+      action: found?.route.auditedAs ?? found?.route.operation?.id ?? found?.route.path ?? 'unknown',
       resource: { ...resourceOf(found), ...settings, ...(location !== null && { made: location }) },
       status,
       ...(code !== null && { code }),

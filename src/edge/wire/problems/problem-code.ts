@@ -617,8 +617,10 @@ export const problemCodes = {
     status: 422,
     title: 'Idempotency-Key was used with a different body',
     retryable: false,
-    explanation: 'An earlier request used the same `Idempotency-Key` with different content.',
-    remedy: 'Use a new key for each distinct request. Send an identical body when you retry.',
+    explanation:
+      'An earlier request used the same `Idempotency-Key` with different content, or the id of a new job belongs to ' +
+      'one that is dead, cancelled or purged.',
+    remedy: 'Use a new key or id for each distinct request. Send an identical body when you retry.',
   },
   'limit-reached': {
     status: 422,

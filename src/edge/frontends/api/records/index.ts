@@ -13,7 +13,8 @@ export { REMOTE_FETCH_TIMEOUT_MS, fetchBatches, fetchRecords, topicOf } from './
 export { prefersEventStream, parseEventStreamRequest } from './fetch/stream-call.ts'
 export { IDEMPOTENCY_REPLAYED_HEADERS } from './produce/produce-response.ts'
 export { produceBatches } from './produce/produce-batches.ts'
-export { produceRecords } from './produce/produce.ts'
+export { isBodyRequired, produceRecords, readBody } from './produce/produce.ts'
+export { type ParsedProduceRequest, parseProduceRequest } from './produce/produce-call.ts'
 export { BATCH_FETCH_QUERY, FETCH_QUERY, SEARCH_QUERY, STREAM_QUERY, TOPICS_QUERY } from './fetch/fetch-parameters.ts'
 export { BATCH_PRODUCE_QUERY, PRODUCE_QUERY } from './produce/produce-parameters.ts'
 export {
@@ -26,3 +27,4 @@ export {
 export { listRecordKeys, RecordKeyListSchema } from './keys/list-keys.ts'
 export { readRecordKey } from './keys/read-key.ts'
 export { appendToRecordKey, deleteRecordKey, putRecordKey } from './keys/write-key.ts'
+export { needsPrescan, prescanBody } from './produce/body-prescan.ts'
