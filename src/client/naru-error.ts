@@ -19,12 +19,13 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `commit-failed`: a group member could not commit processed records, so they will be delivered again.
  * - `delay-shortened`: a handler asked for a longer delay than the broker allows. This code is used only for warnings.
  * - `delivery-timeout`: the broker did not acknowledge the write within `deliveryTimeoutMs`.
- * - `search-truncated`: `from: 'last:N'` may have missed older matches. This code is used only for warnings.
+ * - `search-truncated`: `from: 'last:N'` may have missed older matches, or the search for a job has not reached the oldest.
  * - `ignored-option`: an option has no effect. This code is used only for warnings.
  * - `invalid-push`: a push request has no valid signature, or is too old.
  * - `invalid-record`: the record failed validation, so it was not sent or not passed to the application.
  * - `job-at-risk`: retention may delete a job before its next attempt, an aborted job was acknowledged, a job's
- *   download outlasted its lease, `onDead` has failed, or final jobs share a rate limit with their batches.
+ *   download outlasted its lease, `onDead` has failed, final jobs share a rate limit with their batches, or a `JobQueue`
+ *   call may not have done what you intended.
  *   This code is used only for warnings.
  * - `missing-polyfill`: the runtime lacks a web standard that the client needs.
  * - `progress-unavailable`: the progress of a job cannot be stored or read. This code is used only for warnings.
