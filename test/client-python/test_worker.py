@@ -510,3 +510,34 @@ def acknowledge_provisionally(stage):
     """Takes the first two jobs, and returns the response to the acknowledgement of the first."""
     (record,) = stage.admin.request("POST", f"{stage.queue_path}/receive?wait=30s")["records"]
     return stage.admin.request("POST", f"{stage.queue_path}/receive?confirm=later", {"receipts": [record["receipt"]]})
+
+
+def test_a_worker_leaves_out_its_newer_parameters_if_a_proxy_replaces_their_refusal(stage, proxy):
+    stage.create_queue(3)
+    proxy.fault = lambda path: "400" if "id=" in path or "confirm=" in path else None
+    worker = stage.work(brokers=proxy.url, provisional_acks=True)
+    until(lambda: len(worker.values) == 3)
+
+
+def test_a_response_that_never_arrives_is_reported_before_a_short_lease_would_have_expired(stage, proxy):
+    stage.create_queue(1, attemptsMax=1)
+    # The broker grants a long lease, so that a busy machine cannot make it expire.
+    proxy.rewrite = lambda path: path.replace("lease=3000ms", "lease=1h")
+    ended, started_at = threading.Event(), time.monotonic()
+    stage.cleanup.callback(ended.set)
+    proxy.once("/receive", lambda: ended.wait)
+    worker = stage.work(brokers=proxy.url, lease_ms=3_000)
+    until(lambda: worker.values == [0])
+    assert time.monotonic() - started_at < 24
+
+
+def test_a_worker_that_stops_after_a_lost_response_returns_its_job(stage, proxy):
+    stage.create_queue(1, attemptsMax=1)
+    arrived, resume = threading.Event(), threading.Event()
+    proxy.once("/receive", lambda: (arrived.set(), resume.wait(), "lose")[-1])
+    worker = stage.work(brokers=proxy.url)
+    assert arrived.wait(WAIT_S)
+    worker.worker.stop()
+    resume.set()
+    worker.close()
+    assert (worker.values, stage.counts("ready", "leased", "dead")) == ([], [1, 0, 0])

@@ -18,6 +18,8 @@ export type ProxyFault =
 export class FaultyProxy {
   /** Selects the fault for a request. Returns null to forward the request unchanged. */
   fault: (request: Request, nth: number) => ProxyFault | null = () => null
+  /** Changes the query of each request. */
+  rewrite: (search: string) => string = (search) => search
   seen = 0
   /** The paths of the requests that succeeded at the broker. */
   readonly done = new Set<string>()
@@ -47,7 +49,7 @@ export class FaultyProxy {
     const { method, headers } = request
     // The broker may be killed while a request is in flight. Return a 502, so that the error does not fail the running
     // test.
-    const answer = await fetch(this.#brokerUrl() + pathname + search, { method, headers, body }).catch(
+    const answer = await fetch(this.#brokerUrl() + pathname + this.rewrite(search), { method, headers, body }).catch(
       badGatewayResponse,
     )
     if (answer.ok) this.done.add(pathname)

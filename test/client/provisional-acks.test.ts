@@ -3,7 +3,6 @@
 import { expect } from 'bun:test'
 import { type CommonWorkerOptions, Producer, Worker } from '../../src/client/index.ts'
 import { limits } from '../../src/core/foundation/base/index.ts'
-import { Problem } from '../../src/edge/wire/index.ts'
 import { BrokerHost } from '../support/broker-host.ts'
 import { BrokerProcess, createScratchFolder, waitUntil } from '../support/broker-process.ts'
 import { suiteRequiring } from '../support/requirements.ts'
@@ -114,14 +113,14 @@ test('lost responses repeat no job, whether they carry jobs or confirmations', a
   expect([started.toSorted((a, b) => a - b), await results(), failures]).toEqual([ALL, ALL, []])
 })
 
-test('a worker asks for provisional acknowledgements only with the option, and not at an older broker', async () => {
+test('a worker asks for provisional acknowledgements only with the option, and not after a refusal', async () => {
   const { completed, work } = await createQueue()
   const proxy = new FaultyProxy(() => broker.url)
   let askedCount = 0
   proxy.fault = ({ url }) => {
     if (!url.includes('confirm=')) return null
     askedCount++
-    return { kind: 'refuse', response: new Problem('unknown-parameter', 'Unknown query parameter').response() }
+    return { kind: 'refuse', response: new Response('<h1>Bad request</h1>', { status: 400 }) }
   }
   for (const [provisionalAcks, expected] of [
     [undefined, 0],

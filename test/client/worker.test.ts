@@ -445,3 +445,38 @@ test('a worker warns if it acknowledges a job whose handler has returned after l
   await waitUntil(() => warnings.length > 0)
   expect(warnings.join()).toContain('throwIfAborted')
 })
+
+/** Creates a queue with one job of one attempt, and a proxy that applies `fault` to the first receive request. */
+async function prepareLostResponse(fault: () => ReturnType<FaultyProxy['fault']>, leaseMs: number) {
+  const queue = await createQueueWithJobs(1, { attemptsMax: 1, leaseMs })
+  const proxy = new FaultyProxy(() => fixture.url)
+  const faults = [fault]
+  proxy.fault = ({ url }) => (url.includes('/receive') ? (faults.pop()?.() ?? null) : null)
+  return {
+    queue,
+    proxy,
+    worker: new Worker({ ...queue, brokers: proxy.url }),
+    [Symbol.asyncDispose]: () => proxy.end(),
+  }
+}
+
+test('a response that never arrives is reported before a short lease would have expired', async () => {
+  const never = new Promise(() => {})
+  await using stage = await prepareLostResponse(() => ({ kind: 'hold-answer', until: never }), 3_600_000)
+  // The broker grants a long lease, so that a busy machine cannot make it expire.
+  stage.proxy.rewrite = (search) => search.replace(/lease=\d+ms/, 'lease=1h')
+  await using worker = new Worker({ ...stage.queue, brokers: stage.proxy.url, leaseMs: 3_000 })
+  const startedAtMs = performance.now()
+  const { attempt } = await new Promise<Job>((resolve) => void worker.run(resolve))
+  expect(attempt).toBe(1)
+  expect(performance.now() - startedAtMs).toBeLessThan(24_000)
+})
+
+test('a worker that closes after a lost response returns its job without using an attempt', async () => {
+  await using stage = await prepareLostResponse(() => {
+    void stage.worker.close()
+    return { kind: 'lose-answer' }
+  }, 3_600_000)
+  await stage.worker.run(() => {})
+  expect(await fetchQueueCounts(stage.queue)).toMatchObject({ ready: 1, leased: 0, dead: 0 })
+})

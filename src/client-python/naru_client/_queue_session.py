@@ -23,7 +23,7 @@ from ._errors import (
 )
 from ._job import AbortSignal
 from ._progress import ProgressReporter
-from ._receive_ids import NAMED_SILENCE_S, ReceiveIds
+from ._receive_ids import ReceiveIds
 from ._records import encode_json
 from ._runtime import run_until, spawn
 from ._send_queue import count_fitting
@@ -33,6 +33,7 @@ RECEIPTS_MAX = 1_000
 REASON_CHARS_MAX = 200
 DETAIL_BYTES_MAX = 8_000
 SETTINGS_CACHE_S = 30
+LAST_REPORT_TIMEOUT_S = 1
 # After this time, a newer value replaces the progress that is being sent.
 PROGRESS_TIMEOUT_S = 5
 # How long an acknowledgement waits for a receive request to become possible.
@@ -172,7 +173,7 @@ class QueueSession:
         if acks and self._allows_provisional_acks and self._unconfirmed_s < CONFIRM_LATE_S:
             query["confirm"] = "later"
         self._receive_ids.name(query)
-        request.silence_s = lambda: NAMED_SILENCE_S if query["id"] else None
+        request.silence_s = lambda: self._receive_ids.begin_attempt(query, self._lease_ms)
         request.amend = lambda error: self._receive_ids.note_failure(query, error)
         started_at = monotonic()
         try:
@@ -204,6 +205,13 @@ class QueueSession:
         if not self._has_backlog:
             self.flush_acks()
         return leases
+
+    async def report_lost_receives(self) -> None:
+        """Makes one attempt to report the lost responses that no later receive will."""
+        if query := self._receive_ids.last_report():
+            with contextlib.suppress(NaruError):
+                request = Request("POST", f"{self._path}/receive", None, query)
+                await self._brokers.send(request, LAST_REPORT_TIMEOUT_S, lambda: False)
 
     async def _wait_for_unheld_jobs(self) -> None:
         """A receive would take those jobs again, and their receipts could then no longer acknowledge them."""
