@@ -11,6 +11,7 @@ import { COLUMNS } from './matrix/changes.ts'
 type Request = readonly [method: string, path: string, body?: object]
 
 const DATA = { protected: 'data' }
+const POLICY_VIOLATION = 44
 
 /** The requests that delete in bulk. Paths are relative to the topic. */
 const REFUSED = {
@@ -51,7 +52,8 @@ const ALLOWED: Record<string, string> = {
   'is refused unless the messages keep their protection': 'moveMessages',
   'needs the permission that lifts the protection': 'eraseKeys',
   'ends one job or transaction': 'cancelJob cancelScheduled abortTransaction',
-  'moves a reader, as consuming does': 'deleteGroup leaveGroup putGroupOffsets deleteGroupOffsets resetGroupOffsets',
+  'moves a reader, as consuming does': 'leaveGroup putGroupOffsets resetGroupOffsets',
+  'is refused if keep holds unread records for the group': 'deleteGroup deleteGroupOffsets',
   'accepts a loss that has already happened': 'recoverPartition',
 }
 
@@ -99,6 +101,39 @@ test('refuses each deletion in bulk, names the remedy and changes nothing', () =
   expect(rig.http('POST', 'topics/t/queues/q/discard', { records: [{ partition: 0, offset: 0 }] }).ok).toBe(true)
   expect(rig.http('POST', 'topics/t/queues/q/cancel', { partition: 0, offset: 1 }).ok).toBe(true)
   expect(contentsOf(rig)).toEqual([4, 2, 0, 1])
+})
+
+test.each([
+  [{ ...DATA, keep: 'unfinished' }, 1, true],
+  [{ ...DATA, keep: 'both' }, 1, true],
+  [{ ...DATA, keep: 'both' }, 2, false],
+  [DATA, 1, false],
+  [{ protected: 'on', keep: 'both' }, 1, false],
+])('with %j, deleting a group that has read %d of 2 records is refused: %p', (config, nextOffset, isRefused) => {
+  const rig = new FrontEndRig().start()
+  for (const topic of ['t', 'other']) {
+    rig.http('PUT', `topics/${topic}`, { partitions: 1, config: topic === 't' ? config : {} })
+    rig.http('POST', `topics/${topic}/records`, [{ value: 1 }, { value: 2 }])
+  }
+  for (const group of ['a', 'b', 'c', 'd'])
+    for (const topic of ['t', 'other'])
+      rig.http('POST', `groups/${group}/offsets/reset`, { topic, partition: 0, to: nextOffset, create: true })
+  const overHttp = ['groups/a', 'groups/b/offsets?topic=t'].map((path) => rig.http('DELETE', path).code)
+  expect(overHttp).toEqual(Array(2).fill(isRefused ? 'topic-protected' : undefined))
+  expect(rig.http('DELETE', 'groups/b/offsets?topic=other')).toMatchObject({ count: 1 })
+  const { results } = rig.send('DeleteGroups', { groupsNames: ['c'] })
+  const topics = [{ name: 't', partitions: [{ partitionIndex: 0 }] }]
+  const [{ partitions }] = rig.send('OffsetDelete', { groupId: 'd', topics }).topics
+  const errorCode = isRefused ? POLICY_VIOLATION : 0
+  expect([...results, ...partitions]).toMatchObject([{ errorCode }, { errorCode }])
+})
+
+test.each([
+  [DATA, ['protected-without-keep']],
+  [{ ...DATA, keep: 'both' }, []],
+])('setting %j on a topic with a queue has the notes %j', (config, codes) => {
+  const { effects = [] } = startWithJobs({}).http('PATCH', 'topics/t', { config }) as { effects?: Effect[] }
+  expect(effects.map(({ code }) => code).filter((code) => code.startsWith('protected'))).toEqual(codes)
 })
 
 test('with protected=on, only the deletion of the topic is refused', () => {

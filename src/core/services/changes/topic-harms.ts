@@ -489,6 +489,14 @@ function* protection(before: TopicState, after: TopicState): Iterable<Harm> {
       'tickets-unfiltered',
       `A ticket without keys or tags can now read all of topic "${after.name}".`,
     )
+  if (before.protected !== 'data' && after.protected === 'data' && retentionPeriodMs(after) < Infinity)
+    yield {
+      kind: 'note',
+      code: 'protected-without-keep',
+      on: ['queue'],
+      needsEvidence: true,
+      message: `protected=data does not stop retention from deleting the unfinished jobs of topic "${after.name}". ${keepAdvice(after.name)}`,
+    }
   if (before.protected === 'data' && after.protected !== 'data')
     yield implied(
       'weakens',

@@ -3,9 +3,11 @@
 import {
   isCompacted,
   type ProtectedAction,
+  protectsData,
   retentionPeriodMs,
   retentionSizeBytes,
 } from '../../../core/cluster/metadata/index.ts'
+import type { TopicId } from '../../../core/foundation/base/index.ts'
 import { type QueueSettings, selectsMore } from '../../../core/services/queues/index.ts'
 import { Problem, queueRefusalToProblem, refusalToProblem } from '../../wire/index.ts'
 import { type Broker, coreOf } from '../broker.ts'
@@ -19,6 +21,36 @@ export async function checkProtection(
 ): Promise<Problem | null> {
   const refusal = await coreOf(broker).changes.checkProtection(topic, action, subject)
   return refusal && refusalToProblem(refusal)
+}
+
+/**
+ * Returns the error for deleting the offsets of a group that is behind in a protected topic, if `keep` holds the records for
+ * it. `only` restricts the deletion to one topic, or to one of its partitions.
+ */
+export async function checkGroupProtection(
+  broker: Broker,
+  group: string,
+  only?: { readonly topicId: TopicId; readonly partition: number | null },
+): Promise<Problem | null> {
+  const { changes, groups, image } = coreOf(broker)
+  if (![...image.topics()].some(({ config }) => protectsData(config))) return null
+  const described = await groups.describe(group)
+  if ('kind' in described)
+    // The deletion itself reports a missing group or another coordinator.
+    return described.kind === 'unknown-group' || described.kind === 'not-coordinator'
+      ? null
+      : new Problem(
+          'loading',
+          `It is unknown whether group "${group}" has unread records in a protected topic. Try again.`,
+        )
+  const behind = described.places.filter(
+    ({ topicId, partition, lag }) =>
+      lag !== 0 && (only === undefined || (only.topicId === topicId && (only.partition ?? partition) === partition)),
+  )
+  const held = behind.find(
+    ({ topic }) => protectsData(image.topicNamed(topic)?.config ?? {}) && changes.stateOf(topic).keep !== 'recent',
+  )
+  return held === undefined ? null : checkProtection(broker, held.topic, 'delete-group', group)
 }
 
 /** Returns the error for new settings by which a queue of a protected topic could lose jobs. `before` is null for a new queue. */

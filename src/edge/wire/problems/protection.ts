@@ -8,6 +8,7 @@ const REFUSED: Readonly<Record<ProtectedAction, (subject: string) => string>> = 
   retire: () => 'its partitions cannot be retired',
   purge: () => 'its queues cannot be purged',
   'delete-queue': () => 'its queues cannot be deleted',
+  'delete-group': (group) => `the offsets of group "${group}", which keep its unread records, cannot be deleted`,
   'discard-dead': () => 'its dead jobs can be discarded only by their positions',
   'cancel-delayed': () => 'its delayed records can be cancelled only one at a time',
   'move-messages': (queue) => `its messages cannot be moved to queue "${queue}", which lacks that protection`,

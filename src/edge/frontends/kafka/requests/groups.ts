@@ -11,7 +11,8 @@ import { CONSUMER_PROTOCOL_TYPE, decodeEmbedded, encodeEmbedded } from '../proto
 import { Failure } from '../protocol/errors.ts'
 import type { KafkaRequest, KafkaResponse } from '../protocol/frames.ts'
 import { escapeName, unescapeName, uuidOfTopic } from '../protocol/identifiers.ts'
-import { groupFailure } from '../protocol/refusals.ts'
+import { groupFailure, groupProtectionFailure } from '../protocol/refusals.ts'
+import { checkGroupProtection } from '../../../operations/index.ts'
 import { groupOperations } from './authorized-operations.ts'
 import type { Call } from './call.ts'
 import { isListed } from './cluster.ts'
@@ -180,8 +181,11 @@ export async function deleteGroups(
 ): Promise<KafkaResponse<'DeleteGroups'>> {
   const results = await call.mapConcurrently([...new Set(request.groupsNames)], async (groupId) => {
     const group = escapeName(groupId)
-    const reply = call.groupDenial('deleteGroup', group) ?? (await call.permitted.groups.delete(group))
-    if (reply instanceof Failure) return { groupId, ...reply }
+    const denial = call.groupDenial('deleteGroup', group)
+    if (denial !== null) return { groupId, ...denial }
+    const refusal = await checkGroupProtection(call.permitted, group)
+    if (refusal !== null) return { groupId, ...groupProtectionFailure(refusal) }
+    const reply = await call.permitted.groups.delete(group)
     if (reply.kind !== 'deleted') return { groupId, ...groupFailure(reply) }
     call.auditChange({ group })
     return { groupId }
