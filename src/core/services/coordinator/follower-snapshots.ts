@@ -55,8 +55,9 @@ export class FollowerSnapshotter<Rec> {
 
   async #saveIfDue(replica: FollowerReplica): Promise<void> {
     const { create, records, batchEncoder, clock, snapshotBytes } = this.#context
-    if (replica.hasEnded || replica.bytes < snapshotBytes) return
+    if (replica.hasEnded) return
     const snapshots = new StateSnapshotStore(this.#context, replica)
+    // A snapshot is renewed even if compaction has made the log small, because it has values that have been deleted since.
     const { nextOffset = replica.startOffset, bytes = 0, savedAt = Infinity } = snapshots.newest ?? {}
     const isOld = clock.now() - savedAt >= snapshotRenewalIntervalMs(replica) && replica.highWatermark > nextOffset
     if (!isOld && replica.bytesBetween(nextOffset, replica.highWatermark) < Math.max(snapshotBytes, bytes)) return
