@@ -8,14 +8,17 @@ import {
   ATTEMPT_REPLY_SCHEMAS,
   type AttemptsAdded,
   type AttemptsListed,
+  type EraseTextsCommand,
   type ListAttemptsCommand,
+  type TextsErased,
 } from './machine/commands.ts'
 
-export type AttemptPeerCommand = AddAttemptsCommand | ListAttemptsCommand
+export type AttemptPeerCommand = AddAttemptsCommand | ListAttemptsCommand | EraseTextsCommand
 
 export type AttemptPeerReplies = {
   'add-attempts': AttemptsAdded | CoordinatorRefusal
   'list-attempts': AttemptsListed | CoordinatorRefusal
+  'erase-attempt-texts': TextsErased | CoordinatorRefusal
 }
 
 export type AttemptCommandSender = PeerCommandCall<AttemptPeerCommand, AttemptPeerReplies>

@@ -9,8 +9,8 @@ import {
   type StateMachineDecision,
   type TimerChange,
 } from '../../../foundation/machine/index.ts'
-import type { AddAttemptsCommand, AttemptCommand, AttemptReply } from './commands.ts'
-import { entryBatchBytes } from './entry-batch.ts'
+import type { AddAttemptsCommand, AttemptCommand, AttemptReply, EraseTextsCommand } from './commands.ts'
+import { entryBatchBytes, withoutQuotingTexts } from './entry-batch.ts'
 import { listEntries } from './listing.ts'
 import type { AttemptRecord, StoredBatch } from './records.ts'
 import { kindOfStream, poolOfStream, STREAM_KINDS, STREAM_POOLS, type StreamPool, topicIdOfStream } from './stream.ts'
@@ -48,6 +48,7 @@ const LONG_LOG_BYTES = (limits.ATTEMPT_LOG_BYTES_MAX * 2) / 3
 const SMALL_STREAM_BYTES = 64 << 10
 const EXPIRY_TIMER: TimerChange<AttemptCommand> = { timer: 'expire', afterMs: 10 * 60_000, command: { kind: 'expire' } }
 const TOMBSTONES_PER_EXPIRY_MAX = 2_000
+const REWRITTEN_BYTES_PER_COMMAND = 256 << 10
 
 export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecord, AttemptReply, null> {
   readonly #options: AttemptMachineOptions
@@ -66,6 +67,7 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
 
   decide(command: AttemptCommand, now: number, nextOffset: number): AttemptDecision {
     if (command.kind === 'add-attempts') return this.#decideAdd(command, nextOffset)
+    if (command.kind === 'erase-attempt-texts') return this.#decideErase(command)
     if (command.kind === 'expire') return this.#decideExpire(now)
     return { records: [], reply: listEntries(command, (stream) => this.#streams.get(stream)?.batches ?? [], now) }
   }
@@ -123,6 +125,26 @@ export class AttemptMachine implements StateMachine<AttemptCommand, AttemptRecor
     }))
     for (const slot of freedSlots) records.push({ slot, batch: null })
     return { records, reply: { kind: 'attempts-added', dropped } }
+  }
+
+  /** A rewritten batch keeps its id and its entries, so the positions of a listing stay valid. */
+  #decideErase({ streams, jobs }: EraseTextsCommand): AttemptDecision {
+    const partitionsByOffset = Map.groupBy(jobs, ({ offset }) => offset)
+    const records: AttemptRecord[] = []
+    let bytes = 0
+    for (const kept of streams.flatMap((name) => this.#streams.get(name)?.batches ?? [])) {
+      if (bytes >= REWRITTEN_BYTES_PER_COMMAND)
+        return { records, reply: { kind: 'attempt-texts-erased', isMore: true } }
+      const rewritten = withoutQuotingTexts(
+        kept,
+        ({ partition, offset = -1 }) =>
+          partitionsByOffset.get(offset)?.some((job) => job.partition === partition) ?? false,
+      )
+      if (rewritten === null) continue
+      records.push({ slot: kept.slot, batch: { id: kept.id, stream: kept.stream, ...rewritten } })
+      bytes += kept.bytes
+    }
+    return { records, reply: { kind: 'attempt-texts-erased', isMore: false } }
   }
 
   *#unusedSlots(): Generator<number, never> {

@@ -22,6 +22,11 @@ export const ATTEMPT_COMMAND_SCHEMAS = {
     /** Needs feature level 13. */
     subject: optional(schema.isString),
   },
+  /** Removes the texts that a worker or an endpoint has supplied from the entries of some jobs. Needs feature level 15. */
+  'erase-attempt-texts': {
+    streams: nonEmptyListOf(isStreamName, 3),
+    jobs: listOf(strictObject({ partition: isPartitionNumber, offset: isCount }), BATCH_ENTRIES_MAX),
+  },
 }
 
 export const ATTEMPT_REPLY_SCHEMAS = {
@@ -29,13 +34,17 @@ export const ATTEMPT_REPLY_SCHEMAS = {
   'attempts-added': { dropped: listOf(isCount) },
   /** `before` continues the listing. */
   'attempts-listed': { ...ENTRY_BATCH_SCHEMA, before: listOf(isCount, 3), isMore: isBoolean },
+  /** With `isMore`, the command must be repeated. */
+  'attempt-texts-erased': { isMore: isBoolean },
 }
 
 export type AddAttemptsCommand = InferByKind<typeof ATTEMPT_COMMAND_SCHEMAS, 'add-attempts'>
 export type ListAttemptsCommand = InferByKind<typeof ATTEMPT_COMMAND_SCHEMAS, 'list-attempts'>
+export type EraseTextsCommand = InferByKind<typeof ATTEMPT_COMMAND_SCHEMAS, 'erase-attempt-texts'>
+export type TextsErased = InferByKind<typeof ATTEMPT_REPLY_SCHEMAS, 'attempt-texts-erased'>
 export type AttemptsAdded = InferByKind<typeof ATTEMPT_REPLY_SCHEMAS, 'attempts-added'>
 export type AttemptsListed = InferByKind<typeof ATTEMPT_REPLY_SCHEMAS, 'attempts-listed'>
 
 /** `expire` removes old batches and the streams of deleted topics. */
-export type AttemptCommand = AddAttemptsCommand | ListAttemptsCommand | { readonly kind: 'expire' }
-export type AttemptReply = AttemptsAdded | AttemptsListed | { readonly kind: 'expired' }
+export type AttemptCommand = AddAttemptsCommand | ListAttemptsCommand | EraseTextsCommand | { readonly kind: 'expire' }
+export type AttemptReply = AttemptsAdded | AttemptsListed | TextsErased | { readonly kind: 'expired' }

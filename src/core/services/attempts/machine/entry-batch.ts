@@ -121,3 +121,18 @@ export class EntryBatchBuilder {
     return { texts: [...this.#indexOfText.keys()], entries: this.#entries }
   }
 }
+
+/** Returns the batch without the texts of the selected entries that can quote a record, or null if they have none. */
+export function withoutQuotingTexts(
+  { entries, texts }: EntryBatch,
+  selects: (entry: BatchedEntry) => boolean,
+): EntryBatch | null {
+  if (!entries.some((entry) => (entry.reason ?? entry.detail ?? entry.response) !== undefined && selects(entry)))
+    return null
+  const builder = new EntryBatchBuilder()
+  for (const entry of entries) {
+    const { reason: _reason, detail: _detail, response: _response, ...rest } = entry
+    builder.add(expandEntry(selects(entry) ? rest : entry, texts))
+  }
+  return builder.finish()
+}
