@@ -1178,6 +1178,10 @@ export type ErasurePreview = {
          */
         sources: Array<string>;
     }>;
+    /**
+     * What may make the erasure ineffective, such as keys that match nothing.
+     */
+    warnings: Array<string>;
 };
 
 export type Erasure = {
@@ -1269,9 +1273,30 @@ export type Erasure = {
      */
     obstacles: Array<string>;
     /**
-     * The copies that the cluster cannot erase or find, each with its remedy.
+     * The messages of `leftovers`.
      */
     remaining: Array<string>;
+    /**
+     * Everything of the keys that may remain after the completion.
+     */
+    leftovers: Array<{
+        /**
+         * The kind of place.
+         */
+        place: 'backups' | 'disk' | 'archive-versions' | 'http-caches' | 'tombstones' | 'untraced-copies' | 'schedules' | 'internal-topics';
+        /**
+         * When it will be gone under the current settings, in Unix milliseconds. Null if that needs your action, or if the erasure is still pending.
+         */
+        goneBy: number | null;
+        /**
+         * What remains, with its date or its remedy.
+         */
+        message: string;
+    }>;
+    /**
+     * What may make the erasure ineffective, such as keys that match nothing.
+     */
+    warnings: Array<string>;
 };
 
 export type ErasureRequest = {
@@ -9036,7 +9061,7 @@ export type DeleteGroupErrors = {
      */
     404: Problem;
     /**
-     * `group-not-empty`: Group still has members.
+     * `topic-protected`: Topic is protected from deletion. `group-not-empty`: Group still has members.
      */
     409: Problem;
     /**
@@ -9569,7 +9594,7 @@ export type DeleteGroupOffsetsErrors = {
      */
     404: Problem;
     /**
-     * `group-not-empty`: Group still has members.
+     * `topic-protected`: Topic is protected from deletion. `group-not-empty`: Group still has members.
      */
     409: Problem;
     /**

@@ -424,6 +424,7 @@ const LAYERS: readonly Layer[] = [
     'core/services/erasure': {
       summary: 'Erases the records of keys, with their jobs and copies',
       imports: [
+        'core/services/attempts',
         'core/services/archive',
         'core/foundation/base',
         'core/foundation/ports',
@@ -583,6 +584,7 @@ const LAYERS: readonly Layer[] = [
         'core/services/redelivery',
         'core/services/queues',
         'core/services/changes',
+        'core/services/erasure',
         'core/broker',
         'core/health',
       ],
@@ -834,6 +836,7 @@ const LAYERS: readonly Layer[] = [
         'core/cluster/metadata',
         'core/data/produce',
         'core/services/queues',
+        'core/services/redelivery',
         'edge/host',
         'edge/wire',
         'edge/auth',

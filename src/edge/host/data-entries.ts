@@ -19,7 +19,7 @@ export const REQUIRED_ENTRIES: readonly string[] = [
   'metadata',
   'topics',
 ]
-const OWN_ENTRIES: ReadonlySet<string> = new Set([
+export const OWN_ENTRIES: ReadonlySet<string> = new Set([
   ...REQUIRED_ENTRIES,
   'lock.holder',
   'lock-journal',

@@ -218,6 +218,20 @@ forEachTarget((target) => {
     await protect('off')
   })
 
+  test('the erasure of a queue finds the message that a task has moved to a third one', async () => {
+    const [dead, third] = [await sqs.createQueue(FIFO), await sqs.createQueue(FIFO)]
+    const queue = await sqs.createQueue({ ...FIFO, ...redrive(dead.arn) })
+    await queue.call('SendMessage', { MessageBody: 'm', MessageGroupId: 'ann' })
+    await queue.receive({ ...WAIT, VisibilityTimeout: 0 })
+    await dead.receive({ ...WAIT, VisibilityTimeout: 0 })
+    await sqs.call('StartMessageMoveTask', { SourceArn: dead.arn, DestinationArn: third.arn })
+    expect(bodiesOf(await third.receive(WAIT))).toEqual(['m'])
+    for (const { name } of [queue, dead]) {
+      const preview = await native('POST', `${name}/erasures?dryRun=true`, { keys: ['ann'] })
+      expect(JSON.parse(preview.text).topics).toContain(third.name)
+    }
+  })
+
   test('a move task outlasts empty receives while messages are left', async () => {
     const dead = await sqs.createQueue()
     const queue = await sqs.createQueue(redrive(dead.arn))

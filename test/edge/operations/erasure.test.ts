@@ -6,141 +6,12 @@ import { COPY_SOURCES_MAX, ERASURE_FINGERPRINTS_MS, FEATURE_LEVELS } from '../..
 import { FetchService } from '../../../src/core/data/fetch/index.ts'
 import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import { ArchiveError } from '../../../src/core/foundation/ports/index.ts'
-import {
-  BackupRun,
-  findStoredTopic,
-  openBackup,
-  prepareRestore,
-  readStoredTopic,
-} from '../../../src/core/services/backup/index.ts'
 import { ErasureService } from '../../../src/core/services/erasure/index.ts'
 import * as copyOrigins from '../../../src/core/services/redelivery/copy-origins.ts'
-import { connectTool, createToolContext, MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
-import { SimRandom } from '../../sim/random.ts'
+import { MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
 import { buildIdempotencyKey } from '../../support/broker-rig.ts'
-import { textOfBytes, textOfFiles } from '../../support/stored-text.ts'
-import { FrontEndRig } from './front-end-rig.ts'
-
-const MARKER = /<[a-z]+\d*>/g
-const DAY_MS = 86_400_000
-const random = new SimRandom(1, 'tool')
-
-const markersIn = (texts: Iterable<string>): string[] =>
-  [...new Set([...texts].flatMap((text) => text.match(MARKER) ?? []).filter((one) => one.length > 4))].sort()
-
-class ErasureRig extends FrontEndRig {
-  /** Calls the API, and expects success. */
-  call(...request: Parameters<FrontEndRig['http']>) {
-    const reply = this.http(...request)
-    if (!reply.ok) throw new Error(JSON.stringify(reply))
-    return reply
-  }
-
-  /** The record `ann1` has the key `ann` and the value `<ann1>`. */
-  add(path: string, names: string, more: object = {}): this {
-    const records = names.split(' ').map((name) => ({ key: name.replace(/\d+$/, ''), value: `<${name}>`, ...more }))
-    const [topic, query = ''] = path.split('?')
-    this.call('POST', `topics/${topic}/records?${query}`, records)
-    return this
-  }
-
-  /** Receives the available jobs, and settles each one. Returns their values. */
-  work(queue: string, how: 'ack' | 'nack' | 'hold', limit = 100): string[] {
-    const path = `topics/${queue.replace('/', '/queues/')}`
-    const { records = [] } = this.call('POST', `${path}/receive?limit=${limit}&wait=1s`)
-    for (const { receipt, value } of how === 'hold' ? [] : records)
-      this.call('POST', `${path}/${how}`, { receipts: [receipt], ...(how === 'ack' && { values: [value] }) })
-    this.pass(1_000)
-    return records.map(({ value }: { value: string }) => value)
-  }
-
-  receipt(topic: string) {
-    return this.call('GET', `topics/${topic}/erasures`).erasures[0]
-  }
-
-  /** Returns the newest receipt once it is complete, or after ten minutes. */
-  settled(topic: string) {
-    for (let i = 0; i < 120 && this.receipt(topic).state === 'pending'; i++) this.pass(5_000)
-    return this.receipt(topic)
-  }
-
-  erase(topic: string, ...keys: string[]) {
-    this.call('POST', `topics/${topic}/erasures`, { keys })
-    const receipt = this.settled(topic)
-    expect(receipt).toMatchObject({ state: 'complete', obstacles: [] })
-    return receipt
-  }
-
-  /** Repeats an erasure with the options that its receipt prints. */
-  followRemedy(topic: string, ...keys: string[]) {
-    const printed: string = this.receipt(topic).remaining.join()
-    const untracedIn = Array.from(printed.matchAll(/`--untraced-in (\S+)`/g), ([, name]) => name)
-    this.call('POST', `topics/${topic}/erasures`, { keys, untracedIn })
-    expect(this.settled(topic)).toMatchObject({ state: 'complete', remaining: [] })
-  }
-
-  /** Returns once the first round has given its orders. No log obeys them until the returned function is called. */
-  eraseWithoutRewrites(topic: string, ...keys: string[]): () => void {
-    const plans = spyOn(ErasureService.prototype, 'planFor').mockReturnValue(null)
-    this.call('POST', `topics/${topic}/erasures`, { keys })
-    this.pass(10_000)
-    return () => plans.mockRestore()
-  }
-
-  trim(topic: string): void {
-    for (const [partition, records] of this.records(topic).entries())
-      this.call('POST', `topics/${topic}/trim`, { partition, beforeOffset: (records.at(-1)?.offset ?? -1) + 1 })
-  }
-
-  replace(topic: string): this {
-    this.call('DELETE', `topics/${topic}`)
-    this.pass(10)
-    this.call('PUT', `topics/${topic}`, { partitions: 1 })
-    return this
-  }
-
-  get stored(): string[] {
-    const archived = Array.from(this.archive.objects.values(), (bytes) => textOfBytes(bytes, true))
-    return markersIn([...archived, ...Array.from(textOfFiles(this.disk), ([, text]) => text)])
-  }
-
-  raiseLevelTo(level: number): void {
-    this.pass(10)
-    this.call('POST', 'cluster/upgrade', { level })
-  }
-
-  backUp(files: MemoryBackupFiles, keepMs?: number): string {
-    this.pass(10)
-    return this.run(new BackupRun(this.#tool(files), this.#connect()).run(keepMs)).id
-  }
-
-  readBack(files: MemoryBackupFiles, topic: string, point: string): string[] {
-    const tool = this.#tool(files)
-    const stored = this.run(findStoredTopic(tool, this.run(openBackup(tool)), topic, point))
-    const batches = this.run(Array.fromAsync(readStoredTopic(tool, stored)))
-    return markersIn(batches.map(({ batch }) => textOfBytes(batch, true)))
-  }
-
-  restore(files: MemoryBackupFiles, point: string): this {
-    this.run(this.run(prepareRestore(this.#tool(files), this.#connect(), { point })).run.restore())
-    this.pass(5_000)
-    return this
-  }
-
-  #tool(files: MemoryBackupFiles) {
-    return createToolContext(files, this.clock, random, [])
-  }
-
-  #connect() {
-    return connectTool((_, run) => run(this.broker), this.clock)
-  }
-}
-
-function start(config: object = {}, settings?: ConstructorParameters<typeof FrontEndRig>[0]): ErasureRig {
-  const rig = new ErasureRig(settings).start()
-  rig.call('PUT', 'topics/t', { partitions: 1, config })
-  return rig
-}
+import { textOfBytes } from '../../support/stored-text.ts'
+import { DAY_MS, ErasureRig, markersIn, start } from './erasure-rig.ts'
 
 test.each(['none', 'zstd'])('erases only the earlier records of the keys, with compression %s', (compression) => {
   const rig = start({ compression }).add('t', 'ann1 bob1 anna1 cat1').add('t', 'ann2').add('t', 'bob2')
@@ -153,7 +24,7 @@ test.each(['none', 'zstd'])('erases only the earlier records of the keys, with c
     state: 'complete',
     counts: { records: 3 },
     brokers: [{ broker: 1 }],
-    remaining: [],
+    remedies: [],
   })
   expect(rig.stored).toEqual(['<ann3>', '<ann4>', '<anna1>', '<bob1>', '<bob2>', '<keyless>'])
   expect(
@@ -252,7 +123,7 @@ test.each<[string, (rig: ErasureRig) => unknown]>([
   rig.call('PUT', 'topics/t/queues/later', { ...settings, from: 'latest' })
   rig.add('t', 'ann3').work('t/later', 'ack')
   rig.add('t', 'ann4').work('t/later', 'nack')
-  expect(rig.settled('t')).toMatchObject({ state: 'complete', counts: { copies: 1, results: 2 }, remaining: [] })
+  expect(rig.settled('t')).toMatchObject({ state: 'complete', counts: { copies: 1, results: 2 }, remedies: [] })
   expect(rig.stored).toEqual(['<ann3>', '<ann4>', '<bob1>', '<bob2>'])
   expect([markersIn(rig.values('r')), markersIn(rig.values('d'))]).toEqual([
     ['<ann3>', '<bob1>'],
@@ -312,7 +183,7 @@ test.each<[string, (rig: ErasureRig) => unknown]>([
     rig.call('POST', 'topics/d/queues/q/ack', { receipts: [receipt], values: [value] })
   }
   change(rig)
-  expect(rig.erase('t', 'ann')).toMatchObject({ counts: { results: 2 }, remaining: [] })
+  expect(rig.erase('t', 'ann')).toMatchObject({ counts: { results: 2 }, remedies: [] })
   expect(rig.stored).toEqual(['<ann2>', '<bob1>'])
   for (const topic of ['r', 'p']) expect(markersIn(rig.values(topic))).toEqual(['<ann2>', '<bob1>'])
 })
@@ -430,7 +301,7 @@ test.each<[string, (rig: ErasureRig) => unknown]>([
   change(rig)
   rig.raiseLevelTo(FEATURE_LEVELS.erasure)
   expect(rig.call('POST', 'topics/t/erasures?dryRun=true', { keys: ['ann'] }).topics.sort()).toEqual(['d', 'r', 't'])
-  expect(rig.erase('t', 'ann').remaining).toEqual([])
+  expect(rig.erase('t', 'ann').remedies).toEqual([])
   expect(rig.stored).toEqual(['<bob1>', '<bob2>', '<cat1>'])
   // Later results need no record, even if it had no key.
   rig.call('PUT', 'topics/other/queues/q', { attemptsMax: 1, results: 'r', deadLetter: 'd' })
@@ -451,8 +322,8 @@ test.each<[string, (rig: ErasureRig) => unknown]>([
   change(rig)
   rig.raiseLevelTo(FEATURE_LEVELS.erasure)
   rig.call('POST', 'topics/t/erasures', { keys: ['cat'] })
-  const remaining = [expect.stringMatching(/^Topic "r" has results .* repeat this erasure/)]
-  expect(rig.settled('t')).toMatchObject({ state: 'incomplete', completedAt: expect.any(Number), remaining })
+  const remedies = [expect.stringMatching(/^Topic "r" has results .* repeat this erasure/)]
+  expect(rig.settled('t')).toMatchObject({ state: 'incomplete', completedAt: expect.any(Number), remedies })
   expect(markersIn(rig.values('r'))).toEqual(['<ann1>', '<bob1>', '<cat1>'])
   rig.followRemedy('t', 'cat')
   expect(rig.stored).not.toContain('<cat1>')
@@ -471,7 +342,7 @@ test.each([
     rig.raiseLevelTo(FEATURE_LEVELS.erasure)
     rig.add('t', 'dan1').work('t/q', 'ack')
     rig.call('POST', 'topics/t/erasures', { keys: ['cat'] })
-    const [text] = rig.settled('t').remaining
+    const text = rig.settled('t').remedies.at(-1)
     for (const part of ['(2)', 'other people', expected]) expect(text).toContain(part)
     expect(text).not.toContain('cat')
     const preview = rig.call('POST', 'topics/t/erasures?dryRun=true', { keys: ['cat'], untracedIn: ['r'] })
@@ -523,13 +394,13 @@ test.each<[string, string, (rig: ErasureRig) => unknown]>([
     change(rig)
     rig.raiseLevelTo(FEATURE_LEVELS.erasure)
     rig.call('POST', 'topics/t/erasures', { keys: ['ann'] })
-    const remaining = state === 'complete' ? [] : [expect.stringContaining(`Topic "${topic}" has`)]
-    expect(rig.settled('t')).toMatchObject({ state, remaining })
+    const remedies = state === 'complete' ? [] : [expect.stringContaining(`Topic "${topic}" has`)]
+    expect(rig.settled('t')).toMatchObject({ state, remedies })
     expect(markersIn(rig.values(topic))).toEqual([...(state === 'complete' ? [] : ['<ann1>']), '<ann2>', '<bob1>'])
     if (how === 'nack') rig.erase('t', 'dan')
     if (state === 'complete') continue
     rig.call('POST', 'topics/t/erasures', { keys: ['ann'] })
-    const [, count] = /\((\d+)\)/.exec(rig.settled('t').remaining[0])!
+    const [, count] = /\((\d+)\)/.exec(rig.settled('t').remedies[0])!
     const preview = rig.call('POST', 'topics/t/erasures?dryRun=true', { keys: ['ann'], untracedIn: [topic] })
     expect(preview.untraced).toEqual([{ topic, count: Number(count), sources: ['d'] }])
     rig.followRemedy('t', 'ann')
@@ -615,7 +486,7 @@ test('an SQS queue delivers no message for the tombstone of an erasure', () => {
   const rig = new ErasureRig().start()
   const { QueueUrl } = rig.sqs('CreateQueue', { QueueName: 's' })
   rig.call('PATCH', 'topics/s', { config: { cleanup: 'both' } })
-  expect(rig.add('s', 'ann1 bob1').erase('s', 'ann').remaining).toEqual([expect.stringContaining('tombstone')])
+  expect(rig.add('s', 'ann1 bob1').erase('s', 'ann').remaining).toContainEqual(expect.stringContaining('tombstone'))
   const { Messages } = rig.add('s', 'bob2').sqs('ReceiveMessage', { QueueUrl, MaxNumberOfMessages: 10 })
   expect(Messages).toMatchObject(['<bob1>', '<bob2>'].map((value) => ({ Body: JSON.stringify(value) })))
 })
@@ -790,7 +661,7 @@ test.each(['none', 'zstd'])(
     expect(rig.values('t')).toHaveLength(4)
     rig.add('t', 'ann3 bob3').call('POST', 'topics/t/erasures', { keys: ['ann'] })
     rig.add('t', 'ann4')
-    expect(rig.settled('t')).toMatchObject({ state: 'complete', counts: { records: 3 }, remaining: [] })
+    expect(rig.settled('t')).toMatchObject({ state: 'complete', counts: { records: 3 }, remedies: [] })
     expect(rig.stored).toEqual(['<ann4>', '<bob1>', '<bob2>', '<bob3>'])
     expect(rig.archive.recordObjects.filter((name) => before.includes(name))).toEqual([before[1]])
     const offsetsOf = (one: ErasureRig): number[] => one.records('t')[0].map(({ offset }) => offset)
@@ -868,9 +739,9 @@ test('does not rewrite a corrupt object, and continues once it is repaired', () 
 test('names the versions of a bucket and the HTTP caches as remaining copies', () => {
   const rig = startArchived({ archiveCaching: 'public' }, 'ann1').add('plain', 'ann2')
   Object.assign(rig.archive, { isVersioned: () => Promise.resolve(true) })
-  expect(rig.erase('t', 'ann').remaining).toEqual([
+  expect(rig.erase('t', 'ann').remedies).toEqual([
     expect.stringContaining('versions'),
     expect.stringContaining('HTTP caches'),
   ])
-  expect(rig.erase('plain', 'ann').remaining).toEqual([])
+  expect(rig.erase('plain', 'ann').remedies).toEqual([])
 })

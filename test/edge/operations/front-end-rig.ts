@@ -68,6 +68,12 @@ export class FrontEndRig extends KafkaRig {
     return this.run(send())
   }
 
+  /** Returns the body of the response to a GET, in any format. */
+  text(path: string): string {
+    const read = async () => (await this.#served.app.fetch(new Request(new URL(path, 'http://localhost/v1/')))).text()
+    return this.run(read())
+  }
+
   /** Runs `naru apply --dry-run` on a manifest that declares the topic as it is, apart from what `edit` changes. */
   planManifest(topic: string, edit: (resources: Resource[]) => Resource[], options: { prune?: true } = {}) {
     const api = new ApiClient({

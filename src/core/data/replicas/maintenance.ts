@@ -3,7 +3,7 @@
 // `ROUND_DURATION_MS`. Compaction runs in the background, one log at a time, which bounds the memory used for key
 // tables.
 
-import { TimeSlicer } from '../../foundation/base/index.ts'
+import { TimeSlicer, type TopicId } from '../../foundation/base/index.ts'
 import { PeriodicTask, type Timers } from '../../foundation/timers/index.ts'
 import type { Clock } from '../../foundation/ports/index.ts'
 import type { DiskSpaceMonitor } from '../../storage/volume/index.ts'
@@ -20,6 +20,7 @@ const CHECKPOINT_TICKS = 5
 interface ErasureSchedule {
   tick(): void
   planFor(localPartition: LocalPartition): ErasurePlan | null
+  overdueAgeMsOf(topicId: TopicId): number | null
 }
 
 export class ReplicaMaintenance {
@@ -82,7 +83,7 @@ export class ReplicaMaintenance {
       // Housekeeping may snapshot producer state, which is incomplete until the corrupt batches are repaired.
       if (localPartition.isClosed || localPartition.repair?.isPossible === true) continue
       localPartition.live.erasurePlan = this.#erasures.planFor(localPartition)
-      await localPartition.live.maintain()
+      await localPartition.live.maintain(this.#erasures.overdueAgeMsOf(localPartition.topicId))
       if (localPartition.live.isCompactionDue) this.#compactionQueue.add(localPartition)
       await slices.pause()
     }

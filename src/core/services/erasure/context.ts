@@ -7,6 +7,7 @@ import type { ReplicaManager } from '../../data/replicas/index.ts'
 import type { Clock, Codec, Disk, EventLogger, Random } from '../../foundation/ports/index.ts'
 import type { Timers } from '../../foundation/timers/index.ts'
 import type { ArchiveService } from '../archive/index.ts'
+import type { AttemptHistory } from '../attempts/index.ts'
 import type { KeyService } from '../keys/index.ts'
 import type { QueueService } from '../queues/index.ts'
 import type { ScheduleService } from '../schedules/index.ts'
@@ -28,8 +29,9 @@ export interface ErasureContext {
   readonly schedules: ScheduleService
   readonly topicDefaults: TopicConfigPatch
   readonly archives: Pick<ArchiveService, 'checkErasure' | 'keepsVersions'>
-  /** Whether no client waits for the searches, which then leave most of the time to requests. */
-  readonly isBackground?: true
+  readonly attempts: Pick<AttemptHistory, 'eraseTexts'>
+  /** Set if no client waits for the searches, which then rest between their steps for as long as it says. */
+  readonly searchRestMs?: () => number
   readonly call: ErasureCall
   readonly eraseJournalHalf: (() => Promise<void>) | undefined
   readonly image: () => ClusterImage

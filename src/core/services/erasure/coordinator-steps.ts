@@ -30,7 +30,7 @@ export async function listLocalQueues(
 }
 
 export async function cancelLocalJobs(
-  { queues, image }: ErasureContext,
+  { queues, attempts, image }: ErasureContext,
   { topicId, queue, jobs }: ErasurePeerCommandOf<'erasure-jobs'>,
 ): Promise<ErasurePeerReplies['erasure-jobs']> {
   const topic = image().topicById(topicId)?.name
@@ -58,6 +58,8 @@ export async function cancelLocalJobs(
     }
   }
   await queues.whenProgressWritten(state)
+  if (!(await attempts.eraseTexts({ topicId, name: queue, createdAt: record.createdAt }, jobs)))
+    return { kind: 'erasure-pending', obstacles: [`The attempt history of topic "${topic}" is unavailable.`] }
   return { kind: 'erasure-count', count }
 }
 

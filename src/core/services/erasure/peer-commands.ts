@@ -1,6 +1,11 @@
 // The commands by which the broker that drives an erasure reaches coordinators and replicas (feature level 14).
 
-import { ERASURE_SELECTION_SCHEMA, isErasureId, isObstacleList } from '../../cluster/metadata/index.ts'
+import {
+  ERASURE_SELECTION_SCHEMA,
+  FOUND_SCHEDULES_SCHEMA,
+  isErasureId,
+  isObstacleList,
+} from '../../cluster/metadata/index.ts'
 import { type Infer, type InferByKind, limits, schema } from '../../foundation/base/index.ts'
 import type { CoordinatorRefusal, PeerCommandCall, PeerProtocol } from '../coordinator/index.ts'
 
@@ -21,7 +26,7 @@ export const JOBS_PER_COMMAND = 500
 const COMMANDS = {
   /** Lists the queues of a topic that one partition of `__queues` has. */
   'erasure-queues': { coordinator: isCount, topicId: isTopicIdField },
-  /** Cancels those of the jobs that are unfinished. */
+  /** Cancels those of the jobs that are unfinished, and removes the texts of their attempts. */
   'erasure-jobs': {
     topicId: isTopicIdField,
     queue: isResourceName,
@@ -34,6 +39,12 @@ const COMMANDS = {
     selection: objectWith(ERASURE_SELECTION_SCHEMA),
     areCopies: isBoolean,
     isDryRun: isBoolean,
+    waitMs: isCount,
+  },
+  /** Finds the schedules that write one of the keys, in these partitions of `__schedules`. Needs feature level 15. */
+  'erasure-schedules': {
+    coordinators: listOf(isPartitionNumber),
+    selection: objectWith(ERASURE_SELECTION_SCHEMA),
     waitMs: isCount,
   },
   /** Asks a broker whether its files are free of what the orders of an erasure cover. */
@@ -51,6 +62,7 @@ export type ErasedQueue = Infer<typeof QUEUE_SCHEMA>
 const REPLIES = {
   'erasure-queue-list': { queues: listOf(objectWith(QUEUE_SCHEMA), limits.QUEUES_MAX) },
   'erasure-count': { count: isCount },
+  'erasure-schedule-list': FOUND_SCHEDULES_SCHEMA,
   /** `proof` stays the same for as long as the broker's files stay free. */
   'erasure-confirmed': { proof: isString, at: isCount },
   'erasure-pending': { obstacles: isObstacleList },
@@ -65,6 +77,7 @@ export interface ErasurePeerReplies {
   'erasure-queues': Reply<'erasure-queue-list'>
   'erasure-jobs': Reply<'erasure-count'>
   'erasure-delayed': Reply<'erasure-count'>
+  'erasure-schedules': Reply<'erasure-schedule-list'>
   'erasure-check': Reply<'erasure-confirmed'>
 }
 

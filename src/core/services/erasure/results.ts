@@ -13,7 +13,8 @@ import { createErasureTombstone, decodeJobResult } from '../queues/index.ts'
 import { readResultOrigin, type RecordPlace } from '../redelivery/index.ts'
 import { type ErasureContext, Obstacle } from './context.ts'
 import type { ErasureSelector } from './selection.ts'
-import { confirmEnds, findRecords, type FoundRecord } from './topic-search.ts'
+import type { Search } from './shared-search.ts'
+import { confirmEnds, type FoundRecord } from './topic-search.ts'
 
 const CONCURRENT_KEY_REQUESTS_MAX = 16
 const encoder = new TextEncoder()
@@ -24,6 +25,7 @@ export interface ResultSearch {
   readonly jobs: ReadonlySet<string>
   /** The same, together with those of earlier rounds. Their results may have been copied since. */
   readonly allJobs: ReadonlySet<string>
+  readonly search: Search
   /** Ends the jobs that the queues of the results topic have for these results. */
   stopJobs(results: readonly FoundRecord[]): Promise<void>
 }
@@ -40,12 +42,12 @@ export async function eraseResults(
   context: ErasureContext,
   { topic: source }: Erasure,
   topic: TopicImage,
-  search: ResultSearch,
+  given: ResultSearch,
 ): Promise<ErasedResults> {
-  const { selector, allJobs } = search
+  const { selector, allJobs, search } = given
   const { codec, image } = context
   const ends = await confirmEnds(context, topic)
-  const jobs = new Set(search.jobs)
+  const jobs = new Set(given.jobs)
   // The files of such a topic can also have results that no read returns.
   let hasAny = image().copySources.of(topic.id, 'results').has(source)
   const selects = (record: RecordFieldSpans, place: RecordPlace): boolean => {
@@ -57,9 +59,9 @@ export async function eraseResults(
   }
   let count = 0
   let hasFound = false
-  for await (const page of findRecords(context, topic, ends, selects)) {
+  const onPage = async (page: readonly FoundRecord[]): Promise<void> => {
     hasFound = true
-    await search.stopJobs(page)
+    await given.stopJobs(page)
     const keys = [...new Map(page.map(({ key }) => [key.toBase64(), key])).values()]
     for (let at = 0; at < keys.length; at += CONCURRENT_KEY_REQUESTS_MAX) {
       const some = keys.slice(at, at + CONCURRENT_KEY_REQUESTS_MAX)
@@ -70,6 +72,7 @@ export async function eraseResults(
       }
     }
   }
+  await search({ topic, ends, selector, among: hasAny ? 'results' : 'all', selects, onPage })
   const all = [...jobs]
   const pageCount = hasAny || hasFound ? Math.max(1, Math.ceil(all.length / ORDER_FINGERPRINTS_MAX)) : 0
   const orders = Array.from({ length: pageCount }, (_, page): ErasureOrderDraft => {

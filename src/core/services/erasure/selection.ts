@@ -73,7 +73,7 @@ export class Fingerprinter {
 export class ErasureSelector {
   readonly fingerprints: Fingerprinter
   readonly origins: Set<string>
-  readonly #selection: ErasureSelection
+  readonly selection: ErasureSelection
   readonly #keys: ReadonlySet<string>
   readonly #keyHashes: ReadonlySet<string>
   /** By partition of the source, the offset from which records are newer than the request. */
@@ -87,7 +87,7 @@ export class ErasureSelector {
   ) {
     this.fingerprints = fingerprints
     this.origins = new Set(selection.origins)
-    this.#selection = selection
+    this.selection = selection
     this.#keys = new Set(selection.keys)
     this.#keyHashes = new Set(selection.keyHashes)
     for (const { partition, offset } of [...selection.ends, ...reused])
@@ -118,7 +118,7 @@ export class ErasureSelector {
     if (origin === null || origin.keyHash === null)
       return jobs !== null && jobs.size > 0 && jobs.has(this.identifyOlderResult(record) ?? '')
     // A later record of the source stays even if it has the headers of a copy, and so does its result.
-    const links = origin.topic === this.#selection.topic ? [origin] : origin.earlier
+    const links = origin.topic === this.selection.topic ? [origin] : origin.earlier
     return links.some((link, at) => this.hasKeyHash(link) && this.#isErased(link, at === 0, record, place))
   }
 
@@ -127,7 +127,7 @@ export class ErasureSelector {
     const origin = readResultOrigin(record)
     if (origin !== null) return origin.keyHash === null ? this.fingerprints.ofJob(origin) : null
     // The oldest results state no position.
-    const isUnplaced = readUnplacedResultTopic(record) === this.#selection.topic
+    const isUnplaced = readUnplacedResultTopic(record) === this.selection.topic
     return isUnplaced ? this.fingerprints.of(record.key, record.keyStart, record.keyEnd) : null
   }
 
@@ -146,14 +146,14 @@ export class ErasureSelector {
     copy: RecordFieldSpans,
     place: RecordPlace | undefined,
   ): boolean {
-    const { topic: source, nextPartition } = this.#selection
+    const { topic: source, nextPartition } = this.selection
     if (topic !== source) return isFirst && this.origins.has(this.fingerprints.ofPosition(topic, partition, offset))
     if (offset < (this.#sourceEnds.get(partition) ?? (partition < nextPartition ? Infinity : 0))) return true
     return [place, ...listTrail(copy, source)].some((one) => one !== undefined && this.#existedAtRequest(one))
   }
 
   #existedAtRequest({ topicId, partition, offset, epoch }: RecordPlace): boolean {
-    const ends = this.#selection.earlier.find((one) => one.topicId === topicId)?.ends
+    const ends = this.selection.earlier.find((one) => one.topicId === topicId)?.ends
     const end = ends?.find((one) => one.partition === partition)
     return end !== undefined && isCovered(end, offset, epoch)
   }

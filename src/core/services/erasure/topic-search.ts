@@ -9,7 +9,7 @@ import {
 } from '../../cluster/metadata/index.ts'
 import { FetchSession } from '../../data/fetch/index.ts'
 import { formatJobId, isInternalName, TimeSlicer } from '../../foundation/base/index.ts'
-import { ERASURE_REST_MS, Throttle } from '../../storage/log/index.ts'
+import { Throttle } from '../../storage/log/index.ts'
 import {
   appendedAtOf,
   batchBytesOf,
@@ -48,10 +48,9 @@ export const COORDINATOR_WAIT_MS = 120_000
 export async function confirmEnds(
   context: Pick<ErasureContext, 'fetchPath' | 'timers' | 'image' | 'isUpToDate'>,
   topic: TopicImage,
-  partitions?: ReadonlySet<number>,
 ): Promise<ErasureEnd[]> {
   const { fetchPath, timers, image } = context
-  const wanted = topic.partitions.filter(({ partition }) => partitions?.has(partition) ?? true)
+  const wanted = topic.partitions
   const ends = new Map<number, ErasureEnd>()
   for (const deadlineMs = timers.nowMs() + COMMIT_TIMEOUT_MS; ; await timers.sleep(COMMIT_POLL_INTERVAL_MS)) {
     const statuses = await fetchPath.statuses(topic)
@@ -87,8 +86,8 @@ export async function* findRecords(
   selects: (record: RecordFieldSpans, place: RecordPlace, appendedAt: number) => boolean,
   isProbe = false,
 ): AsyncGenerator<FoundRecord[]> {
-  const { codec, clock, image } = context
-  const slices = context.isBackground ? new Throttle(clock, ERASURE_REST_MS) : new TimeSlicer(clock)
+  const { codec, clock, image, searchRestMs } = context
+  const slices = searchRestMs === undefined ? new TimeSlicer(clock) : new Throttle(clock, searchRestMs)
   const reader = new RecordReader()
   const found: FoundRecord[] = []
   for (const end of ends) {
@@ -109,7 +108,7 @@ export async function* findRecords(
             const job = formatJobId(identifyJob(codec, topic.id, partition, record, appendedAtOf(bytes, at)))
             found.push({ partition, offset, key: key.slice(keyStart, keyEnd), job })
           }
-          if (offset % 128 === 0) await slices.pause()
+          if (offset % 16 === 0) await slices.pause()
         }
         await slices.pause()
       }
@@ -219,15 +218,21 @@ export function listResultTopics(
   return [...image.topics()].filter((topic) => named.has(topic.name) || copySources.mayHave(topic, 'results', source))
 }
 
+/** Leaves out the other fields of an erasure, which a command must not have. */
+export function toSelection(given: ErasureSelection): ErasureSelection {
+  const { topic, salt, keys, keyHashes, ends, earlier, nextPartition, origins } = given
+  return { topic, salt, keys, keyHashes, ends, earlier, nextPartition, origins }
+}
+
 /** Resolves to the number of delayed records of a topic that the erasure selects. */
 export async function cancelDelayed(
   { schedules, call }: ErasureContext,
   { id: topicId, name }: TopicImage,
-  { topic, salt, keys, keyHashes, ends, earlier, nextPartition, origins }: ErasureSelection,
+  given: ErasureSelection,
   isDryRun: boolean,
 ): Promise<number> {
-  const selection = { topic, salt, keys, keyHashes, ends, earlier, nextPartition, origins }
-  const command = { topicId, selection, areCopies: name !== topic, isDryRun, waitMs: COORDINATOR_WAIT_MS }
+  const selection = toSelection(given)
+  const command = { topicId, selection, areCopies: name !== selection.topic, isDryRun, waitMs: COORDINATOR_WAIT_MS }
   const reply = await call(schedules.remoteCoordinator(topicId), { kind: 'erasure-delayed', ...command })
   if (reply.kind !== 'erasure-count')
     throw new Obstacle(`The delayed records of topic "${name}" are unavailable (${reply.kind}).`)

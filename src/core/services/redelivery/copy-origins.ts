@@ -65,6 +65,15 @@ export function withEarlierOrigins(
   return origins.length === 0 ? changes : [...withEarlierDeaths(record, changes), extendTrail(record, origins, place)]
 }
 
+/** Returns the header changes by which a moved dead letter keeps its origins, although it loses its history. */
+export function withMoveOrigins(
+  record: RecordFieldSpans,
+  from: CopyOrigin,
+): { readonly headers: RecordHeaderChanges; readonly sources: readonly string[] } {
+  const origins = [...listDeaths(record), from]
+  return { headers: [formatEarlierDeaths(origins)], sources: origins.map(({ topic }) => topic) }
+}
+
 /** Returns the lineage of a result whose job has the record at `place`. */
 export function describeLineage(codec: Codec, record: RecordFieldSpans, place: RecordPlace): ResultLineage {
   if (record.keyStart < 0) return KEYLESS_LINEAGE
@@ -98,13 +107,16 @@ function readTrail(record: RecordFieldSpans): string[] {
 
 function withEarlierDeaths(record: RecordFieldSpans, changes: RecordHeaderChanges): RecordHeaderChanges {
   const deaths = changes.some(([name]) => name === 'naru-dead-topic') ? listDeaths(record) : []
-  if (deaths.length === 0) return changes
+  return deaths.length === 0 ? changes : [...changes, formatEarlierDeaths(deaths)]
+}
+
+function formatEarlierDeaths(deaths: readonly CopyOrigin[]): RecordHeaderChanges[number] {
   // An erasure that covers a later record of a topic also covers the first one, so a cycle adds nothing.
   const firsts = deaths.filter(({ topic }, at) => deaths.findIndex((other) => other.topic === topic) === at)
   const texts = firsts
     .slice(0, EARLIER_DEATHS_MAX)
     .map(({ topic, partition, offset }) => `${topic}/${partition}/${offset}`)
-  return [...changes, [EARLIER_DEATHS_HEADER, texts.join()]]
+  return [EARLIER_DEATHS_HEADER, texts.join()]
 }
 
 function listDeaths(record: RecordFieldSpans): CopyOrigin[] {

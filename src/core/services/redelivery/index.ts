@@ -17,6 +17,7 @@ export {
   listTrail,
   type RecordPlace,
   type ResultLineage,
+  withMoveOrigins,
 } from './copy-origins.ts'
 export {
   hashJobKey,

@@ -30,7 +30,7 @@ const RETENTION_MARGIN_MS = 60_000
 const COMMIT_TIMEOUT_MS = 10_000
 
 export class PartitionMaintenance {
-  /** The records below this offset were older than `compactionLagMsMax` at the last maintenance. */
+  /** The records below this offset were overdue for compaction at the last maintenance. */
   compactionOverdueEnd = 0
   readonly #log: Log
   readonly #keeper: ProducerStateManager
@@ -58,7 +58,7 @@ export class PartitionMaintenance {
     config: PartitionConfig,
     deletableBelow: number,
     appliesRetention: boolean,
-    options: LogMaintenanceOptions,
+    { overdueAgeMs = null, ...options }: LogMaintenanceOptions & { readonly overdueAgeMs?: number | null },
   ): Promise<void> {
     await this.#runExclusive(async () => {
       const { clock, appendedAtMax } = this.#log
@@ -69,7 +69,12 @@ export class PartitionMaintenance {
       let savedEnd = this.#keeper.state?.isEmpty === true ? Infinity : this.#keeper.savedEnd
       if (savedEnd < this.#retentionLimit(config, allowedEnd))
         savedEnd = (await this.#save()) ? allowedEnd : this.#keeper.savedEnd
-      await this.#log.maintain(Math.min(allowedEnd, savedEnd), options)
+      const overdueEnd =
+        overdueAgeMs === null || config.cleanup === 'delete'
+          ? 0
+          : await this.#log.offsetAtTime(clock.stampMs(appendedAtMax) - overdueAgeMs)
+      const rewrite = overdueEnd > (options.erasureEnd ?? 0) && { erasureEnd: overdueEnd }
+      await this.#log.maintain(Math.min(allowedEnd, savedEnd), { ...options, ...rewrite })
       this.#keeper.expire(clock.stampMs(appendedAtMax) - config.idempotencyMs)
       await this.#saveAfterDeletion()
       if (this.#keeper.transactions.abortedCount > 0) this.#forgetAborted()
@@ -77,7 +82,8 @@ export class PartitionMaintenance {
       if (cleanup === 'delete') return
       const nowMs = clock.stampMs(appendedAtMax)
       if (lagMs > 0) this.#aged = { lagMs, endOffset: await this.#log.offsetAtTime(nowMs - lagMs) }
-      this.compactionOverdueEnd = lagMsMax < 0 ? 0 : await this.#log.offsetAtTime(nowMs - lagMsMax)
+      const laggingEnd = lagMsMax < 0 ? 0 : await this.#log.offsetAtTime(nowMs - lagMsMax)
+      this.compactionOverdueEnd = Math.max(laggingEnd, overdueEnd)
     })
   }
 

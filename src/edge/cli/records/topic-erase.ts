@@ -15,6 +15,7 @@ import {
   printJson,
   printTable,
   UsageError,
+  warn,
 } from '../output.ts'
 import type { createRemoteSubcommandFactory } from '../remote-command.ts'
 
@@ -73,13 +74,20 @@ async function erase(topic: string, options: EraseOptions): Promise<void> {
     )
   const api = new ApiClient(options)
   const body = { keys, untracedIn: options.untracedIn, ...(options.base64 === true && { keyEncoding: 'base64url' }) }
-  const preview = (): Promise<ErasurePreviewView> => api.call('POST', `${pathOf(topic)}?dryRun=true`, body)
+  const preview = async (): Promise<ErasurePreviewView> =>
+    printWarnings(await api.call<ErasurePreviewView>('POST', `${pathOf(topic)}?dryRun=true`, body))
   if (options.dryRun === true)
     return options.json === true ? printJson(await preview()) : print(`${describePreview(await preview())}\n`)
   if (options.yes !== true && !isatty(0))
     throw new UsageError('an erasure cannot be undone. Check it with --dry-run, and pass --yes')
   await confirmByTypingName(options, topic, async () => `${describePreview(await preview())} This cannot be undone.`)
   await finish(api, await api.call<ErasureView>('POST', pathOf(topic), body), options)
+}
+
+/** A broker before version 0.11.0 sends no warnings. */
+function printWarnings<View extends { readonly warnings?: readonly string[] }>(view: View): View {
+  for (const text of view.warnings ?? []) warn(escapeControlChars(text))
+  return view
 }
 
 /** Skips empty lines. It keeps other white space, which can be a part of a key. */
@@ -149,6 +157,7 @@ async function finish(api: ApiClient, first: ErasureView, { wait, json }: Receip
       throw error
     })
   }
+  printWarnings(receipt)
   await (json === true ? printJson(receipt) : print(describeReceipt(receipt)))
   if (wait !== undefined && receipt.state === 'pending')
     throw new CommandError(

@@ -1,13 +1,11 @@
 // The request for an erasure, its preview and its receipt.
 
 import { z } from '@hono/zod-openapi'
-import {
-  type ClusterImage,
-  type Erasure,
-  ERASURE_FINGERPRINTS_MS,
-  OBSTACLES_MAX,
-} from '../../../core/cluster/metadata/index.ts'
+import type { Broker } from '../../../core/broker/index.ts'
+import { type Erasure, OBSTACLES_MAX } from '../../../core/cluster/metadata/index.ts'
 import { isInternalName, limits } from '../../../core/foundation/base/index.ts'
+import type { ErasurePreview } from '../../../core/services/erasure/index.ts'
+import { describeSchedules, LEFTOVER_PLACES, listLeftovers } from './erasure-places.ts'
 
 const count = (about: string): z.ZodInt => z.int().min(0).describe(about)
 
@@ -40,6 +38,8 @@ const FOUND = {
 }
 const topic = z.string().describe('Topic name.')
 const keyCount = count('Number of distinct keys.')
+const warnings = z.array(z.string()).describe('What may make the erasure ineffective, such as keys that match nothing.')
+const CHECK_KEYS = 'Check the topic, and the spelling and encoding of the keys.'
 
 export const ErasurePreviewSchema = z
   .object({
@@ -60,6 +60,7 @@ export const ErasurePreviewSchema = z
         }),
       )
       .describe('What the erasure would also remove from each topic in `untracedIn`.'),
+    warnings,
   })
   .openapi('ErasurePreview')
 
@@ -99,7 +100,23 @@ export const ErasureSchema = z
       .array(z.object({ broker: count('Node id.'), completedAt: z.int().describe('In Unix milliseconds.') }))
       .describe('When each broker had rewritten its replicas and overwritten its journal. Empty until the completion.'),
     obstacles: z.array(z.string()).describe('What a pending erasure is waiting for.'),
-    remaining: z.array(z.string()).describe('The copies that the cluster cannot erase or find, each with its remedy.'),
+    remaining: z.array(z.string()).describe('The messages of `leftovers`.'),
+    leftovers: z
+      .array(
+        z.object({
+          place: z.enum(LEFTOVER_PLACES).describe('The kind of place.'),
+          goneBy: z
+            .int()
+            .nullable()
+            .describe(
+              'When it will be gone under the current settings, in Unix milliseconds. ' +
+                'Null if that needs your action, or if the erasure is still pending.',
+            ),
+          message: z.string().describe('What remains, with its date or its remedy.'),
+        }),
+      )
+      .describe('Everything of the keys that may remain after the completion.'),
+    warnings,
   })
   .openapi('Erasure')
 
@@ -110,7 +127,21 @@ export const ErasureListSchema = z
 export type ErasureView = z.infer<typeof ErasureSchema>
 export type ErasurePreviewView = z.infer<typeof ErasurePreviewSchema>
 
-export function erasureView(image: ClusterImage, erasure: Erasure, maySee: (topic: string) => boolean): ErasureView {
+export function erasurePreviewView(name: string, { kind: _, schedules, ...preview }: ErasurePreview): object {
+  const found = [...Object.values(preview.counts), ...preview.untraced.map((one) => one.count)]
+  const notes = [
+    ...(found.every((one) => one === 0) ? [`No record matched. ${CHECK_KEYS}`] : []),
+    ...(schedules !== undefined && schedules.count > 0 ? [describeSchedules(schedules)] : []),
+  ]
+  return { topic: name, dryRun: true, ...preview, warnings: notes }
+}
+
+export function erasureView(
+  { image, erasures }: Pick<Broker, 'image' | 'erasures'>,
+  erasure: Erasure,
+  maySee: (topic: string) => boolean,
+): ErasureView {
+  const leftovers = listLeftovers({ image, erasure, tombstones: erasures.listTombstoneExpiries(erasure), maySee })
   const { id, requestedBy, requestedAt, counts, completion, ends, orders, obstacles } = erasure
   return {
     id,
@@ -127,44 +158,9 @@ export function erasureView(image: ClusterImage, erasure: Erasure, maySee: (topi
     ),
     brokers: (completion?.brokers ?? []).map(({ nodeId, at }) => ({ broker: nodeId, completedAt: at })),
     obstacles: [...obstacles],
-    remaining: [...listRemaining(image, erasure)],
+    remaining: leftovers.map(({ message }) => message),
+    leftovers,
+    warnings:
+      erasure.round > 0 && Object.values(counts).every((one) => one === 0) ? [`Nothing matched. ${CHECK_KEYS}`] : [],
   }
-}
-
-function* listRemaining(
-  { backedUpAt }: ClusterImage,
-  { completion, hasTombstones, untraced }: Erasure,
-): Iterable<string> {
-  const days = ERASURE_FINGERPRINTS_MS / 86_400_000
-  if (backedUpAt !== null && backedUpAt <= (completion?.at ?? Infinity))
-    yield `Backups have the records. Within ${days} days of the completion, run \`naru backup create\` for each location.`
-  else if (backedUpAt !== null)
-    yield 'Backup points from before the completion have the records until `--keep` drops them. A restore leaves them out if ' +
-      `its location got a backup within ${days} days of the completion. A backup by a command before version 0.10 still has them.`
-  for (const nodeId of completion?.unverified ?? [])
-    yield `The disk that broker ${nodeId} had at the request has left the cluster unverified. Wipe it.`
-  if (completion?.outside.includes('archive-versions'))
-    yield "The archive's bucket keeps the replaced objects as versions. Delete the noncurrent versions, for example with a lifecycle rule."
-  if (completion?.outside.includes('http-caches'))
-    yield 'HTTP caches may keep archived records for a year, because of archiveCaching=public. Purge them.'
-  if (hasTombstones)
-    yield 'The topic has a tombstone for each key, which contains the key and its tags until compaction or retention removes it.'
-  yield* untraced.map(describeUntraced)
-}
-
-function describeUntraced({ topic, copies, count: total, isErasable, expiresAt }: Erasure['untraced'][number]): string {
-  const what =
-    copies === 'results'
-      ? `results from before feature level 14 whose jobs are gone (${total}). They may belong to the keys, or to other people.`
-      : `dead letters with the keys from before feature level 14, whose first source is unknown (${total}). ` +
-        "They may be copies of another topic's records, and belong to other people."
-  const retention =
-    expiresAt === undefined
-      ? 'Retention never removes them by age.'
-      : `Retention removes the last of them by about ${new Date(expiresAt).toISOString()}, unless a reader holds it.`
-  const remedy = isErasable
-    ? `To erase them all now, repeat this erasure with \`--untraced-in ${topic}\`. A dry run shows where they came from.`
-    : `They are too many for an erasure. To remove them now with all its other records, run \`naru topic delete ${topic}\`, ` +
-      'then repeat this erasure.'
-  return `Topic "${topic}" has ${what} ${retention} ${remedy}`
 }

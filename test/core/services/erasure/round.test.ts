@@ -13,6 +13,7 @@ import { limits, type TopicId } from '../../../../src/core/foundation/base/index
 import type { ErasureContext } from '../../../../src/core/services/erasure/context.ts'
 import { ErasureRound } from '../../../../src/core/services/erasure/round.ts'
 import { createSalt, Fingerprinter } from '../../../../src/core/services/erasure/selection.ts'
+import { createRequestSearch } from '../../../../src/core/services/erasure/shared-search.ts'
 import * as search from '../../../../src/core/services/erasure/topic-search.ts'
 import { writeLeaderAssignedFields } from '../../../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../../../src/edge/host/index.ts'
@@ -95,7 +96,8 @@ class Rig {
       untraced: [],
       ...given,
     }
-    await new ErasureRound(this.#createContext() as ErasureContext, erasure as Erasure).run()
+    const context = this.#createContext() as ErasureContext
+    await new ErasureRound(context, erasure as Erasure, createRequestSearch(context)).run()
     return this.actions.filter((action) => !action.includes('delayed copies'))
   }
 
@@ -116,6 +118,7 @@ class Rig {
       topicById: find,
       losses: () => this.losses,
       copySources,
+      featureLevel: 14,
       levelRaisedAt: 0,
       erasures: { inForce: () => this.otherErasures },
     }
@@ -124,7 +127,6 @@ class Rig {
       topicDefaults: {},
       image: () => image,
       isUpToDate: async () => true,
-      schedules: { partitionOf: () => 0 },
       queues: { coordinated: () => [{}], remoteCoordinator: () => null },
       fetchPath: { statuses: async () => new Map([[0, { endOffset: 0 }]]) },
       call: async (

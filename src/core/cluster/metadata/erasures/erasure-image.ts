@@ -18,6 +18,7 @@ export class ErasureImage {
   readonly #erasures: PersistentMap<Erasure>
   #ordersByTopic: ReadonlyMap<TopicId, readonly OrderInForce[]> | null = null
   #pendingTopics: ReadonlySet<TopicId> | null = null
+  #tombstoneTimes: Map<TopicId, number[]> | null = null
 
   private constructor(erasures: PersistentMap<Erasure>) {
     this.#erasures = erasures
@@ -60,6 +61,18 @@ export class ErasureImage {
     return this.#pendingTopics
   }
 
+  /** Returns the completion times of the erasures that may have written tombstones to a topic, in ascending order. */
+  tombstoneTimesOf(topicId: TopicId): readonly number[] {
+    if (this.#tombstoneTimes === null) {
+      this.#tombstoneTimes = new Map()
+      const completed = [...this.#erasures.values()].filter(({ completion }) => completion !== undefined)
+      for (const erasure of completed.sort((a, b) => a.completion!.at - b.completion!.at))
+        for (const id of listTombstoneTopics(erasure))
+          this.#tombstoneTimes.getOrInsert(id, []).push(erasure.completion!.at)
+    }
+    return this.#tombstoneTimes.get(topicId) ?? []
+  }
+
   /** Whether an order may have removed a record of the partition at or after the offset. */
   coversFrom(topicId: TopicId, partition: number, offset: number): boolean {
     return this.ordersFor(topicId).some(({ order }) =>
@@ -77,6 +90,12 @@ export class ErasureImage {
   *snapshotRecords(): Iterable<ErasureRecord> {
     for (const erasure of this.list()) yield* recordsOfErasure(erasure)
   }
+}
+
+/** Lists the topics to which an erasure may have written tombstones: its own, and those of the results. */
+export function listTombstoneTopics({ topicId, hasTombstones, orders }: Erasure): TopicId[] {
+  const withResults = orders.filter(({ erases }) => erases === 'results')
+  return [...new Set([...(hasTombstones ? [topicId] : []), ...withResults.map((order) => order.topicId)])]
 }
 
 export function* recordsOfErasure({ orders, obstacles, ...header }: Erasure): Iterable<ErasureRecord> {
@@ -101,7 +120,8 @@ function applyToErasure(
       const { keys: _, ...kept } = order
       return { ...kept, ends: [] }
     })
-    return { ...before, keys: [], keyHashes: [], earlier: [], origins: [], orders }
+    const schedules = before.schedules && { schedules: { ...before.schedules, names: [] } }
+    return { ...before, keys: [], keyHashes: [], earlier: [], origins: [], orders, ...schedules }
   }
   const { kind: _, id: _id, ...order } = record
   return { ...before, orders: [...before.orders.filter(({ name }) => name !== order.name), order] }

@@ -76,6 +76,10 @@ const COUNTS_SCHEMA = { records: isCount, jobs: isCount, delayed: isCount, resul
 const isErasureCounts = objectWith(COUNTS_SCHEMA)
 export type ErasureCounts = Infer<typeof COUNTS_SCHEMA>
 
+/** The recurring schedules that write one of the keys. A name can reveal a key, so `names` expires with the fingerprints. */
+export const FOUND_SCHEDULES_SCHEMA = { count: isCount, names: listOf(schema.isString, OBSTACLES_MAX) }
+export type FoundSchedules = Infer<typeof FOUND_SCHEDULES_SCHEMA>
+
 const ERASURE_REQUEST_SCHEMA = {
   ...ERASURE_SELECTION_SCHEMA,
   id: isErasureId,
@@ -86,6 +90,8 @@ const ERASURE_REQUEST_SCHEMA = {
   hasTombstones: isBoolean,
   /** The topics in which the erasure also removes the copies that it cannot trace, whoever they belong to. */
   untracedIn: optional(listOf(isResourceName, OBSTACLES_MAX)),
+  /** As of the request, and then of the last round. Absent below feature level 15. */
+  schedules: optional(objectWith(FOUND_SCHEDULES_SCHEMA)),
 }
 
 const isConfirmationList = listOf(objectWith({ nodeId: isCount, at: isCount }), 1_000)
@@ -165,6 +171,7 @@ export const ERASURE_COMMANDS = {
         origins: ERASURE_SELECTION_SCHEMA.origins,
         isLastRound: isBoolean,
         untraced: ERASURE_SCHEMA.untraced,
+        schedules: ERASURE_SCHEMA.schedules,
       }),
     ),
   },

@@ -10,12 +10,12 @@ export const ERASURE_REST_MS = 14
 
 export class Throttle {
   readonly #clock: Clock
-  readonly #restMs: number
+  readonly #restMs: () => number
   #endMs: number
 
-  constructor(clock: Clock, restMs: number) {
+  constructor(clock: Clock, restMs: number | (() => number)) {
     this.#clock = clock
-    this.#restMs = restMs
+    this.#restMs = typeof restMs === 'number' ? () => restMs : restMs
     this.#endMs = clock.monotonic() + SLICE_MS
   }
 
@@ -29,7 +29,7 @@ export class Throttle {
   }
 
   async rest(): Promise<void> {
-    await new Promise<void>((resolve) => this.#clock.wakeAt(this.#clock.monotonic() + this.#restMs, resolve))
+    await new Promise<void>((resolve) => this.#clock.wakeAt(this.#clock.monotonic() + this.#restMs(), resolve))
     this.#endMs = this.#clock.monotonic() + SLICE_MS
   }
 }

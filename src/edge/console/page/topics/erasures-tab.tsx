@@ -74,7 +74,7 @@ export function ErasuresTab({ topic }: { topic: string }) {
   )
 }
 
-function Receipt({ id, state, completedAt, counts, topics, brokers, obstacles, remaining }: Erasure) {
+function Receipt({ id, state, completedAt, counts, topics, brokers, obstacles, remaining, warnings }: Erasure) {
   return (
     <section class="receipt">
       <h2>Receipt of {id}</h2>
@@ -90,6 +90,7 @@ function Receipt({ id, state, completedAt, counts, topics, brokers, obstacles, r
         It has found {describeCounts(counts)}. Topics: {topics.join(', ')}.
       </p>
       <Notes title="Waiting for" notes={obstacles} />
+      <Notes title="Warnings" notes={warnings} />
       <Notes title="Remaining copies" notes={remaining} />
     </section>
   )
