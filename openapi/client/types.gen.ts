@@ -2613,7 +2613,7 @@ export type JobQueuePut = {
      */
     stallsMax?: number;
     /**
-     * If true, a merging queue also runs the last job of each key, unless its value is the one that has just run. A backlog of a key then usually takes two runs. Requires `merge`. Defaults to false.
+     * If true, a merging queue also runs the last job of each key, unless its value is the one that has just run. A backlog of a key then usually takes two runs. Requires `merge`, and ends with it. Defaults to false.
      */
     mergeKeepsLast?: boolean;
     /**

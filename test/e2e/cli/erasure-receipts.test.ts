@@ -23,6 +23,8 @@ test.each<[ErasureView['state'], number]>([
     brokers: [],
     obstacles: [],
     remaining: ['Topic "r" has results.'],
+    leftovers: [{ place: 'untraced-copies', goneBy: null, message: 'Topic "r" has results.' }],
+    warnings: ['Nothing matched.'],
   }
   await using broker = Bun.serve({
     hostname: '127.0.0.1',
@@ -34,5 +36,6 @@ test.each<[ErasureView['state'], number]>([
   expect(run.code).toBe(code)
   expect(run.out).toContain(`is ${state}\n`)
   expect(run.out).toContain('Remaining:  Topic "r" has results.')
+  expect(run.err).toContain('Nothing matched.')
   expect(run.out.includes('Completed:')).toBe(state === 'complete')
 })

@@ -495,7 +495,9 @@ function* protection(before: TopicState, after: TopicState): Iterable<Harm> {
       code: 'protected-without-keep',
       on: ['queue'],
       needsEvidence: true,
-      message: `protected=data does not stop retention from deleting the unfinished jobs of topic "${after.name}". ${keepAdvice(after.name)}`,
+      message:
+        `protected=data does not stop retention from deleting the unfinished jobs of topic "${after.name}". ` +
+        keepAdvice(after.name),
     }
   if (before.protected === 'data' && after.protected !== 'data')
     yield implied(

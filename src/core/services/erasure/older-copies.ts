@@ -30,7 +30,7 @@ import { confirmEnds, findRecords } from './topic-search.ts'
 type Link = CopyOrigin & { readonly job?: string }
 
 /** A copy that is an orphan if the record of its link is gone. */
-interface Suspect {
+interface LinkedCopy {
   readonly link: Link
   readonly appendedAt: number
   /** The fingerprint of its job, if it is a result without a hash. Any other copy is selected by its link. */
@@ -113,8 +113,8 @@ export async function findOrphans(
   const hasRoom = (): boolean => jobs.size <= jobsMax && origins.size <= ORDER_FINGERPRINTS_MAX / 2
   const sources = new Set<string>()
   let [count, newestAt] = [0, 0]
-  for await (const suspects of findSuspects(context, topic, copies, search)) {
-    const gone = await listGone(context, suspects)
+  for await (const linked of findLinkedCopies(context, topic, copies, search)) {
+    const gone = await listGone(context, linked)
     const name = gone.at(0)?.link.topic
     if (name === undefined || (name !== NO_RECORD.topic && !(await chains.mayDescend(name)))) continue
     if (sources.size < SHOWN_SOURCES_MAX) sources.add(name === NO_RECORD.topic ? chains.source : name)
@@ -130,12 +130,12 @@ export async function findOrphans(
 }
 
 /** Yields the copies that only another record can trace, in groups whose links name one partition. */
-async function* findSuspects(
+async function* findLinkedCopies(
   context: ErasureContext,
   topic: TopicImage,
   copies: CopyKind,
   { selector, chains: { source, copyTopics }, jobs }: OrphanSearch,
-): AsyncGenerator<Suspect[]> {
+): AsyncGenerator<LinkedCopy[]> {
   const image = context.image()
   const isOlder = isOlderTopic(image, topic)
   const hasOlderSource = [...copyTopics].some((name) => isOlderName(image, name))
@@ -158,26 +158,26 @@ async function* findSuspects(
     const first = origin.earlier.at(0)
     return first !== undefined && selector.hasKeyHash(first) && mayHideSource(first) ? first : null
   }
-  const suspects: Suspect[] = []
+  const linked: LinkedCopy[] = []
   const selects = (record: RecordFieldSpans, place: RecordPlace, appendedAt: number): boolean => {
     if (topic.name === source && selector.hasKey(record)) return false
     const isRecent = appendedAt > image.levelRaisedAt
     const link = (copies === 'records' ? linkOfCopy : linkOfResult)(record, place, isRecent)
     if (link !== null)
-      suspects.push({ link, appendedAt, job: copies === 'results' ? selector.identifyOlderResult(record) : null })
+      linked.push({ link, appendedAt, job: copies === 'results' ? selector.identifyOlderResult(record) : null })
     return link !== null
   }
   for await (const _ of findRecords(context, topic, await confirmEnds(context, topic), selects))
-    yield* Map.groupBy(suspects.splice(0), ({ link }) => `${link.topic}/${link.partition}`).values()
+    yield* Map.groupBy(linked.splice(0), ({ link }) => `${link.topic}/${link.partition}`).values()
 }
 
 /** Lists the copies whose record is gone. Their links all name one partition. */
-async function listGone({ fetchPath, image, codec }: ErasureContext, suspects: Suspect[]): Promise<Suspect[]> {
-  const { topic: name, partition } = suspects[0].link
+async function listGone({ fetchPath, image, codec }: ErasureContext, linked: LinkedCopy[]): Promise<LinkedCopy[]> {
+  const { topic: name, partition } = linked[0].link
   const topic = image().topicNamed(name)
-  if (topic === null || !topic.partitions.some((one) => one.partition === partition)) return suspects
+  if (topic === null || !topic.partitions.some((one) => one.partition === partition)) return linked
   const endOffset = (await fetchPath.statuses(topic)).get(partition)?.endOffset ?? Infinity
-  const offsets = suspects.map(({ link }) => link.offset).filter((offset) => offset < endOffset)
+  const offsets = linked.map(({ link }) => link.offset).filter((offset) => offset < endOffset)
   const jobs = new Map<number, string>()
   const reader = new RecordReader()
   for (let left = [...new Set(offsets)].sort((a, b) => a - b); left.length > 0;) {
@@ -194,7 +194,7 @@ async function listGone({ fetchPath, image, codec }: ErasureContext, suspects: S
     left = left.filter((offset) => offset >= slice.nextOffset)
     await fetchPath.waiting.yieldToEventLoop()
   }
-  return suspects.filter(
+  return linked.filter(
     ({ link: { offset, job } }) => !jobs.has(offset) || (job !== undefined && job !== jobs.get(offset)),
   )
 }
