@@ -1,10 +1,12 @@
 // Measures what erasure costs on a standalone broker.
 //
 //   scripts/build && bun test/bench/erasure.ts pass [--mib 2048] [--keys 1000]
+//   scripts/build && bun test/bench/erasure.ts many [--mib 256] [--keys 100]
 //   scripts/build && bun test/bench/erasure.ts backups [--delayed 1000000] [--days 28] [--scattered]
 //
 // `pass` erases keys from a full topic, while 16 connections write to another one. `backups` measures how daily backups
 // with `--keep 7d` grow if `__schedules` is compacted weekly. It runs the broker on the simulator's clock and disk.
+// `many` sends erasures of one key each, and compares the time and the reads of their searches with those of a single one.
 
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -31,8 +33,8 @@ const SLICE_SECONDS = 1
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
   options: {
-    mib: { type: 'string', default: '2048' },
-    keys: { type: 'string', default: '1000' },
+    mib: { type: 'string' },
+    keys: { type: 'string' },
     delayed: { type: 'string', default: '1000000' },
     scattered: { type: 'boolean' },
     days: { type: 'string', default: '28' },
@@ -63,12 +65,13 @@ const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) 
 const mean = (numbers: readonly number[]): number => Math.round(sum(numbers) / numbers.length)
 const toMib = (bytes: number): number => Math.round((10 * bytes) / MIB) / 10
 
-async function measurePass(): Promise<void> {
-  const broker = await startBroker('data', ['--memory-bytes', String(MEMORY_LIMIT_MIB * MIB)])
+/** Starts a broker whose topic `people` has this much data. */
+async function startFilled(name: string, mib: number) {
+  const broker = await startBroker(name, ['--memory-bytes', String(MEMORY_LIMIT_MIB * MIB)])
   const { topicId } = await broker.call<{ topicId: string }>('PUT', '/v1/topics/people', { partitions: 4 })
   await broker.call('PUT', '/v1/topics/other', { partitions: 1 })
   const noise = crypto.getRandomValues(new Uint8Array(65_536)).toBase64()
-  const total = Math.ceil((Number(options.mib) * MIB) / RECORD_BYTES / RECORDS_PER_REQUEST) * RECORDS_PER_REQUEST
+  const total = Math.ceil((mib * MIB) / RECORD_BYTES / RECORDS_PER_REQUEST) * RECORDS_PER_REQUEST
   for (let first = 0; first < total; first += RECORDS_PER_REQUEST) {
     const records = Array.from({ length: RECORDS_PER_REQUEST }, (_, i) => {
       const at = Math.floor(Math.random() * (noise.length - RECORD_BYTES))
@@ -76,7 +79,51 @@ async function measurePass(): Promise<void> {
     })
     await broker.call('POST', '/v1/topics/people/records', records)
   }
-  const count = Number(options.keys)
+  return { broker, topicId, total }
+}
+
+/** Measures until every receipt has its counts. `reads` is all that the broker has read by then, in sizes of the topic. */
+async function measureSearches(count: number) {
+  const { broker, topicId } = await startFilled(`data-${count}`, Number(options.mib ?? 256))
+  const path = '/v1/topics/people/erasures'
+  // An open transaction delays the rewrites, so that only the searches read the topic.
+  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', { timeoutMs: 600_000 })
+  for (let partition = 0; partition < 4; partition++)
+    await broker.call('POST', `/v1/topics/people/partitions/${partition}/records?transaction=${transaction}`, [
+      { value: 1 },
+    ])
+  const files = listFiles(join(scratch.folder, `data-${count}`))
+  const topicBytes = sum(
+    files.filter((one) => one.path.includes(topicId) && isSegmentPath(one.path)).map(({ bytes }) => bytes),
+  )
+  const readBytes = (): number => Number(/rchar: (\d+)/.exec(readFileSync(`/proc/${broker.pid}/io`, 'utf8'))![1])
+  const [startMs, bytesBefore] = [performance.now(), readBytes()]
+  for (let i = 0; i < count; i++) {
+    await broker.call('POST', path, { keys: [`user-${i}`] })
+    // The others arrive during the search for the first key.
+    if (i === 0 && count > 1) await Bun.sleep(1_100)
+  }
+  const isSearching = async (): Promise<boolean> =>
+    (await broker.call<{ erasures: ErasureView[] }>('GET', `${path}?limit=${count}`)).erasures.some(
+      ({ counts }) => counts.records === 0,
+    )
+  while (await isSearching()) await Bun.sleep(200)
+  const seconds = Math.round((performance.now() - startMs) / 100) / 10
+  const reads = Math.round((10 * (readBytes() - bytesBefore)) / topicBytes) / 10
+  const peakMib = readMemoryMib(broker, 'VmHWM')
+  await broker.kill()
+  return { erasures: count, seconds, reads, peakMib }
+}
+
+async function measureMany(): Promise<void> {
+  const [one, many] = [await measureSearches(1), await measureSearches(Number(options.keys ?? 100))]
+  console.table([one, many])
+  console.log({ timeRatio: many.seconds / one.seconds, memoryRatio: many.peakMib / one.peakMib })
+}
+
+async function measurePass(): Promise<void> {
+  const { broker, topicId, total } = await startFilled('data', Number(options.mib ?? 2_048))
+  const count = Number(options.keys ?? 1_000)
   const keys = Array.from({ length: count }, (_, i) => `user-${Math.floor((i * USERS) / count)}`)
   const path = '/v1/topics/people/erasures'
   const listSegments = () =>
@@ -182,5 +229,6 @@ function measureBackups(): void {
 }
 
 if (positionals[0] === 'pass') await measurePass()
+else if (positionals[0] === 'many') await measureMany()
 else if (positionals[0] === 'backups') measureBackups()
-else throw new Error('name a benchmark: pass or backups')
+else throw new Error('name a benchmark: pass, many or backups')
