@@ -3,6 +3,7 @@
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, Literal
 
 from ._errors import AbortReason, JobAbortedError
@@ -79,6 +80,11 @@ class Job(ConsumedRecord):
     is_last_attempt: bool = False
     priority: int | None = None
     batch: list[BatchResult] | None = None
+
+    @cached_property
+    def id(self) -> str:
+        """The id that `JobQueue.add` has returned. A job without the header `job-id` is named by its position."""
+        return self.headers.get("job-id") or f"{self.partition}-{self.offset}-{self.appended_at}"
 
     def report(self, value: Any) -> None:
         """Reports the progress of the job, as a JSON value of at most 1 KiB. It neither waits nor raises.

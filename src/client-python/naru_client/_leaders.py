@@ -13,7 +13,7 @@ FollowLeader = Literal["listed", "any", "none"]
 VERDICT_S = 30
 ROUTES_MAX = 1_000
 # A group and a queue each have one coordinator. A topic has a leader if one broker leads all of its partitions.
-_RESOURCE = re.compile(r"/v1/(groups/[^/?]+|topics/[^/?]+/(queues/[^/?]+|partitions/\d+|records|keys))")
+_RESOURCE = re.compile(r"/v1/((groups|queues)/[^/?]+|topics/[^/?]+/(queues/[^/?]+|partitions/\d+|records|keys))")
 _ADDRESS = re.compile(r"https?://[^\s@?#]+")
 
 

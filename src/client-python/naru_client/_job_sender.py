@@ -1,0 +1,93 @@
+"""Sends jobs to `POST /v1/queues/NAME/jobs`, which has the rules for ids and knows whether the queue exists.
+
+One request is in flight at a time, and takes the jobs that were added meanwhile, so they keep the order of the calls.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from ._errors import NaruError, is_content_rejected
+from ._runtime import Operation, spawn
+from ._tracing import leave_trace
+
+JOBS_PER_REQUEST_MAX = 1_000
+# Stays below the default body limit of nginx.
+REQUEST_BYTES_MAX = 768 * 1024
+
+
+@dataclass(frozen=True)
+class AddedJob:
+    """`duplicate` is true if the queue already had a job with the caller's `id`, so that nothing was stored."""
+
+    id: str
+    duplicate: bool
+
+
+@dataclass(frozen=True)
+class EncodedJob:
+    record: bytes
+    has_own_id: bool
+
+
+Pending = tuple[EncodedJob, "asyncio.Future[AddedJob | NaruError]"]
+PostJobs = Callable[[Sequence[bytes], bool], Operation[dict[str, Any]]]
+
+
+class JobSender:
+    def __init__(self, post: PostJobs) -> None:
+        self._post = post
+        self._pending: deque[Pending] = deque()
+        self.draining: asyncio.Task[None] | None = None
+
+    def send(self, jobs: Sequence[EncodedJob]) -> asyncio.Future[list[AddedJob | NaruError]]:
+        outcomes: list[asyncio.Future[AddedJob | NaruError]] = [asyncio.Future() for _ in jobs]
+        self._pending.extend(zip(jobs, outcomes, strict=True))
+        if self.draining is None or self.draining.done():
+            self.draining = spawn(self._drain())
+        return asyncio.gather(*outcomes)
+
+    async def _drain(self) -> None:
+        leave_trace()
+        while self._pending:
+            if (outage := await self._store(self._take())) is None:
+                continue
+            # Otherwise, each further request would wait for its own timeout.
+            while self._pending:
+                self._pending.popleft()[1].set_result(NaruError(outage.code, outage.message, "none", True))
+
+    def _take(self) -> list[Pending]:
+        taken = [self._pending.popleft()]
+        size = len(taken[0][0].record)
+        while self._pending and len(taken) < JOBS_PER_REQUEST_MAX:
+            job = self._pending[0][0]
+            size += len(job.record)
+            if size > REQUEST_BYTES_MAX or job.has_own_id != taken[0][0].has_own_id:
+                break
+            taken.append(self._pending.popleft())
+        return taken
+
+    async def _store(self, taken: list[Pending]) -> NaruError | None:
+        """Settles the jobs. Returns the error if the brokers have been unavailable until the timeout."""
+        try:
+            listed = (await self._post([job.record for job, _ in taken], taken[0][0].has_own_id))["jobs"]
+        except NaruError as error:
+            if len(taken) > 1 and is_content_rejected(error):
+                half = len(taken) // 2
+                first = await self._store(taken[:half])
+                return await self._store(taken[half:]) or first
+            for _, outcome in taken:
+                outcome.set_result(error)
+            return error if error.retryable else None
+        except Exception as error:
+            for _, outcome in taken:
+                outcome.set_exception(error)
+            return None
+        for (job, outcome), added in zip(taken, listed, strict=True):
+            if "conflict" in added:
+                outcome.set_result(NaruError("key-conflict", added["conflict"]))
+            else:  # Only a retry of this call can have stored a random id.
+                outcome.set_result(AddedJob(added["id"], added["duplicate"] and job.has_own_id))
+        return None

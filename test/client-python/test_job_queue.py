@@ -1,0 +1,126 @@
+"""`JobQueue` and `AsyncJobQueue`."""
+
+import asyncio
+import inspect
+import signal
+import threading
+from datetime import datetime, timedelta, timezone
+
+import pytest
+from naru_client import AsyncJobQueue, JobFailedError, JobQueue, JobTimeoutError, NaruError, NonRetryableError
+from stage import WAIT_S, in_thread, until
+
+WAIT_MS = int(WAIT_S * 1000)
+
+
+@pytest.fixture
+def queue(stage):
+    opened = JobQueue(stage.topic)
+    yield opened
+    opened.close(timeout_ms=0)
+
+
+def test_both_classes_have_the_same_methods():
+    methods = [{name for name, _ in inspect.getmembers(kind) if name[0] != "_"} for kind in (JobQueue, AsyncJobQueue)]
+    assert methods[0] == methods[1]
+
+
+def test_a_job_runs_and_reports_its_progress_and_result(queue):
+    seen, reports = threading.Event(), []
+
+    def handle(job):
+        job.report(50)
+        assert seen.wait(WAIT_S)
+        return [job.id, job.value]
+
+    queue.work(handle, block=False)
+    job = queue.add({"n": 2**70}, deliver_at=datetime.now(timezone.utc) - timedelta(minutes=10))
+    result = queue.result(job.id, wait_ms=WAIT_MS, on_progress=lambda value, _: (reports.append(value), seen.set()))
+    assert (result, reports, job.duplicate) == ([job.id, {"n": 2**70}], [50], False)
+    until(lambda: queue.get(job.id).state == "completed")
+    assert queue.get("unknown") is None
+
+
+def test_a_wait_ends_with_the_fate_of_its_job(queue):
+    queue.configure(attempts_max=1, backoff_ms=[timedelta(seconds=1)])
+    purged, delayed = queue.add_many([{"value": 1}, {"value": 2, "id": "later", "delay_ms": timedelta(hours=1)}])
+    with pytest.raises(JobTimeoutError):
+        queue.result(purged.id, wait_ms=10)
+    assert (queue.counts().delayed, queue.get("later").state) == (1, "delayed")
+    waits = [in_thread(queue.result, job.id) for job in (purged, delayed)]
+    assert queue.cancel("later")
+    queue.purge()
+    assert [wait.exception(WAIT_S).reason for wait in waits] == ["purged", "cancelled"]
+    with pytest.raises(NaruError, match="key-conflict") as conflict:
+        queue.add_many([{"value": 3, "id": "later"}, {"value": 4, "id": "broken"}])
+    assert conflict.value.outcome == "partial"
+
+    fixed = threading.Event()
+
+    def handle(job):
+        if not fixed.is_set():
+            raise NonRetryableError("no paper")
+        return job.value
+
+    queue.work(handle, block=False)
+    with pytest.raises(JobFailedError, match="no paper"):
+        queue.result("broken", wait_ms=WAIT_MS)
+    until(lambda: [(job.id, job.value) for job in queue.dead()] == [("broken", 4)])
+    fixed.set()
+    assert queue.retry("broken")
+    assert queue.result("broken", wait_ms=WAIT_MS) == 4
+    assert queue.add(5, id="broken").duplicate
+
+
+def test_concurrent_adds_keep_their_order_and_fail_one_by_one(stage):
+    async def main():
+        async with AsyncJobQueue(stage.topic) as queue:
+            adds = [queue.add(n, priority=2 if n == 3 else None) for n in range(20)]
+            outcomes = await asyncio.gather(*adds, return_exceptions=True)
+            assert [n for n, outcome in enumerate(outcomes) if isinstance(outcome, NaruError)] == [3]
+            values = []
+
+            async def handle(job):
+                values.append(job.value)
+                return job.value if job.batch is None else sum(one.value for one in job.batch)
+
+            await queue.work(handle, block=False)
+            assert await queue.result((await queue.add_batch([20, 22], final=0)).id, wait_ms=WAIT_MS) == 42
+            assert values[:19] == [n for n in range(20) if n != 3]
+            await queue.schedule("often", every="1s", value="tick", attempts_max=1)
+            await asyncio.to_thread(until, lambda: "tick" in values)
+            assert [await queue.unschedule("often") for _ in range(2)] == [True, False]
+
+    asyncio.run(main())
+
+
+def test_the_habits_of_other_libraries_name_the_call_that_works(stage, queue):
+    for call, advice in [
+        (lambda: queue.add(print), "work()"),
+        (lambda: queue.add("welcome", {"to": "ann"}), "one value"),
+        (lambda: queue.add(1, countdown=5), "delay_ms"),
+        (lambda: queue.add(1, job_id="a"), "Use id"),
+        (lambda: queue.add(1, deliver_at=1_800_000_000), "milliseconds"),
+        (lambda: stage.producer().send(stage.topic, 1, delay_ms=5), "schedule("),
+    ]:
+        with pytest.raises((TypeError, ValueError)) as refused:
+            call()
+        assert advice in str(refused.value)
+
+
+def test_sigterm_lets_the_jobs_of_every_queue_finish(stage, queue):
+    queue.add(1, id="slow")
+    child = stage.spawn("""
+        def handle(job):
+            print("started", flush=True)
+            time.sleep(3)
+            return "finished"
+
+        JobQueue(topic).work(handle, block=False)
+        JobQueue(topic + "-other").work(lambda job: print("serving", flush=True))
+    """)
+    JobQueue(f"{stage.topic}-other").add(1)
+    assert {child.stdout.readline().strip() for _ in range(2)} == {"started", "serving"}
+    child.send_signal(signal.SIGTERM)
+    assert child.wait(WAIT_S) == 0
+    assert queue.result("slow", wait_ms=0) == "finished"
