@@ -23,3 +23,4 @@ export {
 export { formatGrants } from './grant-text.ts'
 export { isQuota, type Quota, QUOTA_MAX } from './quota.ts'
 export { KEY_ROLES, type KeyRoleName, type RoleResources } from './key-roles.ts'
+export { isJobQueueRole, JOB_QUEUE_ROLES, jobQueueGrants } from './key-roles.ts'

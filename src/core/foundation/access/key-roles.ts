@@ -1,6 +1,7 @@
 // The roles that the CLI and the console offer for API keys. A role is only a shorthand: the broker stores the grants
 // that it expands to.
 
+import { deadHandlerQueueOf, jobQueueTopicsOf } from '../base/index.ts'
 import type { Grant } from './grant.ts'
 
 /** The resources of a key, by the name of the option that lists them. */
@@ -89,6 +90,35 @@ export const KEY_ROLES: Readonly<Record<KeyRoleName, KeyRole>> = {
     needs: [],
     grants: () => [{ actions: ['backup'], cluster: true }],
   },
+}
+
+export const JOB_QUEUE_ROLES = ['producer', 'requester', 'worker', 'handler', 'deployer', 'viewer'] as const
+
+export function isJobQueueRole(role: KeyRoleName): role is (typeof JOB_QUEUE_ROLES)[number] {
+  return (JOB_QUEUE_ROLES as readonly string[]).includes(role)
+}
+
+/**
+ * Returns the grants of a role on queues with one name. Whoever processes jobs also reads their results, which a final
+ * job needs, and may handle dead jobs.
+ */
+export function jobQueueGrants(role: (typeof JOB_QUEUE_ROLES)[number], queues: readonly string[]): Grant[] {
+  const named = queues.map(jobQueueTopicsOf)
+  const resultsTopics = named.flatMap(({ results, progress }) => [results, progress])
+  const deadLetters = named.map(({ deadLetter }) => deadLetter)
+  const topics = role === 'deployer' || role === 'viewer' ? [...queues, ...resultsTopics, ...deadLetters] : queues
+  const resources = { topics, groups: queues, outputTopics: [], resultsTopics }
+  // The dead-letter grants of a deployer would otherwise cover every pair of a topic and a queue.
+  if (role === 'deployer') return KEY_ROLES.deployer.grants(resources).slice(0, 2)
+  const grants = KEY_ROLES[role].grants(resources)
+  if (role !== 'worker' && role !== 'handler') return grants
+  const groups = queues.map((queue) => deadHandlerQueueOf(queue, queue))
+  return [
+    ...(role === 'worker'
+      ? [...consumerGrants(resources), { actions: ['write', 'create'], topics: deadLetters } as Grant]
+      : grants),
+    ...consumerGrants({ ...resources, topics: [...resultsTopics, ...deadLetters], groups }),
+  ]
 }
 
 function consumerGrants({ topics, groups }: RoleResources): Grant[] {

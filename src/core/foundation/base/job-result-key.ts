@@ -32,3 +32,8 @@ export function formatJobId(job: string | JobPosition): string {
 export function deadHandlerQueueOf(topic: string, queue: string): string {
   return `${topic}.${queue}`
 }
+
+/** Returns the topics that a queue with one name has by default, beside the topic of its name. */
+export function jobQueueTopicsOf(name: string): { results: string; progress: string; deadLetter: string } {
+  return { results: `${name}.results`, progress: `${name}.progress`, deadLetter: `${name}.${name}.dead` }
+}

@@ -6,6 +6,7 @@ import { createFolderForOwner } from '../../host/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { CommandError } from '../output.ts'
 import { callWithRetries } from './cluster-resources.ts'
+import { jobQueueCreationOf } from './job-queues.ts'
 import { hasSecrets, INITIAL_QUEUE_SETTINGS, type Step } from './plan.ts'
 import {
   apiPathOf,
@@ -83,13 +84,18 @@ function requestsOf({ action, resource, current }: Step): Request[] {
   if (kind === 'webhook') return [['PUT', path, changed]]
   // The broker would otherwise choose the retries of a push queue, and omit a dead-letter topic that is not permitted.
   const { attemptsMax, backoffMs, deadLetter } = settings
-  if (current === null) return [['PUT', path, { ...changed, deadLetter, attemptsMax, backoffMs }]]
+  const created = { ...changed, deadLetter, attemptsMax, backoffMs }
+  if (current === null)
+    return [resource.hasOneName === true ? jobQueueCreationOf(resource, created) : ['PUT', path, created]]
   const { order, ...rest } = filterSettings(changed, (_, name) => !INITIAL_QUEUE_SETTINGS.includes(name))
   const update: Request = ['PUT', path, { ...rest, attemptsMax, backoffMs }]
   if (order === undefined) return [update]
   const reorder: Request = ['POST', `${path}/order`, { order }]
-  // Key order excludes `inFlightPerKeyMax`, which the update may add or remove.
-  return order === 'key' ? [update, reorder] : [reorder, update]
+  // Key order excludes `inFlightPerKeyMax`, which the update may add or remove. Merging requires that order.
+  const { merge, mergeKeepsLast, ...others } = { ...rest, attemptsMax, backoffMs } as Settings
+  const merging: Request[] = merge === undefined ? [] : [['PUT', path, { merge, mergeKeepsLast }]]
+  const otherUpdate: Request = ['PUT', path, others]
+  return order === 'key' ? [otherUpdate, reorder, ...merging] : [...merging, reorder, otherUpdate]
 }
 
 function topicUpdates(path: string, settings: Settings, current: Settings): Request[] {

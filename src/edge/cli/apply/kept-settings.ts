@@ -60,6 +60,7 @@ export function withKeptSettings(declared: Resource, existing: ReadonlyMap<strin
     (value, name) =>
       (isKeptIfOmitted(name, value) && groupOf(given, 'config')?.[name] === undefined) ||
       isNewerThanManifests(name, value) ||
+      declared.hasOneName === true ||
       (pinned.includes(name) && groupOf(given, 'config')?.[name] === undefined) ||
       (keepsReplicas && pinnedDefaults.includes(name)) ||
       (isSqs && SQS_TOPIC_CONFIG.includes(name)),

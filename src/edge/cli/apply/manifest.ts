@@ -11,6 +11,7 @@ import { parseWebhookSettings, PutWebhookRequestSchema } from '../../frontends/a
 import { bunCodec, cachingCronEvaluator, readTextFile } from '../../host/index.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'
 import { groupOf, HIDDEN, mapValues, type Resource, RESOURCE_KINDS, type Settings, withDefaults } from './resources.ts'
+import { jobQueueEntryOf, listJobQueueResources } from './job-queues.ts'
 import { type Manifest, ManifestSchema, type SecretSource } from './schema.ts'
 import { expandShorthands } from './shorthands.ts'
 import { type ParsedText, parseManifestText } from './yaml-text.ts'
@@ -32,16 +33,28 @@ export function readManifest(file: string, onMissingSecret?: (message: string) =
   const text = readText(file)
   const manifest = validateWithSchema(ManifestSchema, expandShorthands(text.value ?? {}))
   if (manifest instanceof Problem) throw invalidManifestError(file, formatErrors(manifest, [], text))
-  const errors: string[] = []
+  const errors = checkSections(manifest, text)
   const resources = listResources(manifest).map((resource) => {
     const { kind, topic, name } = resource
     const settings = parseResource(resource, read)
     if (!(settings instanceof Problem)) return withDefaults({ ...resource, settings, given: resource.settings })
-    errors.push(...formatErrors(settings, ['topics', topic, ...(kind === 'topic' ? [] : [`${kind}s`, name])], text))
+    const entry =
+      resource.hasOneName === true
+        ? jobQueueEntryOf(resource)
+        : ['topics', topic, ...(kind === 'topic' ? [] : [`${kind}s`, name])]
+    errors.push(...formatErrors(settings, entry, text))
     return resource
   })
   if (errors.length > 0) throw invalidManifestError(file, errors)
   return resources
+}
+
+function checkSections({ topics, queues }: Manifest, text: ParsedText): string[] {
+  if (topics === undefined && queues === undefined)
+    return formatErrors(Problem.at('/topics', 'must be a mapping from names to settings'), [], text)
+  const twice = Problem.at('', 'the name is also a topic. Declare the queue under that topic, or remove the topic.')
+  const names = Object.keys(queues ?? {}).filter((name) => Object.hasOwn(topics ?? {}, name))
+  return names.flatMap((name) => formatErrors(twice, ['queues', name], text))
 }
 
 function invalidManifestError(file: string, errors: readonly string[]): CommandError {
@@ -64,7 +77,13 @@ function formatErrors({ numbers, detail }: Problem, entry: readonly string[], te
   })
 }
 
-function listResources({ topics }: Manifest): Resource[] {
+function listResources({ topics = {}, queues = {} }: Manifest): Resource[] {
+  const jobQueues = Object.entries(queues).flatMap(([name, entry]) => listJobQueueResources(name, entry))
+  const resources = [...listTopicResources(topics), ...jobQueues]
+  return RESOURCE_KINDS.flatMap((kind) => resources.filter((resource) => resource.kind === kind))
+}
+
+function listTopicResources(topics: NonNullable<Manifest['topics']>): Resource[] {
   return RESOURCE_KINDS.flatMap((kind) =>
     Object.entries(topics).flatMap(([topic, entry]): Resource[] => {
       const { queues, webhooks, schedules, config, ...layout } = entry ?? {}

@@ -17,6 +17,7 @@ import {
   type Settings,
 } from './resources.ts'
 import { isOwnedBySqs, withKeptSettings } from './kept-settings.ts'
+import { withJobQueueSettings } from './job-queues.ts'
 import { DELETION_LOSSES, type Difference, findLosses } from './losses.ts'
 import { jobOptionHeaders } from '../../../core/foundation/base/index.ts'
 
@@ -44,7 +45,10 @@ export function planChanges(
   { prune, dryRun }: PlanOptions = {},
 ): Step[] {
   const existing = new Map(cluster.map((resource) => [labelOf(resource), resource]))
-  const declared = manifest.map((resource) => withKeptSettings(resource, existing))
+  const declared = manifest.map((given) => {
+    const isExpanded = given.hasOneName === true && !isOwnedBySqs(given, existing)
+    return withKeptSettings(isExpanded ? withJobQueueSettings(given, existing) : given, existing)
+  })
   const conflicts = findConflicts(declared, existing)
   const errors = [...conflicts, ...predictRefusals(declared, existing)]
   if (errors.length > 0)
@@ -63,10 +67,13 @@ export function planChanges(
     const losses = findLosses(resource, differences, flatten({ config: topic.inheritedConfig }), current === null)
     return { action, resource, current, differences, losses }
   })
+  const oneNames = new Set(declared.flatMap(({ hasOneName, topic }) => (hasOneName === true ? topic : [])))
   const labels = new Set(declared.map(labelOf))
   for (const [label, resource] of existing) {
     if (!prune || isOwnedBySqs(resource, existing) || labels.has(label) || !labels.has(`topic ${resource.topic}`))
       continue
+    // A queue with one name declares nothing else about its topic.
+    if (resource.kind !== 'schedule' && oneNames.has(resource.topic)) continue
     const losses = DELETION_LOSSES[resource.kind] ?? []
     steps.push({ action: 'delete', resource, current: resource.settings, differences: [], losses })
   }

@@ -28,6 +28,8 @@ export interface Resource extends ResourceName {
   readonly settings: Settings
   /** The settings as a manifest spells them, without defaults. */
   readonly given?: Settings
+  /** True for the resources that a manifest declares as a queue with one name. */
+  readonly hasOneName?: boolean
   /** The values that a topic in a cluster has without settings of its own. Older brokers omit those that it overrides. */
   readonly inheritedConfig?: Settings
   /** The settings of a topic in a cluster that a reset would not change. */

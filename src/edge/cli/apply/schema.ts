@@ -8,6 +8,7 @@ import {
   CreateTopicOpenApiSchema,
   ResourceNameSchema,
 } from '../../wire/index.ts'
+import { JobQueuePutOpenApiSchema } from '../../frontends/api/queues/index.ts'
 import { CronPutOpenApiSchema } from '../../frontends/api/schedules/index.ts'
 import { PutWebhookRequestSchema } from '../../frontends/api/webhooks/index.ts'
 import { mapValues } from './resources.ts'
@@ -61,9 +62,17 @@ const Topic = CreateTopicOpenApiSchema.extend({
   schedules: byName(Schedule).nullish().describe('The recurring schedules that write to the topic, by name.'),
 })
 
+const JobQueue = Queue.extend({
+  priorities: JobQueuePutOpenApiSchema.shape.priorities,
+  schedules: byName(Schedule)
+    .nullish()
+    .describe('The recurring schedules of the queue. Each gets the name QUEUE.NAME.'),
+})
+
 export const ManifestSchema = z.strictObject({
   $schema: z.string().optional().describe('Location of this schema, for editors.'),
-  topics: byName(Topic.nullable()).describe('The topics, by name.'),
+  queues: byName(JobQueue.nullable()).optional().describe('The queues with one name. Each has its own topic.'),
+  topics: byName(Topic.nullable()).optional().describe('The topics, by name.'),
 })
 
 export type Manifest = z.output<typeof ManifestSchema>
