@@ -48,7 +48,9 @@ export async function runChange<Result>(options: ChangeOptions, command: ChangeC
   const needsPlan = options.dryRun === true || (isStrict(options) && options.yes !== true)
   const plan =
     needsPlan || isatty(0)
-      ? await api.call<PlanView>(method, `${path}?dryRun=true`, body).catch((error) => withoutPlan(error, needsPlan))
+      ? await api
+          .call<PlanView>(method, `${path}${path.includes('?') ? '&' : '?'}dryRun=true`, body)
+          .catch((error) => withoutPlan(error, needsPlan))
       : {}
   const { effects = [] } = plan
   if (options.dryRun === true) {

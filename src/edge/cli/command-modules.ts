@@ -25,6 +25,7 @@ const COMMAND_MODULES: readonly CommandModule[] = [
   { names: ['value'], load: async () => (await import('./records/value.ts')).addValueCommand },
   { names: ['group'], load: async () => (await import('./groups/group.ts')).addGroupCommand },
   { names: ['queue'], load: async () => (await import('./queues/queue.ts')).addQueueCommand },
+  { names: ['job'], load: async () => (await import('./queues/job.ts')).addJobCommand },
   { names: ['work'], load: async () => (await import('./queues/work.ts')).addWorkCommand },
   { names: ['explain'], load: async () => (await import('./explain.ts')).addExplainCommand },
   { names: ['schedule'], load: async () => (await import('./schedules/schedule.ts')).addScheduleCommand },

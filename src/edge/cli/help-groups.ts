@@ -9,7 +9,7 @@ const HELP_GROUPS: Readonly<Record<string, Groups | undefined>> = {
   naru: {
     'Get started': ['serve', 'demo', 'help'],
     'Records and topics': ['produce', 'consume', 'topic', 'group', 'value', 'webhook', 'transaction'],
-    Jobs: ['queue', 'work', 'explain', 'schedule'],
+    Jobs: ['job', 'work', 'queue', 'explain', 'schedule'],
     'Deploy and secure': ['apply', 'export', 'key', 'ticket', 'access'],
     Operate: ['cluster', 'top', 'ready', 'doctor', 'backup', 'archive', 'bench'],
     'Set up your shell': ['profile', 'completion'],

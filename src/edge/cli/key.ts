@@ -4,7 +4,15 @@
 import { fchmodSync, fstatSync, fsyncSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { KeyList, KeyRemoved, KeyResources, NewKey } from '../../../openapi/client/types.gen.ts'
-import { type Grant, KEY_ROLES, type KeyRoleName } from '../../core/foundation/access/index.ts'
+import {
+  type Grant,
+  isJobQueueRole,
+  JOB_QUEUE_ROLES,
+  jobQueueGrants,
+  KEY_ROLES,
+  type KeyRoleName,
+} from '../../core/foundation/access/index.ts'
+import { isValidResourceName } from '../../core/foundation/base/index.ts'
 import { generateApiKey } from '../auth/index.ts'
 import { cryptoRandom } from '../host/index.ts'
 import { type ApiKeyView, parseDurationMs, type WhoAmIView } from '../wire/index.ts'
@@ -23,6 +31,7 @@ interface GrantOptions {
   actions?: readonly string[]
   outputTopics?: readonly string[]
   resultsTopics?: readonly string[]
+  queues?: readonly string[]
   grant?: readonly Grant[]
   topics?: readonly string[]
   groups?: readonly string[]
@@ -71,6 +80,11 @@ export function addKeyCommand(program: Command): void {
       'comma-separated consumer group or queue names, or prefixes ending in *',
       parseCommaList,
     )
+    .option(
+      '--queues <names>',
+      'comma-separated queues with one name; fills in every name that --role needs',
+      parseCommaList,
+    )
     .option('--output-topics <patterns>', 'the topics that a key with --role transform writes to', parseCommaList)
     .option('--results-topics <patterns>', 'the topics that a key with --role requester reads', parseCommaList)
     .option('--grant <role:names>', 'add a role on its own resources, as listed below; repeatable', parseGrantOption)
@@ -92,13 +106,13 @@ export function addKeyCommand(program: Command): void {
     .addHelpText(
       'after',
       `\nRoles:\n${formatRoles()}` +
-        '\nExamples:\n  naru key create mailer --role worker --topics mail --groups send > mailer.key\n' +
+        '\nExamples:\n  naru key create mailer --role worker --queues mail > mailer.key\n' +
         '  naru key create pay --grant handler:orders:pay --grant producer:mail > pay.key\n' +
         '  naru key create shop --actions read,write --topics "orders,logs.*" > shop.key',
     )
     .action(async (name: string, options: KeyOptions & GrantOptions) => {
-      const { role, quota, grant = [] } = options
-      const grants = [...(role === undefined ? grantsOfActions(options) : grantsOfRole(role, options)), ...grant]
+      const { quota, grant = [] } = options
+      const grants = [...grantsOfOptions(options), ...grant]
       failIfTerminal()
       const remote = new ApiClient(options)
       const created = await remote.call<NewKey>('POST', '/v1/keys', {
@@ -208,6 +222,17 @@ function parseGrantOption(text: string, earlier: readonly Grant[] = []): Grant[]
   if (lists.length !== needs.length) throw new InvalidArgumentError(`Expected ${formatRoleUsage(role)}.`)
   const resources = Object.fromEntries(needs.map((resource, at) => [resource, parseCommaList(lists[at])]))
   return [...earlier, ...grantsOfRole(role, resources)]
+}
+
+function grantsOfOptions(options: GrantOptions): object[] {
+  const { role, queues, topics, groups, outputTopics, resultsTopics } = options
+  if (queues === undefined) return role === undefined ? grantsOfActions(options) : grantsOfRole(role, options)
+  if (role === undefined || !isJobQueueRole(role))
+    throw new UsageError(`--queues requires --role with one of ${JOB_QUEUE_ROLES.join(', ')}`)
+  if ((topics ?? groups ?? outputTopics ?? resultsTopics) !== undefined)
+    throw new UsageError('--queues fills in the topics and groups. To allow more, add --grant')
+  if (queues.length === 0 || !queues.every(isValidResourceName)) throw new UsageError('--queues requires exact names')
+  return jobQueueGrants(role, queues)
 }
 
 function grantsOfActions({

@@ -32,6 +32,8 @@ Quick start:
   curl -d hello localhost:7070/v1/topics/hi/records
   curl localhost:7070/v1/topics/hi/records
   naru consume hi --follow
+  naru job add mail 'to ann'
+  naru work mail -- cat
 
 Troubleshooting:
   naru cluster health        # lists current problems and how to fix them

@@ -44,7 +44,7 @@ test('demo --chaos shows a failing job and push, kills a broker and loses no rec
     for (const path of [
       'topics/results/keys/orders:emails:order-2',
       'topics/last-orders/keys/ann',
-      'schedules/sales-report',
+      'schedules/reports.sales',
       ...[0, 1, 2].map((partition) => `topics/orders/partitions/${partition}/records/0`),
     ])
       await pollUntilTrue(Date.now() + 60_000, async () => (await fetch(`${page.url}v1/${path}`)).ok)

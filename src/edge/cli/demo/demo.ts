@@ -75,9 +75,10 @@ async function runDemo({ port, kafkaPort, chaos = false, duration = Infinity }: 
     `Console:  ${url}/\nBrokers:  ${cluster.urls.join(', ')}\n` +
       (kafkaPort === undefined ? '' : `Kafka:    ${cluster.kafkaAddresses.join()}\n`) +
       'Traffic:  topic orders, consumer group billing, queue emails, push queue shipping\n' +
-      'Also:     results of queue emails (find the job order-1), state in topic last-orders, schedule sales-report\n' +
+      'Also:     results of queue emails (find the job order-1), state in topic last-orders, queue reports with a schedule\n' +
       'Failures: a few jobs and push deliveries fail on purpose; open a queue in the console to see why\n' +
-      `Try:      curl '${url}/v1/topics/orders/records?from=-1'\nPress Ctrl-C to stop.\n`,
+      `Try:      curl '${url}/v1/topics/orders/records?from=-1'\n` +
+      `          naru job add reports '{"report":"stock"}' --server ${url}\nPress Ctrl-C to stop.\n`,
   )
   const report = (line: string): Promise<void> => {
     display.end()

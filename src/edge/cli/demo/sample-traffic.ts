@@ -1,7 +1,8 @@
 // The demo's workload: a producer of orders, a consumer group that reads them, a queue worker that processes them, and a
-// queue that pushes them to an endpoint. The worker stores results, the group keeps state, and a schedule adds reports.
+// queue that pushes them to an endpoint. The worker stores results, the group keeps state, and a schedule adds jobs to a
+// queue with one name.
 
-import { Consumer, Producer, Worker } from '../../../client/index.ts'
+import { Consumer, JobQueue, Producer, Worker } from '../../../client/index.ts'
 import { CommandError } from '../output.ts'
 import { type AuditedRecord, LossAudit } from './loss-audit.ts'
 import { startPartnerEndpoint } from './partner-endpoint.ts'
@@ -41,8 +42,8 @@ export class SampleTraffic {
     await this.#put('/v1/topics/results', { partitions: 1, config: { keyIndex: 'on', retentionMs: 3_600_000 } })
     await this.#put(`/v1/topics/${TOPIC}/queues/emails`, { attemptsMax: 2, results: 'results' })
     await this.#put(`/v1/topics/${STATE_TOPIC}`, { partitions: 1, config: { keyIndex: 'on', cleanup: 'compact' } })
-    await this.#put('/v1/topics/reports', { partitions: 1 })
-    await this.#put('/v1/schedules/sales-report', {
+    await this.#put('/v1/queues/reports', {})
+    await this.#put('/v1/schedules/reports.sales', {
       cron: '* * * * *',
       topic: 'reports',
       record: { value: { report: 'sales' } },
@@ -59,6 +60,7 @@ export class SampleTraffic {
     const producer = new Producer({ brokers })
     await Promise.all([
       this.#produce(producer),
+      new JobQueue('reports', { brokers }).work(() => ({ orders: this.consumedCount })),
       consumer.run(async ({ records }) => {
         // The customer's next order makes up for a failed update.
         await Promise.allSettled(records.map(({ key, value }) => producer.send(STATE_TOPIC, { key, value })))

@@ -13,7 +13,7 @@ import {
   type RunningJob,
   StopWorkerError,
 } from '../../../client/index.ts'
-import { limits } from '../../../core/foundation/base/index.ts'
+import { formatJobId, JOB_ID_HEADER, limits } from '../../../core/foundation/base/index.ts'
 import { inspectOutputPipe } from '../../host/index.ts'
 import { exitCodeForSignal } from '../output.ts'
 import { childEnvironment } from '../../host/index.ts'
@@ -146,6 +146,9 @@ function spawnJobProcess({ argv, deadReason }: JobCommand, job: Job, cleanup: Di
         NARU_QUEUE: queue,
         NARU_PARTITION: String(partition),
         NARU_OFFSET: String(offset),
+        NARU_JOB_ID: (job.headers?.[JOB_ID_HEADER] || formatJobId(job))
+          .slice(0, limits.JOB_ID_CHARS_MAX)
+          .replaceAll('\0', ''),
         NARU_ATTEMPT: String(attempt),
         NARU_LAST_ATTEMPT: job.isLastAttempt ? '1' : '',
         NARU_DEAD_REASON: deadReason?.replaceAll('\0', ''),

@@ -10,17 +10,23 @@ import { CommandError, EXIT_CODES, printRecords, UsageError } from '../output.ts
 import { isKeyAbsent, pollKey } from '../records/key-polling.ts'
 import type { createRemoteSubcommandFactory } from '../remote-command.ts'
 
-interface ResultOptions extends ApiClientOptions {
+export interface ResultOptions extends ApiClientOptions {
   json?: boolean
   wait?: number
 }
+
+export const WAIT_OPTION = [
+  '--wait <duration>',
+  'wait up to this long for the result, such as 5m',
+  parseDurationOption,
+] as const
 
 export function addResultCommand(
   sub: ReturnType<typeof createRemoteSubcommandFactory>,
   queuePath: (topic: string, queue: string) => string,
 ): void {
   sub('result <topic> <queue> <id>', 'print the result of the job with this job-id header; fails if the job is dead')
-    .option('--wait <duration>', 'wait up to this long for the result, such as 5m', parseDurationOption)
+    .option(...WAIT_OPTION)
     .action(async (topic: string, queue: string, id: string, options: ResultOptions) => {
       if (!isValidJobId(id)) throw new UsageError(`the id must have 1 to ${limits.JOB_ID_CHARS_MAX} characters`)
       const api = new ApiClient(options)
@@ -33,13 +39,18 @@ export function addResultCommand(
           `the job has no result yet. None will come if it was purged or its result has expired: see naru queue job ${topic} ${queue} ID`,
           EXIT_CODES.tryAgain,
         )
-      const result = parseJsonLossless(text) as JobResult
-      if (options.json === true) await printRecords(`${text}\n`)
-      if (result.status === 'failed')
-        throw new CommandError(`the job is dead: ${escapeControlChars(result.reason ?? 'no reason was given')}`)
-      const { value } = result
-      if (options.json !== true) await printRecords(`${typeof value === 'string' ? value : JSON.stringify(value)}\n`)
+      await printResult(text, options, 'the job is dead')
     })
+}
+
+/** Prints the value of a stored result. If the job has failed, it throws an error that starts with `failure`. */
+export async function printResult(text: string, options: ResultOptions, failure: string): Promise<void> {
+  const result = parseJsonLossless(text) as JobResult
+  if (options.json === true) await printRecords(`${text}\n`)
+  if (result.status === 'failed')
+    throw new CommandError(`${failure}: ${escapeControlChars(result.reason ?? 'no reason was given')}`)
+  const { value } = result
+  if (options.json !== true) await printRecords(`${typeof value === 'string' ? value : JSON.stringify(value)}\n`)
 }
 
 /** Returns null if the key does not exist after `waitMs`. */

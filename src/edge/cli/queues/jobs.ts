@@ -36,6 +36,8 @@ interface Page {
   readonly after: string | null
 }
 
+const SELECTION_USAGE = 'pass either the id of a job or --record. For a queue with one name, use naru job'
+
 export function addJobCommands(
   sub: ReturnType<typeof createRemoteSubcommandFactory>,
   queuePath: (topic: string, queue: string) => string,
@@ -62,20 +64,9 @@ export function addJobCommands(
 
   sub('job <topic> <queue> [id]', 'show the state, attempts, ending and result of the job with this id')
     .option('--record <partition:offset>', 'select the job by its position instead', parseRecordLocation)
-    .action(async (topic: string, queue: string, id: string | undefined, { record, ...options }: CancelOptions) => {
-      if ((id === undefined) === (record === undefined)) throw new UsageError('pass either the id of a job or --record')
-      const query = new URLSearchParams(record ? { record: `${record.partition}:${record.offset}` } : { id: id! })
-      const path = `${queuePath(topic, queue)}/job?${query}`
-      const text = await new ApiClient(options).call<string>('GET', path, undefined, String)
-      const [found, exact] = [JSON.parse(text), parseJsonLossless(text)] as JobSearch[]
-      if (found.job !== null || found.result !== null || found.delayed !== undefined)
-        return options.json === true ? printJson(exact) : print(formatJob(found, exact))
-      throw new CommandError(
-        found.searchTruncated && !record
-          ? 'the job was not found, but only a part of the topic was searched. Try naru queue jobs with --state and --search.'
-          : `the queue has no job with this ${record ? 'position' : 'id'}${found.hint === undefined ? '' : `. ${found.hint}`}`,
-      )
-    })
+    .action((topic: string, queue: string, id: string | undefined, options: CancelOptions) =>
+      showJob(queuePath(topic, queue), id, options),
+    )
 
   sub(
     'cancel <topic> <queue> [id]',
@@ -99,15 +90,32 @@ export function addJobCommands(
     })
 }
 
+export async function showJob(
+  path: string,
+  id: string | undefined,
+  { record, ...options }: CancelOptions,
+): Promise<void> {
+  if ((id === undefined) === (record === undefined)) throw new UsageError(SELECTION_USAGE)
+  const query = new URLSearchParams(record ? { record: `${record.partition}:${record.offset}` } : { id: id! })
+  const text = await new ApiClient(options).call<string>('GET', `${path}/job?${query}`, undefined, String)
+  const [found, exact] = [JSON.parse(text), parseJsonLossless(text)] as JobSearch[]
+  if (found.job !== null || found.result !== null || found.delayed !== undefined)
+    return options.json === true ? printJson(exact) : print(formatJob(found, exact))
+  throw new CommandError(
+    found.searchTruncated && !record
+      ? 'the job was not found, but only a part of the topic was searched. Try naru queue jobs with --state and --search.'
+      : `the queue has no job with this ${record ? 'position' : 'id'}${found.hint === undefined ? '' : `. ${found.hint}`}`,
+  )
+}
+
 function hintForUnknownId(id: string): string {
   return /^\d+:\d+$/.test(id)
     ? `To cancel by position, pass --record ${id}`
     : 'To cancel by scheduleId, use DELETE /v1/topics/{topic}/scheduled/{scheduleId}'
 }
 
-async function cancelJob(path: string, id: string | undefined, options: CancelOptions): Promise<void> {
-  if ((id === undefined) === (options.record === undefined))
-    throw new UsageError('pass either the id of a job or --record')
+export async function cancelJob(path: string, id: string | undefined, options: CancelOptions): Promise<void> {
+  if ((id === undefined) === (options.record === undefined)) throw new UsageError(SELECTION_USAGE)
   const api = new ApiClient(options)
   const selection = options.record ?? { id, all: options.all }
   const pages = [await api.call<JobCancellation>('POST', `${path}/cancel`, selection)]

@@ -1,0 +1,163 @@
+// A queue with one name on the command line and in a manifest.
+
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { binaryPath, BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
+
+const { folder, remove } = createScratchFolder('job-queues')
+let broker: BrokerProcess
+
+beforeAll(async () => {
+  broker = await BrokerProcess.start({
+    data: join(folder, 'data'),
+    flags: ['--topic-defaults', 'recordBytesMax=5000000'],
+  })
+})
+afterAll(async () => {
+  await broker.kill()
+  remove()
+})
+
+const naru = (line: string, input?: string | Uint8Array) =>
+  runCli(line.split(' '), { input: input as string, environment: { NARU_SERVER: broker.url } })
+const valuesOf = async (topic: string) => (await broker.readAll(topic)).map(({ value }) => value)
+
+function apply(manifest: object, flags = '') {
+  writeFileSync(join(folder, 'naru.json'), JSON.stringify(manifest))
+  return naru(`apply ${join(folder, 'naru.json')}${flags}`)
+}
+
+test('adds jobs, works them and prints their results', async () => {
+  expect(await naru('job add mail {"n":12345678901234567890} --id big')).toMatchObject({ code: 0, out: 'big\n' })
+  expect((await naru('job add mail again --id big')).err).toContain('nothing was added')
+  expect((await naru('job result mail big')).code).toBe(5)
+  expect((await naru('job add mail --final done --id all', 'a\nb\n')).out).toBe('all\n')
+  const script = 'echo "$NARU_JOB_ID $(cat)"; [ $NARU_JOB_ID != bad ] || exit 9'
+  const worker = Bun.spawn(
+    [binaryPath(), 'work', 'mail', '--dead-on', '9', '--server', broker.url, '--', 'sh', '-c', script],
+    {
+      stderr: 'ignore',
+    },
+  )
+  try {
+    expect((await naru('job result mail big --wait 60s')).out).toBe('big {"n":12345678901234567890}\n')
+    expect((await naru('job result mail all --wait 60s')).out).toBe('all done\n')
+    await naru('job add mail 1 --id bad')
+    expect(await naru('job result mail bad --wait 60s')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('failed'),
+    })
+  } finally {
+    worker.kill()
+    await worker.exited
+  }
+  expect(await naru('job add mail 1 --id bad')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('retry the dead job'),
+  })
+  expect((await naru('job retry mail bad')).code).toBe(0)
+  expect(JSON.parse((await naru('job get mail bad --json')).out).job.state).toBe('waiting')
+  expect((await naru('jobs cancel mail bad')).out).toBe('cancelled 1 job\n')
+})
+
+test('reads the same jobs from every form of a text file', async () => {
+  const text = '\ufeff{"a":1}\r\n\r\n한글\r\nlast'
+  await naru('job add lines', text)
+  await naru('job add lines', Buffer.from(text, 'utf16le'))
+  expect((await naru('job add lines', Buffer.from('caf\xe9\n', 'latin1'))).err).toContain('not valid UTF-8')
+  expect((await naru('job add lines --id one', text)).code).toBe(2)
+  expect(await valuesOf('lines')).toEqual([{ a: 1 }, '한글', 'last', { a: 1 }, '한글', 'last'])
+})
+
+test('manages a queue by its one name, and deletes its topics only on request', async () => {
+  expect((await naru('queue create bills --priorities 3 --attempts-max 2')).code).toBe(0)
+  expect((await naru('queues pause bills')).out).toBe('paused bills\n')
+  expect((await naru('queue order bills key')).out).toContain('to key')
+  expect(JSON.parse((await naru('queue describe bills --json')).out)).toMatchObject({
+    paused: true,
+    results: 'bills.results',
+  })
+  await naru('job add bills 1 --priority 1')
+  expect((await naru('queue delete bills')).code).toBe(0)
+  expect((await naru('job add bills 2')).err).toContain('already has records')
+  expect((await naru('queue delete bills --topics --dry-run')).code).toBe(0)
+  expect(await valuesOf('bills')).toEqual([1])
+  expect((await naru('queue delete bills --topics')).code).toBe(0)
+  expect((await naru('topics list')).out).not.toContain('bills')
+  expect((await naru('work mail send cat')).err).toContain('put -- before the command')
+})
+
+test('applies a queue, keeps the settings of its topic, and then finds no drift', async () => {
+  const schedules = { nightly: { cron: '0 0 * * *', record: { value: { timeoutMs: '5s' } } } }
+  const manifest = { queues: { sync: { leaseMs: '1m', priorities: 3, merge: true, schedules }, plain: null } }
+  expect(await apply(manifest)).toMatchObject({ code: 0 })
+  expect(await broker.call('GET', '/v1/queues/sync')).toMatchObject({
+    leaseMs: 60_000,
+    order: 'key',
+    mergeKeepsLast: true,
+    stallsMax: 1,
+    results: 'sync.results',
+  })
+  expect((await broker.call('GET', '/v1/schedules/sync.nightly')).record.value).toEqual({ timeoutMs: '5s' })
+  await naru('topic alter sync --config retentionMs=1000000000')
+  await naru('queue create sync audit')
+  expect(await apply(manifest, ' --prune --dry-run')).toMatchObject({ code: 0, out: '' })
+  expect((await broker.call('GET', '/v1/topics/sync')).config).toMatchObject({
+    keep: { value: 'both' },
+    priorities: { value: 3 },
+    recordBytesMax: { value: 5_000_000 },
+  })
+  expect((await apply({ queues: { plain: { merge: true, results: null } } })).code).toBe(0)
+  expect(await broker.call('GET', '/v1/queues/plain')).toMatchObject({ mergeKeepsLast: true, results: null })
+})
+
+test('applies nothing if a queue would run the history of an event topic', async () => {
+  await broker.produce('events', [{ value: 1 }])
+  const refused = await apply({ queues: { events: {}, other: {} } })
+  expect([refused.code, refused.err]).toEqual([1, expect.stringContaining('nothing was changed')])
+  expect((await broker.call('GET', '/v1/topics/events')).config.keep.value).toBe('recent')
+  expect((await naru('topic list')).out).not.toContain('other')
+  expect((await apply({ queues: { events: {} }, topics: { events: {} } })).err).toContain('also a topic')
+  expect((await apply({ queues: { events: { from: 'latest' } } })).code).toBe(0)
+})
+
+test('warns of a misspelled queue, a delay header and a first backup without a history', async () => {
+  await broker.call('PUT', '/v1/topics/orders/queues/send', {})
+  await broker.produce('orders', [{ value: 1 }])
+  await broker.call('POST', '/v1/topics/orders/queues/send/receive?ack=now&wait=30s')
+  expect((await naru('queue create orders sned')).err).toContain(
+    'has finished jobs that the new queue "sned" runs again',
+  )
+  for (const header of ['Delay', 'X-Delay', 'Upstash-Delay', 'Naru-Delay'])
+    for (const path of ['topics/orders/records', 'queues/later/jobs']) {
+      const response = await fetch(`${broker.url}/v1/${path}`, {
+        method: 'POST',
+        body: 'a',
+        headers: { [header]: '30s' },
+      })
+      expect(await response.text()).toContain('?delay=30s')
+    }
+  expect((await naru(`backup create ${folder}/backup`)).err).toContain('--keep 7d')
+  expect((await naru(`backup create ${folder}/backup`)).err).not.toContain('--keep')
+})
+
+test('names the right form for a guess, and finds escaped text', async () => {
+  for (const [request, advice] of [
+    ['POST queues/mail/leases/1.2.3/nack', '/v1/queues/mail/nack'],
+    ['POST topics/mail/queues/mail/leases/1.2.3/nack', '/v1/topics/mail/queues/mail/nack'],
+    ['POST queues/mail', 'POST /v1/queues/mail/jobs'],
+    ['GET queues/mail/jobs/big', '/v1/queues/mail/job?id='],
+    ['GET queues/mail/jobs/big/result', '/v1/queues/mail/result?id='],
+    ['DELETE queues/mail/jobs/big', 'POST /v1/queues/mail/cancel'],
+    ['GET topics/mail/records?from=10m', '@-10m'],
+    ['GET topics/%C2%84/erasures', '"code":"invalid"'],
+  ]) {
+    const [method, path] = request.split(' ')
+    expect(await (await fetch(`${broker.url}/v1/${path}`, { method })).text()).toContain(advice)
+  }
+  const body = String.raw`["日本", "\u65e5\u672c", "\u65E5\u672C", "\u65e5"]`
+  const init = { method: 'POST', body, headers: { 'content-type': 'application/json' } }
+  await fetch(`${broker.url}/v1/topics/places/records?split=array`, init)
+  expect((await naru('consume places --search contains=日本')).out.trim().split('\n')).toHaveLength(3)
+})
