@@ -5,7 +5,7 @@ import type { Queue, QueuePage } from '../../../../../openapi/client/types.gen.t
 import { isAllowedOnTopic } from '../api/access.ts'
 import { buildJsonCurlCommand } from '../api/curl.ts'
 import { fetchJson, sendJson } from '../api/request.ts'
-import { withQueryParams } from '../api/urls.ts'
+import { apiPath, withQueryParams } from '../api/urls.ts'
 import { Dialog } from '../parts/dialog.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField, NAME_HINT, NAME_PATTERN } from '../parts/form-field.tsx'
@@ -17,7 +17,10 @@ const OPTIONAL_SETTINGS = QUEUE_FIELDS.filter(({ name }) => ['attemptsMax', 'rat
 
 /** If `topic` is null, the dialog asks for the topic. */
 export function CreateQueueDialog({ topic, onClose }: { topic: string | null; onClose: () => void }) {
-  const [name, setName] = useState<QueueName>({ topic: topic ?? '', queue: '' })
+  const [typed, setName] = useState<QueueName>({ topic: topic ?? '', queue: '' })
+  const hasOneName = typed.topic === ''
+  const name = hasOneName ? { ...typed, topic: typed.queue } : typed
+  const path = hasOneName ? apiPath`v1/queues/${name.queue}` : queuePath(name)
   const [from, setFrom] = useState('earliest')
   const [order, setOrder] = useState('none')
   const [isPaused, setPaused] = useState(false)
@@ -26,7 +29,7 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
   const [warnings, setWarnings] = useState<readonly string[]>([])
   const given = OPTIONAL_SETTINGS.filter((setting) => (texts[setting.name] ?? '') !== '')
   const body = {
-    from,
+    ...(!hasOneName && { from }),
     order,
     ...(isPaused && mayPause && { paused: true }),
     ...Object.fromEntries(given.map((one) => [one.name, one.parse(texts[one.name])])),
@@ -38,7 +41,7 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
   const submit = async (): Promise<void> => {
     // PUT would change the settings of an existing queue.
     if (await queueExists(name)) throw new Error(`Queue ${name.queue} already exists on topic ${name.topic}`)
-    const created = await sendJson<Queue>('PUT', queuePath(name), body)
+    const created = await sendJson<Queue>('PUT', path, body)
     if (created.warnings?.length) setWarnings(created.warnings)
     else openQueue()
   }
@@ -57,8 +60,8 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
     <FormDialog
       title="New queue"
       button="Create"
-      curl={name.topic === '' || name.queue === '' ? null : buildJsonCurlCommand('PUT', queuePath(name), body)}
-      change={['PUT', queuePath(name), body]}
+      curl={name.topic === '' || name.queue === '' ? null : buildJsonCurlCommand('PUT', path, body)}
+      change={['PUT', path, body]}
       onSubmit={submit}
       onClose={onClose}
     >
@@ -67,30 +70,30 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
         hint={NAME_HINT}
         isRequired
         pattern={NAME_PATTERN}
-        placeholder="send"
+        placeholder="mail"
         value={name.queue}
-        onChange={(queue) => setName({ ...name, queue })}
+        onChange={(queue) => setName({ ...typed, queue })}
       />
       {topic === null && (
         <FormField
           label="Topic"
-          hint="Each record in this topic is a job. A topic that does not exist is created if automatic creation is allowed."
-          isRequired
+          hint="Leave it empty to give the queue its own topic, which keeps each job until it is done, and to store results. Otherwise, each record in this topic is a job."
           pattern={NAME_PATTERN}
-          placeholder="mail"
-          value={name.topic}
-          onChange={(text) => setName({ ...name, topic: text })}
+          placeholder="its own"
+          value={typed.topic}
+          onChange={(text) => setName({ ...typed, topic: text })}
+        />
+      )}
+      {!hasOneName && (
+        <FormField
+          label="Start with"
+          choices={{ earliest: 'All records in the topic', latest: 'New records only' }}
+          value={from}
+          onChange={setFrom}
         />
       )}
       <FormField
-        label="Start with"
-        choices={{ earliest: 'All records in the topic', latest: 'New records only' }}
-        value={from}
-        onChange={setFrom}
-      />
-      <FormField
         label="Delivery order"
-        hint="The order cannot be changed later."
         choices={{ none: 'Any order', key: 'One record at a time for each key' }}
         value={order}
         onChange={setOrder}

@@ -31,7 +31,7 @@ const STATUS_COLUMNS: readonly TableColumn<Queue>[] = [
 ]
 export const QUEUE_COLUMNS: readonly TableColumn<Queue>[] = [
   NAME_COLUMN,
-  { title: 'Topic', kind: 'clipped', cell: ({ topic }) => topic },
+  { title: 'Topic', kind: 'clipped', cell: ({ topic, queue }) => topic !== queue && topic },
   ...STATUS_COLUMNS,
 ]
 
@@ -45,7 +45,7 @@ export function QueuesScreen() {
       columns={QUEUE_COLUMNS}
       nameOf={({ topic, queue }) => `${topic}/${queue}`}
       linkOf={(queue) => linkToQueue(queue)}
-      empty={<NoQueues title="No queues yet" topic="mail" />}
+      empty={<NoQueues />}
     >
       {isAllowedOnSomeTopic('read') && <NewQueueButton topic={null} />}
     </PagedList>
@@ -58,7 +58,7 @@ export function TopicQueuesTab({ topic }: { topic: string }) {
   return (
     <>
       {answer.queues.length === 0 ? (
-        <NoQueues title="No queues on this topic" topic={topic} />
+        <NoQueuesOnTopic topic={topic} />
       ) : (
         <DataTable
           label="Queues"
@@ -87,10 +87,24 @@ function NewQueueButton({ topic }: { topic: string | null }) {
   )
 }
 
-function NoQueues({ title, topic }: { title: string; topic: string }) {
+function NoQueues() {
+  const path = 'v1/queues/mail'
+  return (
+    <EmptyState title="No queues yet">
+      <p>A queue gives each job to one worker, and retries it on failure. Adding a job creates its queue:</p>
+      <CodeSnippet text={buildJsonCurlCommand('POST', `${path}/jobs`, { to: 'ann' })} label="Add a job with curl" />
+      <CodeSnippet
+        text={buildCurlCommand(`${path}/receive?wait=30s`, { method: 'POST' })}
+        label="Receive a job with curl"
+      />
+    </EmptyState>
+  )
+}
+
+function NoQueuesOnTopic({ topic }: { topic: string }) {
   const path = queuePath({ topic, queue: 'jobs' })
   return (
-    <EmptyState title={title}>
+    <EmptyState title="No queues on this topic">
       <p>
         A queue delivers each record to one worker, retries it on failure, and marks it as dead after too many attempts.
         Create a queue and receive a record:

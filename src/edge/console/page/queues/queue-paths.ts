@@ -13,6 +13,11 @@ export function queuePath({ topic, queue }: QueueName): string {
   return apiPath`v1/topics/${topic}/queues/${queue}`
 }
 
+/** Names a queue as `TOPIC/QUEUE`, or by its one name. */
+export function formatQueueName({ topic, queue }: QueueName): string {
+  return topic === queue ? queue : `${topic}/${queue}`
+}
+
 export function linkToQueue({ topic, queue }: QueueName, tab?: string, query: Record<string, string> = {}): string {
   return buildRouteLink(['queues', topic, queue, ...(tab === undefined ? [] : [tab])], query)
 }

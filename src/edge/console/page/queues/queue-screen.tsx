@@ -58,6 +58,7 @@ export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: strin
         </h1>
         <p class="muted wraps">
           Topic <a href={buildRouteLink(['topics', name.topic])}>{name.topic}</a>
+          {queue?.topic === queue?.queue && queue !== null && <OwnTopicLinks queue={queue} />}
         </p>
         {queue !== null && <FindJobForm queue={queue} />}
         {queue !== null && isAllowedOnTopic('alter', name.topic) && <PauseControls queue={queue} onChange={reload} />}
@@ -85,6 +86,25 @@ export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: strin
         </>
       )}
     </section>
+  )
+}
+
+/** Lists the other topics of a queue with one name. */
+function OwnTopicLinks({ queue }: { queue: Queue }) {
+  const topics = { results: queue.results, progress: queue.progress, 'dead letters': queue.deadLetter }
+  return (
+    <>
+      {Object.entries(topics).map(
+        ([purpose, topic]) =>
+          typeof topic === 'string' &&
+          (purpose !== 'dead letters' || queue.dead > 0) && (
+            <span key={purpose}>
+              {' · '}
+              <a href={buildRouteLink(['topics', topic])}>{purpose}</a>
+            </span>
+          ),
+      )}
+    </>
   )
 }
 

@@ -8,7 +8,7 @@ import { usePolledResource } from '../api/polling.ts'
 import { withQueryParams } from '../api/urls.ts'
 import { DeletionSearchLink } from '../parts/change-table.tsx'
 import { Dialog } from '../parts/dialog.tsx'
-import { linkToQueue } from '../queues/queue-paths.ts'
+import { formatQueueName, linkToQueue } from '../queues/queue-paths.ts'
 import { navigateTo, buildRouteLink } from '../router.ts'
 import { visibleNavigationItems } from './views.ts'
 
@@ -100,7 +100,7 @@ function useSearchResults(text: string): readonly SearchResult[] {
   return [
     ...pages().filter(({ name }) => name.toLowerCase().includes(lower)),
     ...topics.map(({ topic }) => ({ kind: 'topic', name: topic, link: buildRouteLink(['topics', topic]) })),
-    ...queues.map((one) => ({ kind: 'queue', name: `${one.topic}/${one.queue}`, link: linkToQueue(one) })),
+    ...queues.map((one) => ({ kind: 'queue', name: formatQueueName(one), link: linkToQueue(one) })),
     ...groups.map(({ group }) => ({ kind: 'group', name: group, link: buildRouteLink(['groups', group]) })),
   ]
 }

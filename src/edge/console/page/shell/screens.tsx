@@ -10,6 +10,7 @@ import { OverviewScreen } from '../overview/overview-screen.tsx'
 import { EmptyState } from '../parts/notice.tsx'
 import { QueuesScreen } from '../queues/queue-list.tsx'
 import type { QueueName } from '../queues/queue-paths.ts'
+import { formatQueueName } from '../queues/queue-paths.ts'
 import { QueueScreen } from '../queues/queue-screen.tsx'
 import { SchedulesScreen } from '../schedules/schedules-screen.tsx'
 import { TopicScreen } from '../topics/topic-screen.tsx'
@@ -60,6 +61,6 @@ export function resolveScreen([kind = '', name, part, selectedItem]: readonly st
 }
 
 function queueScreen(name: QueueName, tab?: string): Screen {
-  const title = `${name.topic}/${name.queue}`
+  const title = formatQueueName(name)
   return { title, section: 'queues', view: <QueueScreen key={title} name={name} tab={tab} /> }
 }

@@ -7,15 +7,16 @@ import { replaceRouteQuery, buildRouteLink, linkWithQuery, currentRoute } from '
 import { CreateTopicDialog } from './create-topic.tsx'
 import { DeleteTopicsButton } from './delete-topics.tsx'
 import { GettingStarted } from './getting-started.tsx'
-import { topicColumns } from './topic-columns.tsx'
+import { groupQueueTopics, topicColumns } from './topic-columns.tsx'
 
 export function TopicsScreen() {
+  const isGrouped = ['q', 'sort'].every((name) => !currentRoute.value.query.get(name))
   return (
     <>
       <PagedList
         title="Topics"
         what="topics"
-        rowsOf={({ topics }: TopicList) => topics}
+        rowsOf={({ topics }: TopicList) => (isGrouped ? groupQueueTopics(topics) : topics)}
         columns={topicColumns(['partitions', 'records', 'bytes', 'in', 'out', 'last', 'health'])}
         nameOf={({ topic }) => topic}
         linkOf={({ topic }) => buildRouteLink(['topics', topic])}
