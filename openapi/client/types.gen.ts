@@ -6363,7 +6363,7 @@ export type Produced = {
         /**
          * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, a CSV file was stored whole, or `If-None-Match` was ignored.
          */
-        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split' | 'csv-unsplit';
+        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split' | 'csv-unsplit' | 'header-ignored';
         /**
          * Number of affected records.
          */
@@ -6541,7 +6541,7 @@ export type ProducedLine = (PartitionResult & {
         /**
          * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, a CSV file was stored whole, or `If-None-Match` was ignored.
          */
-        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split' | 'csv-unsplit';
+        code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split' | 'csv-unsplit' | 'header-ignored';
         /**
          * Number of affected records.
          */
@@ -7117,7 +7117,7 @@ export type ProducedTopics = {
             /**
              * `keyPointer` or `tagPointer` selected no value in some records, a CSV body had only a header row or one that looks like data, a CSV file was stored whole, or `If-None-Match` was ignored.
              */
-            code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split' | 'csv-unsplit';
+            code: 'key-missing' | 'tag-missing' | 'rows-missing' | 'header-suspect' | 'condition-ignored' | 'keys-split' | 'csv-unsplit' | 'header-ignored';
             /**
              * Number of affected records.
              */

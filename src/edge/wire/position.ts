@@ -48,6 +48,12 @@ export function parseStartParameter(
       { parameter },
     )
   }
+  if (parseDurationMs(text.replace(/^-/, '')) !== null)
+    return new Problem(
+      'malformed',
+      `${parameter} must be a position. For that long ago, write @-${text.replace(/^-/, '')}`,
+      { parameter },
+    )
   return malformed(parameter)
 }
 

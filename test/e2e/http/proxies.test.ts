@@ -249,3 +249,16 @@ for (const proxy of PROXIES) {
     })
   })
 }
+
+testRequiring('nginx', 'openssl')('nginx keeps a key and the query intact under the documented path prefix', () => {
+  const prefixed = readDocExample('nginx-prefix').replace('127.0.0.1:7070', 'localhost:7070')
+  const lines = `${PROXIES[0].stock} ${prefixed} proxy_set_header Host $http_host; }`
+  return withReverseProxy(PROXIES[0], findProgram('nginx')!, lines, async (url) => {
+    const key = `keys/${encodeURIComponent('a/b?c d%')}`
+    const headers = { 'content-type': 'application/json' }
+    await fetch(`${url}/v1/topics/t`, { method: 'PUT', headers, body: '{"config":{"keyIndex":"on"}}' })
+    await fetch(`${url}/v1/topics/t/${key}`, { method: 'PUT', body: 'found' })
+    expect(await (await fetch(`${url}/naru/v1/topics/t/${key}?wait=1s`)).text()).toBe('found')
+    expect(await (await fetch(`${url}/naru/v1/topics/t/${key}?wrong=1`)).json()).toMatchObject({ parameter: 'wrong' })
+  })
+})

@@ -19,13 +19,14 @@ export class RecordMatcher {
   readonly keys: RecordKeySet | null
   /** The tokens of the pointer, or null if the search has none. */
   readonly steps: readonly string[] | null
-  readonly #contains: Buffer | null
+  /** The spellings of the substring. Empty if the search has none. */
+  readonly #contains: readonly Buffer[]
   readonly #pointer: JsonPointerResolver | null
   readonly #equals: string
   /** The buffer that contains the values of the current batch. Null before its first record. */
   #bytes: Buffer | null = null
-  /** The position of the latest substring match in `#bytes`. */
-  #foundAt = -1
+  /** The position of the latest match of each spelling in `#bytes`. */
+  readonly #foundAt: number[]
 
   private constructor(
     keys: Iterable<string> | null,
@@ -33,7 +34,8 @@ export class RecordMatcher {
     steps: readonly string[] | null,
   ) {
     this.keys = keys === null ? null : new RecordKeySet(keys)
-    this.#contains = contains === undefined ? null : Buffer.from(contains)
+    this.#contains = contains === undefined ? [] : spellingsOf(contains)
+    this.#foundAt = this.#contains.map(() => -1)
     this.#pointer = steps === null ? null : new JsonPointerResolver([steps])
     this.steps = steps
     this.#equals = equals ?? ''
@@ -85,17 +87,21 @@ export class RecordMatcher {
    * match in any of them. Records before that match need no scan.
    */
   #hasBytes({ value, valueStart, valueEnd }: RecordFieldSpans): boolean {
-    const wanted = this.#contains
-    if (wanted === null) return true
+    const spellings = this.#contains
+    if (spellings.length === 0) return true
+    const foundAt = this.#foundAt
     if (this.#bytes === null) {
       this.#bytes = Buffer.from(value.buffer, value.byteOffset, value.length)
-      this.#foundAt = -1
+      foundAt.fill(-1)
     }
-    if (this.#foundAt < valueStart) {
-      const found = this.#bytes.indexOf(wanted, valueStart)
-      this.#foundAt = found < 0 ? Infinity : found
+    for (let i = 0; i < spellings.length; i++) {
+      if (foundAt[i] < valueStart) {
+        const found = this.#bytes.indexOf(spellings[i], valueStart)
+        foundAt[i] = found < 0 ? Infinity : found
+      }
+      if (foundAt[i] + spellings[i].length <= valueEnd) return true
     }
-    return this.#foundAt + wanted.length <= valueEnd
+    return false
   }
 
   /**
@@ -111,4 +117,13 @@ export class RecordMatcher {
     if (value[start] === 0x22) return parseJsonSpan(value, start, end) === this.#equals
     return Buffer.from(value.buffer, value.byteOffset + start, end - start).toString() === this.#equals
   }
+}
+
+/** Returns a text as it is, and as the JSON encoders write it that escape every character outside ASCII. */
+function spellingsOf(text: string): Buffer[] {
+  const escape = (format: (hex: string) => string): string =>
+    text.replaceAll(/[\u0080-\uffff]/g, (unit) => `\\u${format(unit.charCodeAt(0).toString(16).padStart(4, '0'))}`)
+  return Array.from(new Set([text, escape((hex) => hex), escape((hex) => hex.toUpperCase())]), (one) =>
+    Buffer.from(one),
+  )
 }
