@@ -102,17 +102,17 @@ test('each order gives one job and a true result while the relay, the worker and
   // A later change to a paid order must not ship it again.
   await sql`UPDATE orders SET cents = cents + 1`
   await until(async () => (await sql`SELECT 1 FROM outbox LIMIT 1`).length === 0)
-  for (const queue of ['shop.payments/queues/charge', 'shop.shipments/queues/ship'])
+  for (const queue of ['shop.payments/queues/shop.payments', 'shop.shipments/queues/shop.shipments'])
     await until(async () => Object.values((await get(queue)).jobs).every((count) => count === 0))
   const orders: { id: string; customer: string; status: string }[] = [...(await sql`SELECT * FROM orders ORDER BY id`)]
 
   expect((await readAll('shop.payments')).map(({ value }) => value.id as string).sort()).toEqual(
     orders.map(({ id }) => id),
   )
-  expect(new Map((await readAll('shop.results')).map(({ key, value }) => [key, [value.status, value.value]]))).toEqual(
-    new Map(orders.map(({ id, status }) => [`shop.payments:charge:${id}`, ['completed', status]])),
-  )
-  const secret = readFileSync(join(folder, 'secrets/shop.shipments/ship.secret'), 'utf8').trim()
+  expect(
+    new Map((await readAll('shop.payments.results')).map(({ key, value }) => [key, [value.status, value.value]])),
+  ).toEqual(new Map(orders.map(({ id, status }) => [`shop.payments:shop.payments:${id}`, ['completed', status]])))
+  const secret = readFileSync(join(folder, 'secrets/shop.shipments/shop.shipments.secret'), 'utf8').trim()
   expect(hasValidSignature(warehouse.requests.at(-1)!, secret)).toBe(true)
   const shipped = new Map(
     warehouse.requests.map(({ headers, body }) => [headers['webhook-id'], JSON.parse(String(body)).id as string]),
@@ -127,7 +127,7 @@ test('each order gives one job and a true result while the relay, the worker and
     await transaction`INSERT INTO orders VALUES (gen_random_uuid(), 'cy', 100)`
     await transaction`DELETE FROM orders WHERE customer = 'cy'`
   })
-  await until(async () => (await readAll('shop.results')).some(({ value }) => value.value === 'deleted'))
+  await until(async () => (await readAll('shop.payments.results')).some(({ value }) => value.value === 'deleted'))
   expect(
     (await $`${binaryPath()} apply naru.yaml --key-file deploy.key --dry-run`.cwd(folder).env(env).nothrow()).exitCode,
   ).toBe(0)

@@ -3,10 +3,10 @@ from uuid import UUID
 
 from fastapi import FastAPI, HTTPException, Request
 from fastapi.responses import FileResponse, StreamingResponse
-from naru_client import AsyncAdmin, AsyncConsumer, AsyncProducer
+from naru_client import AsyncConsumer, AsyncJobQueue
 
 DOCUMENT_BYTES_MAX = 10_000_000
-app, producer, admin = FastAPI(), AsyncProducer(), AsyncAdmin()
+app, answers = FastAPI(), AsyncJobQueue("answers")
 
 
 @app.get("/")
@@ -21,13 +21,13 @@ async def ask(id: UUID, request: Request):
         document += chunk
         if len(document) > DOCUMENT_BYTES_MAX:
             raise HTTPException(413, "The document is larger than 10 MB")
-    await producer.send("answers.documents", document, key=id.hex, headers={"job-id": id.hex}, idempotency_key=id.hex)
+    await answers.add(document, id=id.hex)
 
 
 @app.get("/answers/{id}")
 async def follow(id: UUID):
     async def events():
-        keys = [id.hex, f"answers.documents:answer:{id.hex}"]
+        keys = [id.hex, f"answers:answers:{id.hex}"]
         async with AsyncConsumer(["answers.words", "answers.results"], record_keys=keys) as consumer:
             async for record in consumer:
                 yield f"event: {record.topic}\ndata: {json.dumps(record.value)}\n\n"
@@ -37,4 +37,4 @@ async def follow(id: UUID):
 
 @app.delete("/answers/{id}")
 async def stop(id: UUID):
-    return await admin.cancel_job("answers.documents", "answer", id.hex)
+    return await answers.cancel(id.hex)

@@ -2,7 +2,7 @@ import asyncio
 import uuid
 
 from model import generate
-from naru_client import AsyncProducer, AsyncWorker
+from naru_client import AsyncJobQueue, AsyncProducer
 
 producer = AsyncProducer()
 
@@ -11,10 +11,9 @@ async def answer(job):
     # A job that a worker returns on Ctrl-C keeps its attempt number, so each run needs an id of its own.
     run, count = uuid.uuid4().hex, 0
     async for word in generate(job.value):
-        await producer.send("answers.words", {"run": run, "attempt": job.attempt, "word": word}, key=job.key)
+        await producer.send("answers.words", {"run": run, "attempt": job.attempt, "word": word}, key=job.id)
         count += 1
     return {"run": run, "count": count}
 
 
-worker = AsyncWorker("answers.documents", "answer", concurrency=10, extend_interval_ms=500, value_format="bytes")
-asyncio.run(worker.run(answer))
+asyncio.run(AsyncJobQueue("answers").work(answer, concurrency=10, extend_interval_ms=500, value_format="bytes"))

@@ -1,12 +1,12 @@
 import { readFileSync } from 'node:fs'
 import express from 'express'
-import { Admin, KeyStore } from 'naru-client'
+import { Admin, JobQueue } from 'naru-client'
 import pg from 'pg'
 
 const brokers = (process.env.NARU_SERVER ?? 'http://localhost:7070').split(',')
 const key = readFileSync('web.key', 'utf8').trim()
 const admin = new Admin({ brokers, key })
-const results = new KeyStore({ brokers, key, topic: 'shop.results' })
+const payments = new JobQueue('shop.payments', { brokers, key })
 const database = new pg.Pool()
 const customer = 'ann' // A real shop takes the customer from the session.
 const app = express().use(express.json())
@@ -16,9 +16,8 @@ app.get('/', (_, response) => response.sendFile('index.html', { root: '.' }))
 // The page chooses the id, so a repeated request places one order.
 app.put('/orders/:id', async ({ params: { id }, body }, response) => {
   await database.query('INSERT INTO orders VALUES ($1, $2, $3) ON CONFLICT DO NOTHING', [id, customer, body.cents])
-  const job = { topic: 'shop.payments', queue: 'charge', id }
-  const result = await results.waitForResult(job, { waitMs: 10_000 }).catch(console.warn)
-  response.json(result?.value ?? 'placed')
+  const status = await payments.result(id, { waitMs: 10_000 }).catch(console.warn)
+  response.json(status ?? 'placed')
 })
 
 app.post('/feed', async (_, response) => {

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import { Worker } from 'naru-client'
+import { JobQueue } from 'naru-client'
 import pg from 'pg'
 
 const brokers = (process.env.NARU_SERVER ?? 'http://localhost:7070').split(',')
@@ -16,13 +16,13 @@ async function statusOf(order) {
   return rows[0]?.status ?? 'deleted'
 }
 
-const worker = new Worker({ brokers, key, topic: 'shop.payments', queue: 'charge', concurrency: 32 })
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void worker.close())
-
-await worker.run(async ({ value: order }) => {
+async function pay({ value: order }) {
   if ((await statusOf(order)) === 'deleted') return 'deleted'
   const status = await charge(order)
   await database.query("UPDATE orders SET status = $2 WHERE id = $1 AND status = 'placed'", [order.id, status])
   return statusOf(order)
-})
-await database.end()
+}
+
+const payments = new JobQueue('shop.payments', { brokers, key })
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => payments.close().then(() => database.end()))
+await payments.work(pay, { concurrency: 32 })

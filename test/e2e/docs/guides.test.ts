@@ -1,5 +1,6 @@
-// Runs the shell examples of the README and the guides, each page against a new broker, and compares their output with the
-// published output. A block that directly follows a comment (`<!-- not-run -->` or a named marker) is not run here.
+// Runs the examples of the README and the guides, each page against a new broker, and compares their output with the
+// published output, if the page shows any. A shell block runs unless it directly follows a comment (`<!-- not-run -->` or
+// a named marker). A TypeScript or Python block runs if it follows `<!-- run -->`.
 
 import { expect } from 'bun:test'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
@@ -11,18 +12,23 @@ import {
   readDocExampleOutput,
   readMarkedDocSection,
 } from '../../support/doc-examples.ts'
+import { PYTHON } from '../../support/python.ts'
 import { runShellScript, ShellRun } from '../../support/shell.ts'
 import { testRequiring } from '../../support/requirements.ts'
 
-const test = testRequiring('curl', 'jq', 'python3')
+const test = testRequiring('curl', 'jq', 'python3', 'python venv')
 
-const SHELL_EXAMPLE_PATTERN = /(?<!-->\n)```sh\n([^]*?)```(?:\n\n```(?:json|text)\n([^]*?)```)?/g
+const EXAMPLE_PATTERN =
+  /(?:(?<!-->\n)```(?<shell>sh)|<!-- run -->\n```(?<program>ts|python))\n(?<code>[^]*?)```(?:\n\n```(?:json|text)\n(?<output>[^]*?)```)?/g
+/** If the last line of an example ends with `&`, it keeps running until the end of the page. */
+const BACKGROUND_PATTERN = /^([^]*\n)??([^\n]*) &\n$/
+const CLIENT_SOURCE = join(import.meta.dir, '../../../src/client/index.ts')
 
 const guides = [...DOCUMENTATION_PAGES].filter(([page]) =>
   /^docs\/(start|guides)\/|^docs\/(operations\/(monitoring|what-happened)|reference\/record-counts)/.test(page),
 )
 const scripts = [['README.md', readMarkedDocSection('first-minute')], ...guides]
-  .map(([page, text]) => [page, [...text.matchAll(SHELL_EXAMPLE_PATTERN)]] as const)
+  .map(([page, text]) => [page, [...text.matchAll(EXAMPLE_PATTERN)]] as const)
   .filter(([, steps]) => steps.length > 0)
 
 /** Removes white space and masks the values that differ between runs: times, cursors, receipts and tickets. */
@@ -45,16 +51,28 @@ async function withBroker(run: (broker: BrokerProcess, folder: string) => Promis
   }
 }
 
-test.each(scripts)('the shell examples of %s print the documented output', (_, steps) =>
+/** Returns the shell command that runs an example. A program gets the source of the client. */
+function commandOf(language: string, code: string, folder: string): string {
+  if (language === 'sh') return code
+  const file = join(folder, language === 'ts' ? 'example.ts' : 'example.py')
+  writeFileSync(file, code.replaceAll("'naru-client'", JSON.stringify(CLIENT_SOURCE)))
+  return `'${language === 'ts' ? process.execPath : PYTHON}' '${file}'`
+}
+
+test.each(scripts)('the examples of %s print the documented output', (_, steps) =>
   withBroker(async (broker, folder) => {
     const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}`, NARU_SERVER: broker.url }
-    for (const [, script, output = ''] of steps) {
-      const printed = await runShellScript(
-        `set -eo pipefail\n${script.replaceAll(':7070', `:${broker.port}`)}`,
-        folder,
-        environment,
-      )
-      expect(normalizeOutput(printed), script).toBe(normalizeOutput(output))
+    await using workers = new AsyncDisposableStack()
+    for (const step of steps) {
+      const { shell, program, code, output } = step.groups as Record<string, string | undefined>
+      const command = commandOf((shell ?? program)!, code!.replaceAll(':7070', `:${broker.port}`), folder)
+      const [, script = '', worker] = BACKGROUND_PATTERN.exec(command) ?? [command, command]
+      const printed = await runShellScript(`set -eo pipefail\n${script}`, folder, environment)
+      if (worker !== undefined)
+        workers.adopt(new ShellRun(worker, folder, environment), async (run) => void (await run.end()))
+      // Without `--fail`, curl prints an error and still succeeds.
+      if (output === undefined) expect(printed, code).not.toContain('urn:naru:problem')
+      else expect(normalizeOutput(printed), code).toBe(normalizeOutput(output))
     }
   }),
 )
@@ -62,10 +80,10 @@ test.each(scripts)('the shell examples of %s print the documented output', (_, s
 test('the first worker of the queues guide fails its job once and then completes it', () =>
   withBroker(async (broker, folder) => {
     const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}`, NARU_SERVER: broker.url }
-    const [[, setup]] = DOCUMENTATION_PAGES.get('docs/guides/queues.md')!.matchAll(SHELL_EXAMPLE_PATTERN)
-    await runShellScript(setup, folder, environment)
+    const [setup] = DOCUMENTATION_PAGES.get('docs/guides/queues.md')!.matchAll(EXAMPLE_PATTERN)
+    await runShellScript(setup.groups!['code'], folder, environment)
     const worker = new ShellRun(readDocExample('first-worker'), folder, environment)
-    await waitUntil(async () => (await broker.call('GET', '/v1/topics/mail/queues/send')).completed === 1)
+    await waitUntil(async () => (await broker.call('GET', '/v1/queues/mail')).completed === 1)
     expect((await worker.end()).out).toBe(readDocExampleOutput('first-worker'))
   }))
 
