@@ -108,7 +108,7 @@ test('applies a queue, keeps the settings of its topic, and then finds no drift'
     priorities: { value: 3 },
     recordBytesMax: { value: 5_000_000 },
   })
-  expect((await apply({ queues: { plain: { merge: true, results: null } } })).code).toBe(0)
+  expect((await apply({ queues: { plain: { merge: true, results: null } } }, ' --yes')).code).toBe(0)
   expect(await broker.call('GET', '/v1/queues/plain')).toMatchObject({ mergeKeepsLast: true, results: null })
 })
 
