@@ -5,22 +5,11 @@ import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { textOfBytes } from '../support/stored-text.ts'
+import { findFilesWith } from '../support/stored-text.ts'
 
 /** The padding makes compression worthwhile, which also hides the rest of the value from a plain search. */
 const valueOf = (name: string): string =>
   `${`<${name}-value>`.repeat(20)}${crypto.getRandomValues(new Uint8Array(3_000)).toHex()}`
-
-async function findFiles(folder: string, text: string): Promise<string[]> {
-  const found: string[] = []
-  for await (const path of new Bun.Glob('**').scan({ cwd: folder, absolute: true, dot: true })) {
-    const bytes = await Bun.file(path)
-      .bytes()
-      .catch(() => new Uint8Array())
-    if (textOfBytes(bytes, true).includes(text)) found.push(path)
-  }
-  return found
-}
 
 test('an erasure waits for a broker that is down, and then no file has the records', async () => {
   await using cleanup = new AsyncDisposableStack()
@@ -46,7 +35,7 @@ test('an erasure waits for a broker that is down, and then no file has the recor
   }
   await pollUntilTrue(
     Date.now() + 60_000,
-    async () => (await findFiles(archive, '<erased-value>').catch(() => [])).length > 1,
+    async () => (await findFilesWith(archive, '<erased-value>').catch(() => [])).length > 1,
   )
   expect(await broker.cli('backup', 'create', backup, '--keep', '0s')).toMatchObject({ code: 0 })
 
@@ -55,15 +44,15 @@ test('an erasure waits for a broker that is down, and then no file has the recor
   const { id, obstacles } = JSON.parse(pending.out)
   expect([pending.code, obstacles.join()]).toEqual([5, expect.stringContaining('Broker 3 does not respond')])
   for (const place of [join(cluster.folder, '3'), backup])
-    expect(await findFiles(place, '<erased-value>')).not.toEqual([])
+    expect(await findFilesWith(place, '<erased-value>')).not.toEqual([])
   await cluster.startBroker(3)
   const completed = await broker.cli('topic', 'erasures', 'people', id, '--wait', '5m', '--json')
   expect(JSON.parse(completed.out)).toMatchObject({ state: 'complete', counts: { records: 60, delayed: 1 } })
   expect(await broker.cli('backup', 'create', backup, '--keep', '0s')).toMatchObject({ code: 0 })
 
   for (const place of [...[1, 2, 3].map((node) => join(cluster.folder, String(node))), archive, backup]) {
-    for (const text of ['key-erased', '<erased-value>']) expect(await findFiles(place, text)).toEqual([])
-    expect(await findFiles(place, '<kept-value>')).not.toEqual([])
+    for (const text of ['key-erased', '<erased-value>']) expect(await findFilesWith(place, text)).toEqual([])
+    expect(await findFilesWith(place, '<kept-value>')).not.toEqual([])
   }
   expect((await broker.readAll('people')).map(({ key }) => key)).toEqual(Array(60).fill('key-kept'))
   expect(await broker.cli('archive', 'verify')).toMatchObject({ code: 0 })

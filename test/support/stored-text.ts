@@ -25,3 +25,15 @@ export function textOfBytes(bytes: Uint8Array, areBatches: boolean): string {
 export function* textOfFiles(disk: SimDisk): Iterable<[path: string, text: string]> {
   for (const path of disk.paths()) yield [path, textOfBytes(disk.contentOf(path), isSegmentPath(path))]
 }
+
+/** Lists the files below a real folder that have the text. */
+export async function findFilesWith(folder: string, text: string): Promise<string[]> {
+  const found: string[] = []
+  for await (const path of new Bun.Glob('**').scan({ cwd: folder, absolute: true, dot: true })) {
+    const bytes = await Bun.file(path)
+      .bytes()
+      .catch(() => new Uint8Array())
+    if (textOfBytes(bytes, true).includes(text)) found.push(path)
+  }
+  return found
+}
