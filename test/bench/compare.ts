@@ -11,6 +11,7 @@ import { drawChart } from './runner/chart.ts'
 import { compareAllocation } from './scenarios/allocation.ts'
 import { compareBacklogReads, compareCaughtUpPolls, compareGroupBacklog } from './scenarios/backlog.ts'
 import { compareDefaults } from './scenarios/defaults.ts'
+import { compareDefaultWorkers, compareSlowSyncWorkers } from './scenarios/default-workers.ts'
 import { compareFeeds } from './scenarios/feeds.ts'
 import {
   compareBalancedCluster,
@@ -56,7 +57,7 @@ import {
   compareReplicatedKafkaListener,
 } from './scenarios/kafka-listener.ts'
 import { measureKafkaSteps } from './scenarios/kafka-steps.ts'
-import { comparePythonDefaults, comparePythonJobs } from './scenarios/python-jobs.ts'
+import { comparePythonDefaults, comparePythonJobs, comparePythonSlowSyncs } from './scenarios/python-jobs.ts'
 import { compareSqs } from './scenarios/sqs.ts'
 import { measurePrivateFeeds } from './scenarios/private-feeds.ts'
 import { compareDiskFaults } from './scenarios/disk-faults.ts'
@@ -68,7 +69,7 @@ import { measureLargeRecordSteps } from './scenarios/large-record-steps.ts'
 
 type Scenarios = Record<string, (run: ComparisonRun) => Promise<void>>
 
-/** The scenarios behind the figures outside the main comparison. They start their own brokers, and ignore `--beside`. */
+/** The scenarios behind the figures outside the main comparison. They start their own brokers, and most ignore `--beside`. */
 const FEATURE_SCENARIOS: Scenarios = {
   'key-index': compareIndexedWrites,
   'key-restart': measureIndexRestart,
@@ -78,6 +79,7 @@ const FEATURE_SCENARIOS: Scenarios = {
   sqs: compareSqs,
   python: comparePythonJobs,
   'python-defaults': comparePythonDefaults,
+  'python-slow-syncs': comparePythonSlowSyncs,
   memory: measureObjectMemory,
   'many-scheduled': measureDelayedRecordMemory,
   'private-feeds': measurePrivateFeeds,
@@ -113,6 +115,8 @@ const SCENARIO_GROUPS: Scenarios[] = [
     failover: compareFailover,
   },
   { defaults: (run) => compareDefaults(run, 1) },
+  { 'default-workers': compareDefaultWorkers },
+  { 'slow-sync-workers': compareSlowSyncWorkers },
   { 'replicated-defaults': (run) => compareDefaults(run, 3) },
   { 'warm-jobs': (run) => compareWarmSingleJobs(run, 1) },
   { 'replicated-warm-jobs': (run) => compareWarmSingleJobs(run, 3) },
@@ -143,7 +147,7 @@ const VERSION_SCENARIOS = ['bulk-keys', 'small-reads', 'polls', 'compression', '
 const OPTIONAL_SCENARIOS = [...VERSION_SCENARIOS, 'allocation', 'keyed-batches', ...Object.keys(FEATURE_SCENARIOS)]
 const PEERS: Peer[] = ['kafka', 'nats', 'redis']
 const TARGET_DEFAULTS = {
-  only: ['single', 'jobs', 'kafka-consumers', 'balanced', 'replicated-jobs', 'defaults', 'start'],
+  only: ['single', 'jobs', 'kafka-consumers', 'balanced', 'replicated-jobs', 'defaults', 'default-workers', 'start'],
   peers: [],
 }
 const SHORT_DEFAULTS = { only: ['small-reads', 'polls', 'record-keys', 'sqs'], peers: [], warmup: 1.5, seconds: 0.25 }

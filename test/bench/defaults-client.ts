@@ -1,4 +1,4 @@
-// Runs the workloads of scenarios/defaults.ts with each system's own JavaScript client, at its default options. Its
+// Runs the workloads of scenarios/defaults.ts and default-workers.ts with each system's own JavaScript client, at its default options. Its
 // argument, input and output are those of compare-client.ts.
 
 import type * as Client from '../../src/client/index.ts'
@@ -8,7 +8,7 @@ import { HOST } from './runner/systems.ts'
 interface Driver {
   /** Resolves when the server has stored the job. */
   send(): Promise<unknown>
-  /** Starts a worker. `onCompleted` is called when the server has confirmed a job's completion. */
+  /** Starts a worker. `onCompleted` is called when the server has confirmed a job's completion, or after `ack()` in NATS. */
   work(handle: () => void, onCompleted: () => void): Promise<void> | void
 }
 
@@ -25,7 +25,7 @@ interface Packages {
     Queue: new (name: string, options: object) => Closable & { add(name: string, data: object): Promise<unknown> }
     Worker: new (
       name: string,
-      processor: () => Promise<void>,
+      processor: () => Promise<unknown>,
       options: object,
     ) => Closable & { on(event: string, listener: (argument: unknown) => void): void }
   }
@@ -42,10 +42,11 @@ interface Packages {
 }
 
 interface NatsConsumer {
-  consume(): Promise<AsyncIterable<{ ackAck(): Promise<unknown> }> & { stop(): void }>
+  consume(): Promise<AsyncIterable<{ ack(): void; ackAck(): Promise<unknown> }> & { stop(): void }>
 }
 
 const JOB = { text: 'x'.repeat(100 - '{"text":""}'.length) }
+const RESULT = { isSent: true }
 const SENDS_PER_FILL = 500
 /** The pause after which a queue counts as idle. */
 const IDLE_MS = 20
@@ -63,6 +64,7 @@ async function connectNaru(spec: LoadSpec, cleanup: AsyncDisposableStack): Promi
   const { topic, queue } = spec
   const naru = (await import(spec.client!)) as typeof Client
   const brokers = `http://${HOST}:${spec.targets[0].port}`
+  if (spec.runsAhead) return connectJobQueue(naru, brokers, `${topic}-jobs`, cleanup)
   const producer = cleanup.adopt(new naru.Producer({ brokers }), (one) => one.close())
   const post = async (): Promise<unknown> => {
     const init = { method: 'POST', headers: { 'content-type': 'application/json' } }
@@ -81,6 +83,33 @@ async function connectNaru(spec: LoadSpec, cleanup: AsyncDisposableStack): Promi
   }
 }
 
+async function connectJobQueue(
+  naru: typeof Client,
+  brokers: string,
+  name: string,
+  cleanup: AsyncDisposableStack,
+): Promise<Driver> {
+  cleanup.defer(async () => {
+    const response = await fetch(`${brokers}/v1/queues/${name}?topics=true`, { method: 'DELETE' })
+    if (!response.ok) fail(await response.text())
+  })
+  const queue = cleanup.adopt(new naru.JobQueue(name, { brokers }), (one) => one.close())
+  await queue.configure({})
+  return {
+    send: () => queue.add(JOB),
+    async work(handle, onCompleted) {
+      await queue.work(returningResult(handle), { onCompleted, onFailed: fail })
+    },
+  }
+}
+
+function returningResult(handle: () => void): () => Promise<unknown> {
+  return async () => {
+    handle()
+    return RESULT
+  }
+}
+
 async function connectBullMq({ topic, targets }: LoadSpec, cleanup: AsyncDisposableStack): Promise<Driver> {
   const { Queue, Worker } = await load('bullmq')
   const connection = { host: HOST, port: targets[0].port }
@@ -88,7 +117,7 @@ async function connectBullMq({ topic, targets }: LoadSpec, cleanup: AsyncDisposa
   return {
     send: () => queue.add('job', JOB),
     work(handle, onCompleted) {
-      const worker = new Worker(topic, async () => handle(), { connection })
+      const worker = new Worker(topic, returningResult(handle), { connection })
       worker.on('completed', onCompleted)
       worker.on('error', fail)
       cleanup.defer(async () => void (await worker.close()))
@@ -96,7 +125,7 @@ async function connectBullMq({ topic, targets }: LoadSpec, cleanup: AsyncDisposa
   }
 }
 
-async function connectNats({ topic, targets }: LoadSpec, cleanup: AsyncDisposableStack): Promise<Driver> {
+async function connectNats({ topic, targets, runsAhead }: LoadSpec, cleanup: AsyncDisposableStack): Promise<Driver> {
   const [transport, streams] = [await load('@nats-io/transport-node'), await load('@nats-io/jetstream')]
   const connection = cleanup.adopt(await transport.connect({ servers: `${HOST}:${targets[0].port}` }), (one) =>
     one.close(),
@@ -112,7 +141,8 @@ async function connectNats({ topic, targets }: LoadSpec, cleanup: AsyncDisposabl
       const running = (async () => {
         for await (const message of messages) {
           handle()
-          await message.ackAck()
+          if (runsAhead) message.ack()
+          else await message.ackAck()
           onCompleted()
           if (isStopping) break
         }

@@ -53,6 +53,8 @@ export interface LoadSpec {
   readonly usesWebSocket: boolean
   /** Whether `awaited-sends` uses plain `fetch` instead of Naru's client. */
   readonly usesFetch?: boolean
+  /** Whether `full-queue` uses a worker that does not wait for each acknowledgement: `JobQueue`, or `ack()` in NATS. */
+  readonly runsAhead?: boolean
   /** Whether Naru's `Consumer` returns bytes instead of strings. */
   readonly returnsBytes: boolean
   /** Whether `batches` are compressed: with snappy by a Kafka client, and with zstd by Naru's. */
@@ -123,7 +125,7 @@ export async function runLoad(
     (spec.system === 'naru' && ['batches', 'consume'].includes(spec.workload))
   if (usesJavaScript) {
     const [script, load] = usesDefaults ? [DEFAULTS_SCRIPT, 'defaults'] : [CLIENT_SCRIPT, spec.workload]
-    const key = [deployment.system.name, load, spec.returnsBytes].join()
+    const key = [deployment.system.name, load, spec.returnsBytes, spec.runsAhead].join()
     const client = idleClients.get(key) ?? spawnLoad([process.execPath, script, tools.npmPrefix])
     idleClients.delete(key)
     await client.child.stdin.write(`${JSON.stringify(spec)}\n`)

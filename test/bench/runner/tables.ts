@@ -1,37 +1,81 @@
 // Formats the results of a comparison as the Markdown tables of the manual.
 
+import { VERSIONS } from './install.ts'
 import { compareColumns, median, type Results, type Row } from './results.ts'
 
 export const NUMBER_FORMAT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 })
 const RATIO_FORMAT = new Intl.NumberFormat('en-US', { minimumSignificantDigits: 2, maximumSignificantDigits: 2 })
 
-/** The labels of the rows in the summary. */
-export const SUMMARY_LABELS = [
+export const WORKER_LABELS = {
+  waiting: '`Worker` at its defaults, beside NATS with `ackAck()`',
+  jobQueue: '`JobQueue` at its defaults, with results',
+  natsAck: '`JobQueue` at its defaults, beside NATS with `ack()`',
+  slowSyncs: '`JobQueue` at its defaults, with results, 5 ms syncs',
+} as const
+
+/** A row of the summary that takes two columns from the table of the Kafka listener, whose rounds are short. */
+interface ListenerRow {
+  readonly title: string
+  readonly label: string
+  readonly naru: 'Naru, Kafka port' | 'Naru, HTTP'
+}
+
+const KAFKA = `Kafka ${VERSIONS.kafka}`
+
+/** The rows of the summary, by their labels. */
+const SUMMARY: readonly (string | ListenerRow)[] = [
   'Single records, synced, 32 connections',
   'Single records, unsynced, 32 connections',
   '1 KB batches, unsynced',
   'Consume 100 B records',
   'Consume 1 KB records',
+  'Kafka records without headers',
+  { title: 'Kafka records of 1 KB', label: 'Consume 1 KB records', naru: 'Naru, Kafka port' },
+  { title: 'Kafka records, compressed', label: 'Consume 100 B records, compressed', naru: 'Naru, Kafka port' },
   'Kafka records with three text headers',
+  'Key reads, 10,000 keys, 32 connections',
+  'Key writes, synced, 10,000 keys, 32 connections',
   'Three brokers, a group drains 16 partitions, Kafka client',
   'Three brokers, a group drains 16 partitions, HTTP polls',
   'Three brokers, a group drains 16 partitions, Kafka client that commits each page',
   'Three brokers, a group drains 16 partitions, HTTP polls through a balancer',
   'Three brokers, a group drains 16 partitions, HTTP polls of 20,000 records',
   'Three replicas, 1 KB batches, synced',
+  { title: 'Three replicas, 1 KB batches, synced, warm', label: 'Three replicas, 1 KB batches', naru: 'Naru, HTTP' },
   'Three replicas, single records, synced, one partition',
   'Three replicas, single jobs, coordinator on the leader',
   'Three replicas, single jobs, coordinator elsewhere',
   'Three replicas, one worker, coordinator on the leader',
   'Three replicas, one worker, coordinator elsewhere',
   'One worker, 100 jobs at a time, synced',
+  WORKER_LABELS.jobQueue,
+  WORKER_LABELS.slowSyncs,
+  WORKER_LABELS.natsAck,
+  WORKER_LABELS.waiting,
   'One awaited send at a time, one broker',
-  'One worker with default options, one broker',
   'From a send to its handler on an idle queue, one broker',
   'End-to-end p99 at 1,000 records/s, synced',
   'Write pause after the leader is killed',
   'Idle memory',
 ]
+
+export const SUMMARY_LABELS = SUMMARY.filter((row) => typeof row === 'string')
+
+/** Returns those rows of the summary that the results have. */
+export function selectSummary({ rows }: Results): Row[] {
+  const [listener, others] = [true, false].map((is) =>
+    rows.filter(({ section }) => (section === 'Kafka listener') === is),
+  )
+  return SUMMARY.flatMap((wanted) => {
+    if (typeof wanted === 'string') return others.find(({ label }) => label === wanted) ?? []
+    const row = listener.find(({ label }) => label === wanted.label)
+    const columns = Object.entries({ Naru: wanted.naru, [KAFKA]: `${KAFKA}, synced` })
+    if (row === undefined || !columns.every(([, source]) => source in row.samples)) return []
+    const samples = Object.fromEntries(columns.map(([title, source]) => [title, row.samples[source]]))
+    const stillWarming = columns.filter(([, source]) => row.stillWarming?.includes(source)).map(([title]) => title)
+    return { ...row, label: wanted.title, samples, stillWarming }
+  })
+}
 
 export function formatRatio(ratio: number): string {
   return `${RATIO_FORMAT.format(ratio)}×`
@@ -43,7 +87,7 @@ export function formatConditions({ machine, rounds, seconds, detailSeconds, sync
 
 /** Formats the medians of the main rows. A median is bold if it beats the first column. */
 export function formatSummary(results: Results): string {
-  const rows = SUMMARY_LABELS.flatMap((label) => results.rows.find((row) => row.label === label) ?? [])
+  const rows = selectSummary(results)
   const columns = [...new Set(rows.flatMap(({ samples }) => Object.keys(samples)))]
   const formatMedian = (row: Row, column: string): string => {
     const text = row.samples[column]?.length > 0 ? NUMBER_FORMAT.format(median(row.samples[column])) : ''

@@ -39,10 +39,12 @@ export async function compareDefaults(run: ComparisonRun, size: 1 | 3): Promise<
     [...clients, { ...clients[0], name: 'Naru, plain `fetch`', usesFetch: true }],
     async (client, timing) => rateAndCpu(await measure(client, 'awaited-sends', timing)),
   )
-  await run.interleaveRates([rate('One worker with default options', 'jobs/s')], clients, async (client, timing) => {
-    const records = Math.ceil(JOBS_PER_S * (timing.seconds + timing.warmupSeconds))
-    return rateAndCpu(await measure(client, 'full-queue', { ...timing, records }))
-  })
+  // On one server, default-workers.ts measures the workers.
+  if (size > 1)
+    await run.interleaveRates([rate('One worker with default options', 'jobs/s')], clients, async (client, timing) => {
+      const records = Math.ceil(JOBS_PER_S * (timing.seconds + timing.warmupSeconds))
+      return rateAndCpu(await measure(client, 'full-queue', { ...timing, records }))
+    })
   // The next two loads are too light to warm anything up, so they rely on the previous ones.
   const timing = { seconds: run.options.seconds, warmupSeconds: run.options.seconds / 4 }
   await run.interleave(

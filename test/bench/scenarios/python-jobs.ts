@@ -2,13 +2,15 @@
 // after its handler has returned.
 
 import { existsSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { PYTHON } from '../../support/python.ts'
 import { VERSIONS } from '../runner/install.ts'
 import { runCommand } from '../runner/processes.ts'
 import type { Metric } from '../runner/results.ts'
 import type { ComparisonRun } from '../runner/run.ts'
+import { withSlowSyncs } from '../runner/systems.ts'
 import { SIZE_LABELS } from './defaults.ts'
+import { SLOW_SYNC_MS } from './throughput.ts'
 
 /** The number of jobs in a round, for each second of `--seconds`. */
 const JOBS_PER_SECOND = 400
@@ -50,8 +52,38 @@ export async function comparePythonDefaults(run: ComparisonRun): Promise<void> {
   }
 }
 
+/** Compares `JobQueue` with `Worker`. With `--beside`, that runs on the other executable, with the client in `python` under `--beside-client`. */
+export async function comparePythonSlowSyncs(run: ComparisonRun): Promise<void> {
+  const { naru, beside } = run.options
+  const workers = [
+    { name: '`JobQueue`', program: 'naru-queue', system: naru },
+    { name: beside === null ? '`Worker`' : `\`Worker\` of ${beside.name}`, program: 'naru', system: beside ?? naru },
+  ]
+  const measure = async ({ program, system }: (typeof workers)[number]): Promise<number[]> => {
+    const { url } = await run.deploy(withSlowSyncs(system, SLOW_SYNC_MS), 1, 'synced')
+    return runRound(run, [program, url], 1, 1, { OTHER_CLIENT: join(dirname(system.client!), 'python') })
+  }
+  for (const worker of workers) await measure(worker)
+  await run.interleave([rate(`One worker at its defaults, ${SLOW_SYNC_MS} ms syncs`)], workers, measure)
+}
+
+async function runRound(
+  { options: { dataFolder, seconds } }: ComparisonRun,
+  server: readonly string[],
+  size: number,
+  concurrency: number | 'default',
+  env: Record<string, string>,
+): Promise<number[]> {
+  const result = join(dataFolder, `${crypto.randomUUID()}.json`)
+  const sizes = [size, concurrency, Math.ceil(seconds * JOBS_PER_SECOND)].map(String)
+  await runCommand([PYTHON, join(import.meta.dir, 'python_jobs.py'), ...server, ...sizes, result], {
+    env,
+  })
+  return Bun.file(result).json()
+}
+
 async function preparePrograms(run: ComparisonRun, size: 1 | 3): Promise<Program[]> {
-  const { tools, dataFolder, seconds } = run.options
+  const { tools } = run.options
   // Redis acknowledges a write before it replicates it, so it has no equal durability on three servers.
   const systems = size === 1 ? run.select('redis') : run.select()
   const celery = join(tools.cache, `celery-${VERSIONS.celery}`)
@@ -73,15 +105,10 @@ async function preparePrograms(run: ComparisonRun, size: 1 | 3): Promise<Program
     if (isNaru) await (await run.createTopic(system, size, 'synced'))[Symbol.asyncDispose]()
     return {
       name: isNaru ? system.name : `Celery ${VERSIONS.celery}`,
-      async measure(concurrency) {
-        const result = join(dataFolder, `${crypto.randomUUID()}.json`)
-        const server = isNaru ? ['naru', url] : ['celery', url.replace(/^http/, 'redis')]
-        const sizes = [size, concurrency, Math.ceil(seconds * JOBS_PER_SECOND)].map(String)
-        await runCommand([PYTHON, join(import.meta.dir, 'python_jobs.py'), ...server, ...sizes, result], {
-          env: { PYTHONPATH: celery },
-        })
-        return Bun.file(result).json()
-      },
+      measure: (concurrency) =>
+        runRound(run, isNaru ? ['naru', url] : ['celery', url.replace(/^http/, 'redis')], size, concurrency, {
+          PYTHONPATH: celery,
+        }),
     }
   })
   // Only Naru compiles code at run time, so only it gets a round to warm up.

@@ -16,6 +16,8 @@ from pathlib import Path
 system, url, replicas, concurrency, count, result = sys.argv[1:7]
 is_worker, is_default = len(sys.argv) > 7, concurrency == "default"
 queue, jobs = Path(result).stem, int(count)
+if other_client := os.environ.get("OTHER_CLIENT"):
+    sys.path.insert(0, other_client)
 PAYLOAD = "x" * 100
 LINE_BYTES = 21
 TIMEOUT_S = 120
@@ -38,6 +40,14 @@ def prepare_naru():
     options = {} if is_default else {"concurrency": int(concurrency)}
     producer, worker = Producer(brokers=url), Worker(queue, "work", brokers=url, **options)
     return lambda: producer.send(queue, PAYLOAD), lambda: worker.run(handle)
+
+
+def prepare_job_queue():
+    from naru_client import JobQueue
+
+    job_queue = JobQueue(queue, brokers=url)
+    job_queue.configure()
+    return lambda: job_queue.add(PAYLOAD), lambda: job_queue.work(lambda job: handle(job) or {"isSent": True})
 
 
 def prepare_celery():
@@ -83,7 +93,7 @@ def measure(send):
     return figures
 
 
-send, work = prepare_naru() if system == "naru" else prepare_celery()
+send, work = {"naru": prepare_naru, "naru-queue": prepare_job_queue, "celery": prepare_celery}[system]()
 if is_worker:
     work()
 else:

@@ -20,7 +20,7 @@ const CONSUMED_RECORDS_PER_S_MAX = 1_000_000
 /** A longer measurement reads the topic more often instead, because filling it takes the slowest system a long time. */
 const CONSUMED_SECONDS_MAX = 1
 const LATENCY_RATE_PER_S = 1_000
-const SLOW_SYNC_MS = 5
+export const SLOW_SYNC_MS = 5
 /** A rate that even a system that syncs each record separately can sustain. */
 const SLOW_SYNC_RATE_PER_S = 100
 const KEY_COUNT = 10_000
@@ -179,9 +179,10 @@ export async function compareSustainedBatches(run: ComparisonRun): Promise<void>
   addDefaultsRow(run, label, samples, variants, variants)
 }
 
+/** Kafka's reads are measured with the Kafka listener. */
 export async function compareConsumers(run: ComparisonRun): Promise<void> {
   const { seconds } = run.options
-  const variants = await deployVariants(run, run.select('beside', 'kafka', 'nats', 'redis'), 'unsynced')
+  const variants = await deployVariants(run, run.select('beside', 'nats', 'redis'), 'unsynced')
   for (const { recordBytes, label } of RECORD_SIZES) {
     await using topics = new AsyncDisposableStack()
     const recordsPerS = Math.min(CONSUMED_BYTES_PER_S / recordBytes, CONSUMED_RECORDS_PER_S_MAX)
@@ -282,8 +283,9 @@ async function measureLatency(
   })
 }
 
+/** Kafka is measured later, with the Kafka listener, when its servers have had time to compile their code. */
 export async function compareReplication(run: ComparisonRun): Promise<void> {
-  const variants = await deployVariants(run, run.select('beside', 'kafka', 'nats'), 'synced', { size: 3 })
+  const variants = await deployVariants(run, run.select('beside', 'nats'), 'synced', { size: 3 })
   const label = 'Three replicas, 1 KB batches, synced'
   const samples = await run.sampleRates(label, variants, (one, timing) => measureBatches(run, one, timing))
   addRateRows(run, 'Replication', label, samples, variants)
