@@ -17,6 +17,8 @@ import type { RecordFieldSpans } from './record.ts'
 /** Headers to set on a record. A null value removes the header. */
 export type RecordHeaderChanges = readonly (readonly [name: string, value: string | null])[]
 
+/** A text whose length fits in one byte of a varint, and which has one byte for each character. */
+const SHORT_ASCII = /^[ -~]{0,127}$/
 const encoder = createTextEncoder()
 const decoder = createTextDecoder()
 
@@ -79,6 +81,12 @@ export function splitRecordHeaders(record: RecordFieldSpans, omitted: readonly s
 }
 
 export function encodeRecordHeader(name: string, value: string): Uint8Array {
+  // Every job result has several such headers, and a text encoder would allocate two more arrays for each.
+  if (SHORT_ASCII.test(name) && SHORT_ASCII.test(value)) {
+    const bytes = new Uint8Array(2 + name.length + value.length)
+    writeShortAscii(bytes, writeShortAscii(bytes, 0, name), value)
+    return bytes
+  }
   const parts = [encoder.encode(name), encoder.encode(value)]
   const bytes = new Uint8Array(parts.reduce((sum, part) => sum + varintBytes(part.length) + part.length, 0))
   let at = 0
@@ -88,6 +96,12 @@ export function encodeRecordHeader(name: string, value: string): Uint8Array {
     at += part.length
   }
   return bytes
+}
+
+function writeShortAscii(bytes: Uint8Array, at: number, text: string): number {
+  bytes[at] = text.length
+  for (let i = 0; i < text.length; i++) bytes[at + 1 + i] = text.charCodeAt(i)
+  return at + 1 + text.length
 }
 
 function isName(bytes: Uint8Array, start: number, length: number, name: string): boolean {
