@@ -124,3 +124,12 @@ def test_sigterm_lets_the_jobs_of_every_queue_finish(stage, queue):
     child.send_signal(signal.SIGTERM)
     assert child.wait(WAIT_S) == 0
     assert queue.result("slow", wait_ms=0) == "finished"
+
+
+@pytest.mark.parametrize("options", [{}, {"provisional_acks": False}])
+def test_work_asks_for_provisional_acknowledgements_by_default(stage, proxy, options):
+    with JobQueue(stage.topic, brokers=proxy.url) as queue:
+        ids = [queue.add(n).id for n in range(3)]
+        queue.work(lambda job: job.value, block=False, **options)
+        assert [queue.result(one, wait_ms=WAIT_MS) for one in ids] == [0, 1, 2]
+    assert (proxy.count("confirm=later") > 0) == (options == {})

@@ -1,10 +1,10 @@
 // Tests workers with `provisionalAcks` against the executable, on a disk that the tests can stop.
 
 import { expect } from 'bun:test'
-import { type CommonWorkerOptions, Producer, Worker } from '../../src/client/index.ts'
+import { type CommonWorkerOptions, JobQueue, Producer, Worker } from '../../src/client/index.ts'
 import { limits } from '../../src/core/foundation/base/index.ts'
 import { BrokerHost } from '../support/broker-host.ts'
-import { BrokerProcess, createScratchFolder, waitUntil } from '../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../support/broker-process.ts'
 import { suiteRequiring } from '../support/requirements.ts'
 import { FaultyProxy } from './faulty-proxy.ts'
 
@@ -156,4 +156,29 @@ test.each([
   const { path, results } = await createQueue(settings)
   expect((await acknowledgeFirst(path, query, value)).response).not.toHaveProperty('provisional')
   expect(await results()).toHaveLength(1)
+})
+
+test('JobQueue and the short naru work ask for provisional acknowledgements, unless they are told otherwise', async () => {
+  const proxy = new FaultyProxy(() => broker.url)
+  const asks = async (work: (queue: JobQueue) => Promise<AsyncDisposable>): Promise<boolean> => {
+    let hasAsked = false
+    proxy.fault = ({ url }) => {
+      hasAsked ||= url.includes('confirm=later')
+      return null
+    }
+    await using queue = new JobQueue(`jobs-${topicCount++}`, { brokers: proxy.url, onWarning: () => {} })
+    const added = await queue.addMany([{ value: 1 }, { value: 2 }])
+    await using _ = await work(queue)
+    for (const { id } of added) await queue.result(id)
+    return hasAsked
+  }
+  const command = async (...names: string[]) =>
+    Bun.spawn([binaryPath(), 'work', ...names, '--server', proxy.url, '--', 'true'])
+  expect([
+    await asks((queue) => queue.work(() => {})),
+    await asks((queue) => queue.work(() => {}, { provisionalAcks: false })),
+    await asks(({ name }) => command(name)),
+    await asks(({ name }) => command(name, '--queue', name)),
+  ]).toEqual([true, false, true, false])
+  await proxy.end()
 })
