@@ -100,7 +100,7 @@ test('after the next backup, the same command continues an interrupted restore',
     await backUp('first')
     expect(await runBackup('restore', location, '--server', proxy.url.href)).toMatchObject({ code: 1 })
     await backUp('second')
-    const stderr = expect.stringMatching(/continuing the unfinished restore.*a new location/s)
+    const stderr = expect.stringMatching(/continuing the unfinished restore.*a new location.*Repeat those erasures/s)
     expect(await runBackup('restore', location, '--server', target.url)).toMatchObject({ code: 0, stderr })
     expect(await readTopic(target, 'orders')).toMatchObject([{ value: 'first' }])
     expect(await (await fetch(`${target.url}/metrics`)).text()).toMatch(/^naru_backup_age_seconds \d/m)

@@ -6,7 +6,6 @@ import { COPY_SOURCES_MAX, ERASURE_FINGERPRINTS_MS, FEATURE_LEVELS } from '../..
 import { FetchService } from '../../../src/core/data/fetch/index.ts'
 import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import { ArchiveError } from '../../../src/core/foundation/ports/index.ts'
-import { ErasureService } from '../../../src/core/services/erasure/index.ts'
 import * as copyOrigins from '../../../src/core/services/redelivery/copy-origins.ts'
 import { MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
 import { buildIdempotencyKey } from '../../support/broker-rig.ts'

@@ -127,7 +127,8 @@ export const ErasureListSchema = z
 export type ErasureView = z.infer<typeof ErasureSchema>
 export type ErasurePreviewView = z.infer<typeof ErasurePreviewSchema>
 
-export function erasurePreviewView(name: string, { kind: _, schedules, ...preview }: ErasurePreview): object {
+export function erasurePreviewView(name: string, given: ErasurePreview): object {
+  const { kind: _, schedules, ...preview } = given
   const found = [...Object.values(preview.counts), ...preview.untraced.map((one) => one.count)]
   const notes = [
     ...(found.every((one) => one === 0) ? [`No record matched. ${CHECK_KEYS}`] : []),
