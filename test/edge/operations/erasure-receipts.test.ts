@@ -4,6 +4,7 @@
 import { expect, spyOn, test } from 'bun:test'
 import openapi from '../../../openapi/openapi.json'
 import { FEATURE_LEVELS } from '../../../src/core/cluster/metadata/index.ts'
+import { clusterSnapshotRecords } from '../../../src/core/cluster/metadata/snapshot.ts'
 import { FetchService } from '../../../src/core/data/fetch/index.ts'
 import { OWN_ENTRIES } from '../../../src/edge/host/data-entries.ts'
 import { ERASURE_PLACES } from '../../../src/edge/wire/schemas/erasure-places.ts'
@@ -258,10 +259,30 @@ test.each([{}, { cleanup: 'compact' }])('with %j, 30 waiting erasures share thei
   for (const topic of ['d', 'r']) expect(readsOf(topic) / rig.partitionsOf(topic)).toBeLessThanOrEqual(6)
 })
 
+test('a later feature level does not make the copies from the level of erasure count as untraceable', () => {
+  const rig = start({}, { raisePolicy: 'hold' })
+  rig.raiseLevelTo(FEATURE_LEVELS.erasure)
+  rig.pass(10)
+  for (const topic of ['t', 'invoices']) {
+    rig.call('PUT', `topics/${topic}`)
+    rig.call('PUT', `topics/${topic}/queues/q`, { attemptsMax: 1, deadLetter: 'd' })
+    rig.add(topic, topic === 't' ? 'ann1' : 'ann2').work(`${topic}/q`, 'nack')
+  }
+  rig.call('DELETE', 'topics/invoices')
+  rig.raiseLevelTo(FEATURE_LEVELS.erasure + 1)
+  rig.erase('t', 'ann')
+  expect(rig.stored).toEqual(['<ann2>'])
+  const { erasureLevelAt, levelRaisedAt } = rig.broker.image
+  expect([...clusterSnapshotRecords(rig.broker.image)].slice(0, 2)).toMatchObject([
+    { level: FEATURE_LEVELS.erasure, raisedAt: erasureLevelAt },
+    { level: FEATURE_LEVELS.erasure + 1, raisedAt: levelRaisedAt },
+  ])
+})
+
 test('a slow search delays no other topic, and the receipts say what they wait for', () => {
   const rig = start().add('t', 'ann1 bob1').add('other', 'cat1')
   const { promise: released, resolve: release } = Promise.withResolvers<void>()
-  const { open } = FetchService.prototype
+  const open = Reflect.get(FetchService.prototype, 'open')
   using _ = spyOn(FetchService.prototype, 'open').mockImplementation(async function (this: FetchService, ...given) {
     if (given[0].topics[0] === 't') await released
     return open.apply(this, given)

@@ -119,7 +119,7 @@ class Rig {
       losses: () => this.losses,
       copySources,
       featureLevel: 14,
-      levelRaisedAt: 0,
+      erasureLevelAt: 0,
       erasures: { inForce: () => this.otherErasures },
     }
     return {
