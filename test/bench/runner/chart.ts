@@ -1,31 +1,33 @@
 // Draws Naru's advantage over each other system as an SVG bar chart with a logarithmic axis.
 
 import { compareColumns, type Results } from './results.ts'
-import { formatRatio, warmUpMark } from './tables.ts'
+import { formatRatio, selectSummary, warmUpMark } from './tables.ts'
 
-const WIDTH = 820
+const WIDTH = 1_000
 const MARGIN = 16
 const HEADER_HEIGHT = 56
 const LINE_HEIGHT = 16
 const GROUP_GAP = 10
-const SYSTEM_LABEL_X = 320
+const SYSTEM_LABEL_X = 500
 /** The position of a ratio of 1. */
-const AXIS_X = 610
+const AXIS_X = 790
 const PIXELS_PER_DOUBLING = 32
 /** A longer bar is cut off. Its label still shows the full ratio. */
 const DOUBLINGS_MAX = 5
 const COLORS = { better: '#0f6e84', worse: '#c2571a', grid: '#dde2e6', text: '#1c2429' }
 
-export function drawChart({ rows }: Results): string {
+/** Draws the rows of the summary, and then the other rows that have `isCharted`. */
+export function drawChart(results: Results): string {
+  const summary = selectSummary(results)
   const elements: string[] = []
   let y = HEADER_HEIGHT
-  for (const row of rows.filter(({ isCharted }) => isCharted)) {
+  for (const row of [...summary, ...results.rows.filter((one) => one.isCharted && !summary.includes(one))]) {
     const bars = Object.keys(row.samples).flatMap((column) => {
       const comparison = compareColumns(row, column)
-      return comparison === null ? [] : [{ column, advantage: comparison.advantage }]
+      return comparison === null || column.startsWith('Naru') ? [] : [{ column, advantage: comparison.advantage }]
     })
     if (bars.length === 0) continue
-    elements.push(drawText(MARGIN, y, 'start', row.label))
+    elements.push(drawText(MARGIN, y, 'start', row.label.replaceAll('`', '')))
     for (const { column, advantage } of bars) {
       elements.push(drawText(SYSTEM_LABEL_X, y, 'start', column + warmUpMark(row, column)), ...drawBar(y, advantage))
       y += LINE_HEIGHT

@@ -6,7 +6,7 @@ export interface Metric {
   readonly label: string
   readonly unit: string
   readonly better: 'higher' | 'lower'
-  /** Whether the chart shows the row. */
+  /** Whether the chart shows the row even if the summary does not. */
   readonly isCharted: boolean
 }
 
