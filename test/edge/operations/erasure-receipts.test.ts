@@ -75,7 +75,7 @@ function plant(rig: ErasureRig): void {
   send()
   take()
   send({ headers: { 'job-id': `waiting-${KEY}` } })
-  send({}, '?delay=300d')
+  send({ scheduleId: `later-${KEY}` }, '?delay=300d')
   const { transaction } = rig.call('POST', 'transactions', {})
   // A topic with a key index takes no transaction.
   if (rig.broker.image.topicNamed('t')!.config.keyIndex !== 'on') send({}, `?transaction=${transaction}`)
@@ -201,6 +201,19 @@ test('a restore leaves out the schedules of an erased key, and says so', () => {
   const restored = new ErasureRig().start().restore(files, point)
   expect([restored.call('GET', 'schedules').schedules, findInFiles(restored)]).toMatchObject([[{ name: 'theirs' }], []])
   expect(restored.warnings).toContainEqual(expect.stringContaining('leaves out schedule "mine"'))
+})
+
+test('a restore names an erasure whose fingerprints expired before the next backup', () => {
+  const [rig, files] = [start().add('t', 'ann1'), new MemoryBackupFiles()]
+  const before = rig.backUp(files, 90 * DAY_MS)
+  const { id } = rig.erase('t', 'ann')
+  rig.restart(31 * DAY_MS).pass(10_000)
+  const isNamed = (point: string): boolean =>
+    new ErasureRig()
+      .start()
+      .restore(files, point)
+      .warnings.some((text) => text.includes(`brings back the records of erasure ${id}`))
+  expect([before, rig.backUp(files, 90 * DAY_MS)].map(isNamed)).toEqual([true, false])
 })
 
 test('erases the dead letters and results of a deleted topic, but not those of its successor', () => {

@@ -142,6 +142,9 @@ export function erasureView(
   erasure: Erasure,
   maySee: (topic: string) => boolean,
 ): ErasureView {
+  // A restore has already left out the records of a pending erasure.
+  const wasRestored = (image.topicById(erasure.topicId)?.restoredAt ?? 0) > erasure.requestedAt
+  const hasSearched = erasure.round > 0 && !wasRestored
   const leftovers = listLeftovers({ image, erasure, tombstones: erasures.listTombstoneExpiries(erasure), maySee })
   const { id, requestedBy, requestedAt, counts, completion, ends, orders, obstacles } = erasure
   return {
@@ -161,7 +164,6 @@ export function erasureView(
     obstacles: [...obstacles],
     remaining: leftovers.map(({ message }) => message),
     leftovers,
-    warnings:
-      erasure.round > 0 && Object.values(counts).every((one) => one === 0) ? [`Nothing matched. ${CHECK_KEYS}`] : [],
+    warnings: hasSearched && Object.values(counts).every((one) => one === 0) ? [`Nothing matched. ${CHECK_KEYS}`] : [],
   }
 }
