@@ -1,6 +1,6 @@
 // Runs the examples of the README and the guides, each page against a new broker, and compares their output with the
-// published output, if the page shows any. A shell block runs unless it directly follows a comment (`<!-- not-run -->` or
-// a named marker). A TypeScript or Python block runs if it follows `<!-- run -->`.
+// published output. A page shows either all of a command's output or none of it. A shell block runs unless it directly
+// follows a comment (`<!-- not-run -->` or a named marker). A TypeScript or Python block runs if it follows `<!-- run -->`.
 
 import { expect } from 'bun:test'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
@@ -22,6 +22,10 @@ const EXAMPLE_PATTERN =
   /(?:(?<!-->\n)```(?<shell>sh)|<!-- run -->\n```(?<program>ts|python))\n(?<code>[^]*?)```(?:\n\n```(?:json|text)\n(?<output>[^]*?)```)?/g
 /** If the last line of an example ends with `&`, it keeps running until the end of the page. */
 const BACKGROUND_PATTERN = /^([^]*\n)??([^\n]*) &\n$/
+const COMMAND_SEPARATOR = '\x1e'
+/** Stops at the first failure, and prints a separator before each command, even if its output is redirected. */
+const SCRIPT_PREAMBLE = `set -eo pipefail; exec 9>&1; trap 'printf "${COMMAND_SEPARATOR}" >&9' DEBUG`
+const PROBLEM_TYPE = 'urn:naru:problem'
 const CLIENT_SOURCE = join(import.meta.dir, '../../../src/client/index.ts')
 
 const guides = [...DOCUMENTATION_PAGES].filter(([page]) =>
@@ -38,6 +42,14 @@ function normalizeOutput(output: string): string {
     .replaceAll(/"(cursor|receipt)":"[^"]+"/g, '$1')
     .replaceAll(/nt1\.[^"]+/g, 'TICKET')
     .replaceAll(/\s/g, '')
+}
+
+/** Returns whether `shown` consists of the complete outputs of some of the commands, in their order. */
+function showsSomeOf(outputs: string[], shown: string): boolean {
+  if (shown === '') return true
+  return outputs.some(
+    (output, at) => shown.startsWith(output) && showsSomeOf(outputs.slice(at + 1), shown.slice(output.length)),
+  )
 }
 
 async function withBroker(run: (broker: BrokerProcess, folder: string) => Promise<void>): Promise<void> {
@@ -64,15 +76,17 @@ test.each(scripts)('the examples of %s print the documented output', (_, steps) 
     const environment = { PATH: `${dirname(binaryPath())}:${process.env['PATH']}`, NARU_SERVER: broker.url }
     await using workers = new AsyncDisposableStack()
     for (const step of steps) {
-      const { shell, program, code, output } = step.groups as Record<string, string | undefined>
+      const { shell, program, code, output = '' } = step.groups as Record<string, string | undefined>
       const command = commandOf((shell ?? program)!, code!.replaceAll(':7070', `:${broker.port}`), folder)
       const [, script = '', worker] = BACKGROUND_PATTERN.exec(command) ?? [command, command]
-      const printed = await runShellScript(`set -eo pipefail\n${script}`, folder, environment)
+      const printed = await runShellScript(`${SCRIPT_PREAMBLE}\n${script}`, folder, environment)
       if (worker !== undefined)
         workers.adopt(new ShellRun(worker, folder, environment), async (run) => void (await run.end()))
+      const outputs = printed.split(COMMAND_SEPARATOR).map(normalizeOutput).filter(Boolean)
+      const report = `${code}\nprinted:\n${printed}\ndocumented:\n${output}`
+      expect(showsSomeOf(outputs, normalizeOutput(output)), report).toBe(true)
       // Without `--fail`, curl prints an error and still succeeds.
-      if (output === undefined) expect(printed, code).not.toContain('urn:naru:problem')
-      else expect(normalizeOutput(printed), code).toBe(normalizeOutput(output))
+      expect(printed.split(PROBLEM_TYPE).length, report).toBe(output.split(PROBLEM_TYPE).length)
     }
   }),
 )

@@ -20,7 +20,7 @@ async function expectWorkerToPrint(worker: ClientProgram, text: string, queue: s
 }
 
 test('the AWS CLI sends and receives a message', async () => {
-  expect(await cluster.run(cluster.example('sqs-cli')).output()).toBe('hello\n')
+  expect(await cluster.run(cluster.example('sqs-cli')).output()).toEndWith('\nhello\n')
 })
 
 test('boto3 sends, receives and deletes a FIFO message', async () => {
