@@ -168,7 +168,7 @@ const PROPERTIES: Step = {
 /** `scripts/nightly` runs six more generators. */
 const GENERATED: Step = {
   name: 'generated Python client',
-  command: [join(ROOT, 'scripts/generated/run'), 'openapi-python-client'],
+  command: [join(ROOT, 'scripts/check-generated-clients/run'), 'openapi-python-client'],
   requires: ['python venv', 'curl'],
   isLowPriority: true,
 }

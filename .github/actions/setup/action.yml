@@ -18,4 +18,4 @@ runs:
           .tools
           ~/.bun/install/cache
         # These files pin the versions of the cached packages, tools and earlier releases.
-        key: ${{ inputs.cache }}-${{ hashFiles('bun.lock', 'scripts/toolchain/*', 'scripts/nightly', 'scripts/properties', 'scripts/generated/run', 'test/support/released.ts') }}
+        key: ${{ inputs.cache }}-${{ hashFiles('bun.lock', 'scripts/toolchain/*', 'scripts/nightly', 'scripts/properties', 'scripts/check-generated-clients/run', 'test/support/released.ts') }}
