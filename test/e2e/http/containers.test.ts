@@ -2,7 +2,7 @@
 // during startup and a restricted set of system calls.
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { findFreePort } from '../../support/free-port.ts'
@@ -43,6 +43,8 @@ test('a broker starts on a new volume that contains lost+found', async () => {
   const broker = spawn({})
   await broker.ready()
   await broker.call('POST', '/v1/topics/t/records', [{ value: 1 }])
+  expect(await broker.call('GET', '/v1/topics/t/records')).toMatchObject({ records: [{ value: 1 }] })
+  expect(readdirSync(data)).toContain('lost+found')
 })
 
 test('a broker ignores the NARU_PORT variable that Kubernetes sets for a Service named naru', async () => {

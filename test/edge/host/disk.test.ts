@@ -112,18 +112,27 @@ describe('host disk sync', () => {
   test('the disk adapter syncs a set of files that is larger than the concurrency limit', async () => {
     const files = Array.from({ length: 11 }, (_, i) => disk.open(`set-${i}`, 'create'))
     for (const file of files) file.write(new Uint8Array(10), 0)
+    using fileSyncs = spyOn(fs, 'fdatasync')
+    using folderSyncs = spyOn(fs, 'fsync')
     await disk.sync(files)
     await disk.sync([])
     await disk.syncFolder('')
+    expect(new Set(fileSyncs.mock.calls.map(([descriptor]) => descriptor)).size).toBe(11)
+    expect(fileSyncs).toHaveBeenCalledTimes(11)
+    expect(folderSyncs).toHaveBeenCalledTimes(process.platform === 'win32' ? 0 : 1)
     for (const file of files) file.close()
   })
 
   test('a sync completes if the file is closed while it is in progress', async () => {
     const file = disk.open('closing', 'create')
     file.write(new Uint8Array(10), 0)
+    using fileSyncs = spyOn(fs, 'fdatasync')
     const syncing = disk.sync([file])
     file.close()
+    const [descriptor] = fileSyncs.mock.calls[0]
+    expect(fs.fstatSync(descriptor).size).toBe(10)
     await syncing
+    expect(() => fs.fstatSync(descriptor)).toThrow('EBADF')
   })
 
   // Syncing a pipe fails with EINVAL, which simulates a failing device.

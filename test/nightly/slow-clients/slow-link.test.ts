@@ -26,6 +26,12 @@ function throttle(from: Socket, to: Socket): void {
   from.on('error', () => {}).on('close', () => to.end())
 }
 
+/** Reads the key from the topic `in` without the slow link, and reports whether it has the whole value. */
+async function isStored(key: string): Promise<boolean> {
+  const store = new KeyStore({ brokers: `http://127.0.0.1:${fixture.broker.port}`, topic: 'in' })
+  return (await store.get(key))?.value === VALUE
+}
+
 beforeAll(async () => {
   fixture = await BrokerFixture.start()
   brokers = `http://127.0.0.1:${(proxy.listen(0, '127.0.0.1').address() as AddressInfo).port}`
@@ -46,12 +52,14 @@ afterAll(async () => {
 
 test.concurrent('a producer sends it', async () => {
   const producer = new Producer({ brokers, recordBytesMax })
-  await producer.send('in', { value: VALUE })
+  await producer.send('in', { key: 'sent', value: VALUE })
   await producer.close()
+  expect(await isStored('sent')).toBe(true)
 })
 
 test.concurrent('a key store writes it', async () => {
   await new KeyStore({ brokers, topic: 'in' }).put('k', VALUE)
+  expect(await isStored('k')).toBe(true)
 })
 
 test.concurrent('a key store reads it', async () => {
