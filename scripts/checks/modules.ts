@@ -1,4 +1,4 @@
-// Lists the modules of `src` by layer, with the modules and packages that each may import. `layers.ts` enforces the table.
+// Lists the modules of `src` by layer, with the modules and packages that each may import. `layers.ts` enforces it.
 
 export interface Module {
   /** Shown in the module table of src/README.md. */
