@@ -161,3 +161,21 @@ test('names the right form for a guess, and finds escaped text', async () => {
   await fetch(`${broker.url}/v1/topics/places/records?split=array`, init)
   expect((await naru('consume places --search contains=日本')).out.trim().split('\n')).toHaveLength(3)
 })
+
+test('neither uses nor deletes the topics of somebody else', async () => {
+  const exists = async (topic: string) => (await naru(`topic describe ${topic}`)).code === 0
+  for (const side of ['results', 'progress']) {
+    await naru(`produce ${side}-lab.${side}`, 'x')
+    expect((await naru(`job add ${side}-lab 1`)).err).toContain('Choose another name')
+    expect(await exists(`${side}-lab`)).toBe(false)
+  }
+  await naru('produce events', 'x')
+  expect((await naru('queue delete events --topics')).err).toContain('does not exist')
+  expect(await exists('events')).toBe(true)
+
+  await naru('queue create own --no-progress')
+  await naru('produce own.progress', 'x')
+  await naru('queue create guest --results own.results')
+  expect((await naru('queue delete own --topics')).code).toBe(0)
+  expect(await Promise.all(['own', 'own.results', 'own.progress'].map(exists))).toEqual([false, true, true])
+})

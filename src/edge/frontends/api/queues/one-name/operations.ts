@@ -49,7 +49,7 @@ const DELETE_QUERY = {
   dryRun: flagParameter(DRY_RUN_ABOUT),
   topics: flagParameter(
     'Also deletes the topic with all its records, and the default topics of the results, progress and dead letters. ' +
-      'The queue need not exist any more.',
+      'Those that the queue does not use, or that another queue uses, remain.',
   ),
 }
 const RESULT_QUERY = {
