@@ -93,7 +93,7 @@ test('the email example of the worker guide prints the documented output', async
   expect(await start('email-setup').exited).toBe(0)
   const worker = start('email-worker')
   await pollUntilTrue(Date.now() + 45_000, async () => {
-    const queue = await broker.call<{ completed: number; dead: number }>('GET', '/v1/topics/mail/queues/send')
+    const queue = await broker.call<{ completed: number; dead: number }>('GET', '/v1/queues/mail')
     return queue.completed === 2 && queue.dead === 1
   })
   worker.kill('SIGTERM')

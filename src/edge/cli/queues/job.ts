@@ -88,7 +88,7 @@ export function addJobCommand(program: Command): void {
     cancelJob(jobQueuePath(name), id, { ...options, all: true }),
   )
 
-  sub('retry <queue> <id>', 'run a dead job again, with its attempts reset').action(
+  sub('retry <queue> <id>', 'run a dead job again; for all of them, use "naru queue redrive"').action(
     async (name: string, id: string, options: JobOptions) => {
       if (!(await withQueue(name, options, (queue) => queue.retry(id))))
         throw new CommandError(`the queue has no dead job with this id. See naru job get ${name} ID`)
