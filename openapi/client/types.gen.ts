@@ -7832,6 +7832,10 @@ export type AddedJobs = {
      */
     results?: string | null;
     /**
+     * Changes if the topic is deleted and created again.
+     */
+    topicId: string;
+    /**
      * What may not be as you intended.
      */
     warnings?: Array<string>;
@@ -9866,7 +9870,7 @@ export type DeleteJobQueueData = {
          */
         dryRun?: boolean;
         /**
-         * Also deletes the topic with all its records, and the default topics of the results, progress and dead letters. The queue need not exist any more.
+         * Also deletes the topic with all its records, and the default topics of the results, progress and dead letters. Those that the queue does not use, or that another queue uses, remain.
          */
         topics?: boolean;
     };
@@ -19878,6 +19882,10 @@ export type AddJobsData = {
          * How to read the body. `value`: JSON that becomes the value. `record`: record objects, each with its own options and with its id in the header `job-id`. `raw`: bytes. Defaults to `value` for JSON and NDJSON.
          */
         format?: 'value' | 'record' | 'raw';
+        /**
+         * Only reports what would happen to each job, and stores none. A missing queue is still created.
+         */
+        check?: boolean;
         /**
          * States that the ids are random, so that only a retry can repeat one. The broker then skips most lookups.
          */

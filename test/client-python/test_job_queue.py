@@ -133,3 +133,32 @@ def test_work_asks_for_provisional_acknowledgements_by_default(stage, proxy, opt
         queue.work(lambda job: job.value, block=False, **options)
         assert [queue.result(one, wait_ms=WAIT_MS) for one in ids] == [0, 1, 2]
     assert (proxy.count("confirm=later") > 0) == (options == {})
+
+
+@pytest.mark.parametrize(("last", "code"), [("AsyncJobQueue(topic + '-other').work(handle)", 0), ("asyncio.sleep(600)", -15)])
+def test_sigterm_ends_a_program_with_a_background_task(stage, queue, last, code):
+    queue.add(1, id="slow")
+    child = stage.spawn(f"""
+        async def handle(job):
+            print("started", flush=True)
+            await asyncio.sleep(2)
+            return "finished"
+
+        async def main():
+            await AsyncJobQueue(topic).work(handle, block=False)
+            await {last}
+
+        asyncio.run(main())
+    """)
+    assert child.stdout.readline().strip() == "started"
+    child.send_signal(signal.SIGTERM)
+    assert child.wait(WAIT_S) == code
+    assert queue.get("slow").state == ("completed" if code == 0 else "in-flight")
+
+
+def test_a_batch_follows_the_rules_for_ids(queue):
+    queue.add(1, id="plain")
+    assert [queue.add_batch([1], final=2, id=one).duplicate for one in ("plain", "own", "own")] == [True, False, True]
+    queue.purge()
+    with pytest.raises(NaruError, match="Use a new id"):
+        queue.add_batch([1], final=2, id="own")

@@ -1,7 +1,7 @@
 // Tests the options and failures of a producer in a request-scoped host. test/client/hosts tests its cancellations.
 
 import { afterAll, afterEach, beforeEach, expect, test } from 'bun:test'
-import { KeyStore, Producer, type ProducerOptions } from '../../src/client/index.ts'
+import { JobQueue, KeyStore, Producer, type ProducerOptions } from '../../src/client/index.ts'
 import { waitUntil } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { diskLowResponse, FaultyProxy } from './faulty-proxy.ts'
@@ -140,3 +140,14 @@ test.each([
     expect(scoped).toEqual(await send())
   },
 )
+
+test('a job queue stores each job once through lost responses, and waits for a result', async () => {
+  const queue = new JobQueue(topic, { brokers: proxy.url, onWarning() {} })
+  proxy.fault = (_, nth) => (nth % 3 === 0 ? { kind: 'lose-answer' } : null)
+  const ids: string[] = []
+  for (const value of range(6)) ids.push((await queue.add(value)).id)
+  expect(await broker.readValues(topic)).toEqual(range(6))
+  await queue.cancel(ids[0])
+  expect((await failureOf(queue.result(ids[0]))).message).toContain('cancelled')
+  await queue.close()
+})

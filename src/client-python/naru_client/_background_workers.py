@@ -1,16 +1,18 @@
 """Runs the workers of `JobQueue.work(block=False)`. A blocking `work` then serves as the main loop of all of them."""
 
+import asyncio
 import contextlib
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from ._job import Job
 from ._sigterm import on_sigterm
-from ._worker import Worker
+from ._worker import AsyncWorker, Worker
 
 _background: dict[Worker, threading.Thread] = {}
+_tasks: dict[AsyncWorker, asyncio.Task[None]] = {}
 _foreground: set[Worker] = set()
 _failures: list[BaseException] = []
 
@@ -33,7 +35,7 @@ def run_in_background(worker: Worker, handler: Callable[[Job], Any]) -> None:
     thread.start()
 
 
-def run_in_foreground(worker: Worker, handler: Callable[[Job], Any]) -> None:
+def run_in_foreground(worker: Worker, handler: Callable[[Job], Any], prepare: Callable[[], object]) -> None:
     """If a signal or an error ends the worker, it also ends those in the background, and waits for them."""
     is_signalled = threading.Event()
 
@@ -45,7 +47,9 @@ def run_in_foreground(worker: Worker, handler: Callable[[Job], Any]) -> None:
     _foreground.add(worker)
     with on_sigterm(stop_background):
         try:
-            worker.run(handler)
+            prepare()
+            if not is_signalled.is_set():
+                worker.run(handler)
             if _failures:
                 raise _failures.pop()
         except BaseException as error:
@@ -58,7 +62,37 @@ def run_in_foreground(worker: Worker, handler: Callable[[Job], Any]) -> None:
                     thread.join()
 
 
+def run_in_background_task(worker: AsyncWorker, handler: Callable[[Job], Awaitable[Any]]) -> None:
+    """Leaves SIGTERM to the program, which would otherwise live on without its worker."""
+    _tasks[worker] = task = asyncio.create_task(worker._run_without_signals(handler))
+    task.add_done_callback(lambda _: _tasks.pop(worker, None))
+
+
+async def run_in_foreground_task(
+    worker: AsyncWorker, handler: Callable[[Job], Awaitable[Any]], prepare: Callable[[], Awaitable[object]]
+) -> None:
+    """SIGTERM also stops the workers in the background tasks of this event loop, and waits for them."""
+    loop = asyncio.get_running_loop()
+    stopped: list[asyncio.Task[None]] = []
+    is_signalled = threading.Event()
+
+    def stop_all() -> None:
+        is_signalled.set()
+        worker.stop()
+        for other, task in list(_tasks.items()):
+            if task.get_loop() is loop:
+                other.stop()
+                stopped.append(task)
+
+    with on_sigterm(stop_all):
+        await prepare()
+        if not is_signalled.is_set():
+            await worker._run_without_signals(handler)
+        await asyncio.gather(*stopped)
+
+
 def _forget_workers() -> None:
+    _tasks.clear()
     _background.clear()
     _foreground.clear()
 

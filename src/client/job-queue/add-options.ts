@@ -5,7 +5,10 @@ import { isValidJobId, type JobOptions, limits } from '../../core/foundation/bas
 
 /** The options of {@link JobQueue.add}. */
 export interface AddOptions extends JobOptions {
-  /** Names the job. While the queue remembers this id, another job with it is a duplicate. Default: a random id. */
+  /**
+   * Names the job. While the queue remembers this id, another job with it is a duplicate, except that a
+   * delayed job replaces one that is still delayed. Default: a random id.
+   */
   id?: string | undefined
   /** Runs the job after this delay, which can be up to a year. */
   delayMs?: number | undefined

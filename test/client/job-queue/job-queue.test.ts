@@ -235,3 +235,17 @@ test('lets a script that only adds exit, and stops a worker that reads job.data'
   expect(await run('await queue.work(({ data }) => data)')).toEqual([1, expect.stringContaining('Read job.value')])
   expect(await open('script').get('only')).toMatchObject({ state: 'waiting', attempts: 0 })
 })
+
+test('applies the rules for ids to a batch, and names the methods that replace those of other libraries', async () => {
+  const queue = open('batch-ids')
+  const addBatch = (id: string) => queue.addBatch([1], { final: 2, id })
+  await queue.addMany(['waiting', 'cancelled'].map((id) => ({ id, value: 0 })))
+  await queue.cancel('cancelled')
+  expect((await addBatch('waiting')).duplicate).toBe(true)
+  expect((await failureOf(addBatch('cancelled'))).code).toBe('key-conflict')
+  expect([(await addBatch('own')).duplicate, (await addBatch('own')).duplicate]).toEqual([false, true])
+  expect(await world.stored('batch-ids')).toHaveLength(4)
+  await queue.purge()
+  expect((await failureOf(addBatch('own'))).code).toBe('key-conflict')
+  expect(() => (queue as any).addBulk([])).toThrow('Use addMany()')
+})

@@ -81,6 +81,7 @@ test('a recreated queue runs a reused id, and never answers with the earlier res
   const [adder, first, second] = await Promise.all([0, 1, 2].map((at) => open('again', at)))
   await first.work(({ value }) => value)
   expect(await adder.result((await adder.add('old', { id: 'x' })).id)).toBe('old')
+  await adder.result((await adder.addBatch(['a'], { final: 'new', id: 'b' })).id)
   await first.close()
   await brokers.call('DELETE', '/v1/queues/again')
   await expect(adder.add('new', { id: 'x' })).rejects.toMatchObject({ code: 'queue-differs' })
@@ -93,7 +94,13 @@ test('a recreated queue runs a reused id, and never answers with the earlier res
   await second.work(({ value }) => value)
   expect(await adder.add('new', { id: 'x' })).toEqual({ id: 'x', duplicate: false })
   expect(await adder.result('x')).toBe('new')
+  expect(await adder.result((await adder.addBatch(['a'], { final: 'new', id: 'b' })).id)).toBe('new')
   await second.close()
+  for (const url of brokers.urls) {
+    await adder.configure()
+    const deleted = await runCli(`queue delete again --topics --server ${url} --key-file ${folder}/admin.key`.split(' '))
+    expect(deleted.code).toBe(0)
+  }
 }, 120_000)
 
 test('every confirmed job runs while the brokers are killed in turn', async () => {

@@ -272,19 +272,19 @@ test('a final job cannot have a key, and the other jobs cannot have ids', async 
 test("the guide's examples for Python and the command line combine their results", async () => {
   await using stage = world.createStage()
   const { topic } = stage
-  const keyFile = await prepare(stage).then(() =>
-    stage.createKey(`worker:${topic}:run`, `requester:${topic}:${topic}-results`),
-  )
+  const queuePath = `/v1/topics/${topic}/queues/${topic}`
+  await stage.brokers.call('PUT', `/v1/queues/${topic}`, {})
+  const keyFile = await stage.createKey(`worker:${topic}:${topic}`, `requester:${topic}:${topic}.results`)
   const environment = {
     ...process.env,
     PATH: `${dirname(binaryPath())}:${process.env['PATH']}`,
     NARU_SERVER: stage.brokers.urls.join(),
     NARU_KEY_FILE: keyFile,
   }
-  const exampleOf = (name: string): string => readDocExample(name).replaceAll('pages', topic).replaceAll('count', 'run')
-  expect(await $`${PYTHON} -c ${exampleOf('batch-python')}`.env(environment).text()).toBe('report [3, 2]\n')
+  const exampleOf = (name: string): string => readDocExample(name).replaceAll('"pages"', `"${topic}"`).replaceAll(/(?<=add |work )pages/g, topic)
+  expect(await $`${PYTHON} -c ${exampleOf('batch-python')}`.env(environment).text()).toBe('[3, 2]\n')
   const shell = new ShellRun(exampleOf('batch-cli'), stage.folder, environment)
-  await stage.until(async () => (await stage.describeQueue()).completed === 6)
+  await stage.until(async () => (await stage.describeQueue(queuePath)).completed === 6)
   expect((await shell.end()).out).toEndWith('[3,2]\n')
 })
 

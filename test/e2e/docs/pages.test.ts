@@ -83,14 +83,14 @@ test('the order status page shows the current state and then follows changes and
 })
 
 test("the progress page shows its user's jobs until they have a result, and renews a refused ticket", async () => {
-  const queue = '/v1/topics/videos/queues/encode'
-  await broker.call('PUT', queue, { results: 'results', progress: 'progress', leaseMs: 300_000 })
+  const queue = '/v1/queues/videos'
+  await broker.call('PUT', queue, { leaseMs: 300_000 })
   const jobs = ['user-17', 'user-18'].map((tag) => ({ key: 'k', value: 1, tags: [tag], headers: { 'job-id': tag } }))
   await broker.produce('videos', jobs)
   const { records } = await broker.call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?limit=2&wait=30s`)
   const receipts = records.map(({ receipt }) => receipt)
   await broker.call('POST', `${queue}/extend`, { receipts, progress: [{ percent: 40 }, { percent: 50 }] })
-  const json = await broker.call('POST', '/v1/tickets', { topics: ['progress', 'results'], tags: ['user-17'] })
+  const json = await broker.call('POST', '/v1/tickets', { topics: ['videos.progress', 'videos.results'], tags: ['user-17'] })
   const page = await browser.newPage()
   await page.route('**/ticket', (route) => route.fulfill({ json }))
   await page.route('**/ticket', (route) => route.fulfill({ json: { ticket: 'nt1.expired' } }), { times: 2 })
@@ -98,7 +98,7 @@ test("the progress page shows its user's jobs until they have a result, and rene
   await page.getByText('40%').waitFor()
   await broker.call('POST', `${queue}/ack`, { receipts })
   await page.getByText('completed').waitFor()
-  expect(await page.locator('li').allTextContents()).toEqual(['videos:encode:user-17: completed'])
+  expect(await page.locator('li').allTextContents()).toEqual(['videos:videos:user-17: completed'])
   await page.close()
 })
 
