@@ -386,7 +386,7 @@ export const putJobQueue = <ThrowOnError extends boolean = false>(options: Optio
 });
 
 /**
- * Wait for the result of a job
+ * Get the result of a job
  *
  * Returns the result of a job, and waits for it with `wait`. It needs `read` on the results topic. A job that has left the queue without a result, as in a purge, is reported as failed. If there is no result yet, the request fails with `key-not-found`.
  *

@@ -135,7 +135,9 @@ def test_work_asks_for_provisional_acknowledgements_by_default(stage, proxy, opt
     assert (proxy.count("confirm=later") > 0) == (options == {})
 
 
-@pytest.mark.parametrize(("last", "code"), [("AsyncJobQueue(topic + '-other').work(handle)", 0), ("asyncio.sleep(600)", -15)])
+@pytest.mark.parametrize(
+    ("last", "code"), [("AsyncJobQueue(topic + '-other').work(handle)", 0), ("asyncio.sleep(600)", -15)]
+)
 def test_sigterm_ends_a_program_with_a_background_task(stage, queue, last, code):
     queue.add(1, id="slow")
     child = stage.spawn(f"""

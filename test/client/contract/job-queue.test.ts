@@ -3,4 +3,4 @@
 import { join } from 'node:path'
 import { describeContract } from './harness.ts'
 
-await describeContract(join(import.meta.dir, 'job-queue-promises.ts'), ({ transport }) => transport === 'http')
+await describeContract(join(import.meta.dir, 'job-queue-promises.ts'), ({ transport }) => transport === 'poll')

@@ -73,8 +73,8 @@ test('each role has what its program needs, and a producer creates nothing', asy
   expect(await deployer.configure({ attemptsMax: 2, order: 'key' })).toMatchObject({ attemptsMax: 2 })
   expect(await viewer.counts()).toMatchObject({ dead: 2 })
   for (const narrow of [producer, requester, viewer])
-    await expect(narrow.configure({ attemptsMax: 3 })).rejects.toMatchObject({ code: 'forbidden' })
-  await expect(viewer.add('no')).rejects.toMatchObject({ code: 'forbidden' })
+    await expect(narrow.configure({ attemptsMax: 3 })).rejects.toMatchObject({ code: 'not-allowed' })
+  await expect(viewer.add('no')).rejects.toMatchObject({ code: 'not-allowed' })
 }, 120_000)
 
 test('a recreated queue runs a reused id, and never answers with the earlier result', async () => {
@@ -98,7 +98,9 @@ test('a recreated queue runs a reused id, and never answers with the earlier res
   await second.close()
   for (const url of brokers.urls) {
     await adder.configure()
-    const deleted = await runCli(`queue delete again --topics --server ${url} --key-file ${folder}/admin.key`.split(' '))
+    const deleted = await runCli(
+      `queue delete again --topics --server ${url} --key-file ${folder}/admin.key`.split(' '),
+    )
     expect(deleted.code).toBe(0)
   }
 }, 120_000)

@@ -281,7 +281,10 @@ test("the guide's examples for Python and the command line combine their results
     NARU_SERVER: stage.brokers.urls.join(),
     NARU_KEY_FILE: keyFile,
   }
-  const exampleOf = (name: string): string => readDocExample(name).replaceAll('"pages"', `"${topic}"`).replaceAll(/(?<=add |work )pages/g, topic)
+  const exampleOf = (name: string): string =>
+    readDocExample(name)
+      .replaceAll('"pages"', `"${topic}"`)
+      .replaceAll(/(?<=add |work )pages/g, topic)
   expect(await $`${PYTHON} -c ${exampleOf('batch-python')}`.env(environment).text()).toBe('[3, 2]\n')
   const shell = new ShellRun(exampleOf('batch-cli'), stage.folder, environment)
   await stage.until(async () => (await stage.describeQueue(queuePath)).completed === 6)

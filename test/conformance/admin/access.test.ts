@@ -89,8 +89,9 @@ async function isRefused(method: string, response: Response): Promise<boolean> {
   const isProblem = response.headers.get('content-type') === 'application/problem+json'
   if (method === 'HEAD') return response.status === 401 || response.status === 403
   if (!isProblem) return response.body?.cancel().then(() => false) ?? false
-  const { code } = (await response.json()) as { code: string }
-  return code === 'token-missing' || code === 'not-allowed'
+  const { code, detail } = (await response.json()) as { code: string; detail: string }
+  // Only the handler knows whether a queue is new, and therefore needs a results topic.
+  return code === 'token-missing' || (code === 'not-allowed' && !detail.includes('.results'))
 }
 
 test('the table of expected route permissions in this test lists every broker route and no others', () => {
@@ -118,7 +119,7 @@ test.each(callers)('a request with %s is authorized on exactly the routes that i
   const key = grants === null ? null : await keyFor(grants)
   for (const [route, expected] of Object.entries(EXPECTED_ROUTE_PERMISSIONS)) {
     const [method, path] = route.split(' ')
-    for (const name of /topic|group|records/.test(path) ? RESOURCE_NAMES : ['']) {
+    for (const name of /topic|group|records|\{queue/.test(path) ? RESOURCE_NAMES : ['']) {
       const address = buildRouteUrl(path, name)
       const headers = key === null ? {} : { authorization: `Bearer ${key}` }
       const response = await target.fetch(address, { method, headers })

@@ -104,6 +104,10 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'DELETE /v1/groups/{group}/offsets': 'alter group',
 
   'GET /v1/queues': 'somebody',
+  'PUT /v1/queues/{queue}': 'read topic + consume group',
+  'DELETE /v1/queues/{queue}': 'alter topic',
+  'POST /v1/queues/{queue}/jobs': 'write topic',
+  'GET /v1/queues/{queue}/result': 'read any-topic',
   'POST /v1/topics/{topic}/queues/{queue}/pause': 'alter topic',
   'POST /v1/topics/{topic}/queues/{queue}/resume': 'alter topic',
   'POST /v1/topics/{topic}/queues/{queue}/retry': 'alter topic',

@@ -43,7 +43,7 @@ async function createKey(actions: string[], quota?: object): Promise<string> {
 
 test.skipIf(!CAN_SET_CLOCK)('keeps a job for a month, however its queue was created', async () => {
   const naru = (line: string) => runCli([...line.split(' '), '--server', broker.url, '--key-file', pathOf('admin.key')])
-  const addPlainly = (name: string) => call(`POST /topics/${name}/records`, 1)
+  const addPlainly = (name: string) => call(`POST /topics/${name}/records`, { value: 1 })
   const open = (name: string) => new JobQueue(name, { brokers: broker.url, key: adminKey, onWarning() {} })
   const use = (name: string, act: (queue: JobQueue) => Promise<unknown>, queue = open(name)) =>
     act(queue).finally(() => queue.close())
@@ -66,7 +66,7 @@ test.skipIf(!CAN_SET_CLOCK)('keeps a job for a month, however its queue was crea
   await broker.stop()
   await start(fakeClockEnvironment(Date.now() + MONTH_MS))
   // The plain topic shows that retention has run.
-  await waitUntil(async () => (await countOf('plain')) === 0, 100_000)
+  await waitUntil(async () => (await countOf('plain')) === 0, 30_000)
   for (const name of Object.keys(ways))
     expect([name, (await call(`POST /queues/${name}/receive?wait=10s`)).body.records]).toMatchObject([
       name,
@@ -85,41 +85,46 @@ test('requires every permission that the steps require by the long name', async 
     const [short, long] = [`/queues/s-${missing}`, `/topics/l-${missing}`]
     const queue = `${long}/queues/l-${missing}`
     const settings = { results: `l-${missing}.results`, progress: `l-${missing}.progress` }
-    const created = [
-      await allows([`PUT ${short}`, {}]),
-      await allows([`PUT ${long}`, {}], [`PUT ${queue}`, settings]),
-    ]
+    const created = [await allows([`PUT ${short}`, {}]), await allows([`PUT ${long}`, {}], [`PUT ${queue}`, settings])]
     if (!created[0]) expect((await call(`GET /topics/s-${missing}`)).status).toBe(404)
     for (const path of [short, `/queues/l-${missing}`]) await call(`PUT ${path}`, {})
     const pairs = [
       created,
-      [await allows([`POST ${short}/jobs`, 1]), await allows([`POST ${long}/records`, 1])],
+      [await allows([`POST ${short}/jobs`, 1]), await allows([`POST ${long}/records`, { value: 1 }])],
       [await allows([`POST ${short}/receive`]), await allows([`POST ${queue}/receive`])],
-      [await allows([`PUT ${short}`, { order: 'key' }]), await allows([`PUT ${queue}/order`, { order: 'key' }])],
-      [await allows([`PUT ${short}`, { priorities: 2 }]), await allows([`PATCH ${long}`, { config: { priorities: 2 } }])],
+      [await allows([`PUT ${short}`, { order: 'key' }]), await allows([`POST ${queue}/order`, { order: 'key' }])],
+      [
+        await allows([`PUT ${short}`, { priorities: 2 }]),
+        await allows([`PATCH ${long}`, { config: { priorities: 2 } }]),
+      ],
       [await allows([`DELETE ${short}?topics=true`]), await allows([`DELETE ${long}`])],
     ]
     if (missing === null) expect(pairs.flat()).not.toContain(false)
     expect([missing, pairs.map(([byShort, byLong]) => byShort && !byLong)]).toEqual([missing, pairs.map(() => false)])
   }
   await call('PUT /queues/secret', {})
-  const result = 'GET /queues/secret/jobs/x/result'
+  const result = 'GET /queues/secret/result?id=x'
   const grants = [{ actions: ['read', 'write'], topics: ['secret'] }]
-  expect((await call(result, undefined, (await call('POST /keys', { name: 'k', grants })).body.key)).status).toBe(403)
+  expect(
+    (await call(result, undefined, (await call('POST /keys', { name: 'k', grants })).body.key)).body,
+  ).toMatchObject({ code: 'not-allowed' })
 })
 
 test('writes the audit entries of the steps, under their long names', async () => {
   await call('POST /queues/mail/jobs', 1)
   await call('PUT /queues/mail', { order: 'key' })
-  await call('POST /queues/mail/pause', {})
+  expect(await call('POST /queues/mail/pause')).toMatchObject({ status: 200 })
   await call('POST /queues/mail/jobs', 1, await createKey(['read']))
   await broker.stop()
-  const entries = readFileSync(pathOf('audit.log'), 'utf8').trim().split('\n').map((line) => JSON.parse(line))
+  const entries = readFileSync(pathOf('audit.log'), 'utf8')
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line))
   const queue = { topic: 'mail', queue: 'mail' }
   for (const entry of [
-    { action: 'createTopic', resource: { topic: 'mail' } },
+    { action: 'autoCreateTopic', resource: { topic: 'mail', via: 'produce' } },
     { action: 'putQueue', resource: queue },
-    { action: 'setQueueOrder', resource: queue },
+    { action: 'putQueue', resource: queue, changes: { order: { from: 'none', to: 'key' } } },
     { action: 'pauseQueue', resource: queue },
     { action: 'produce', status: 403 },
   ])
@@ -130,11 +135,14 @@ test('shares the quotas and the metrics of the long name', async () => {
   await call('PUT /queues/mail', {})
   for (const path of ['/queues/mail/jobs', '/topics/mail/records']) {
     const key = await createKey(['write'], { produceBytesPerS: 1_024 })
-    await call(`POST ${path}`, 'x'.repeat(100_000), key)
+    await call(`POST ${path}`, { value: 'x'.repeat(100_000) }, key)
     expect([path, (await call('POST /queues/mail/jobs', 1, key)).status]).toEqual([path, 429])
-    expect([path, (await call('POST /topics/mail/records', 1, key)).status]).toEqual([path, 429])
+    expect([path, (await call('POST /topics/mail/records', { value: 1 }, key)).status]).toEqual([path, 429])
   }
   for (const path of ['/queues/mail', '/topics/mail/queues/mail']) await call(`POST ${path}/receive?limit=1`)
   const response = await fetch(`${broker.url}/metrics`, { headers: { authorization: `Bearer ${adminKey}` } })
-  console.log((await response.text()).split('\n').filter((l) => /mail|produce|addJobs|receive/.test(l) && !/bucket|^#/.test(l)).join('\n'))
+  const metrics = await response.text()
+  for (const route of ['produce', 'receive'])
+    expect(metrics).toContain(`naru_http_requests_total{route="${route}",status="2xx"} 2\n`)
+  expect(metrics).toContain('naru_queue_records{topic="mail",queue="mail",state="leased"} 2\n')
 })

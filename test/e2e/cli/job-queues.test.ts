@@ -81,6 +81,7 @@ test('manages a queue by its one name, and deletes its topics only on request', 
   await naru('job add bills 1 --priority 1')
   expect((await naru('queue delete bills')).code).toBe(0)
   expect((await naru('job add bills 2')).err).toContain('already has records')
+  await naru('queue create bills --from latest')
   expect((await naru('queue delete bills --topics --dry-run')).code).toBe(0)
   expect(await valuesOf('bills')).toEqual([1])
   expect((await naru('queue delete bills --topics')).code).toBe(0)
@@ -169,9 +170,9 @@ test('neither uses nor deletes the topics of somebody else', async () => {
     expect((await naru(`job add ${side}-lab 1`)).err).toContain('Choose another name')
     expect(await exists(`${side}-lab`)).toBe(false)
   }
-  await naru('produce events', 'x')
-  expect((await naru('queue delete events --topics')).err).toContain('does not exist')
-  expect(await exists('events')).toBe(true)
+  await naru('produce clicks', 'x')
+  expect((await naru('queue delete clicks --topics')).err).toContain('does not exist')
+  expect(await exists('clicks')).toBe(true)
 
   await naru('queue create own --no-progress')
   await naru('produce own.progress', 'x')

@@ -90,7 +90,10 @@ test("the progress page shows its user's jobs until they have a result, and rene
   const { records } = await broker.call<{ records: { receipt: string }[] }>('POST', `${queue}/receive?limit=2&wait=30s`)
   const receipts = records.map(({ receipt }) => receipt)
   await broker.call('POST', `${queue}/extend`, { receipts, progress: [{ percent: 40 }, { percent: 50 }] })
-  const json = await broker.call('POST', '/v1/tickets', { topics: ['videos.progress', 'videos.results'], tags: ['user-17'] })
+  const json = await broker.call('POST', '/v1/tickets', {
+    topics: ['videos.progress', 'videos.results'],
+    tags: ['user-17'],
+  })
   const page = await browser.newPage()
   await page.route('**/ticket', (route) => route.fulfill({ json }))
   await page.route('**/ticket', (route) => route.fulfill({ json: { ticket: 'nt1.expired' } }), { times: 2 })

@@ -222,6 +222,13 @@ const WAITS: Record<string, Wait> = {
     },
   },
   getKeyValue: get('topics/kv/keys/k?wait=20s'),
+  getJobResult: {
+    needs: ['read'],
+    open(world) {
+      world.admin('PUT', 'topics/t/queues/t', { results: 'kv' })
+      return world.follow(world.send('GET', 'queues/t/result?id=x&wait=20s'))
+    },
+  },
   receive: receive(''),
   'receive at most once': receive('&ack=now'),
   poll: asMember('poll', ['read', 'readSecond', 'consume']),

@@ -115,7 +115,11 @@ export function jobQueueGrants(role: (typeof JOB_QUEUE_ROLES)[number], queues: r
   const groups = queues.map((queue) => deadHandlerQueueOf(queue, queue))
   return [
     ...(role === 'worker'
-      ? [...consumerGrants(resources), { actions: ['create'], topics } as Grant, { actions: ['write', 'create'], topics: [...resultsTopics, ...deadLetters] } as Grant]
+      ? [
+          ...consumerGrants(resources),
+          { actions: ['create'], topics } as Grant,
+          { actions: ['write', 'create'], topics: [...resultsTopics, ...deadLetters] } as Grant,
+        ]
       : grants),
     ...consumerGrants({ ...resources, topics: [...resultsTopics, ...deadLetters], groups }),
   ]

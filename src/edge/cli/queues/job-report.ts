@@ -19,7 +19,13 @@ export function formatJob(
   const areAttemptsNew =
     (cause === 'completed' || cause === 'discarded' || cause === 'dead-lettered') && result === null
   const facts = {
-    state: job?.state ?? (delayed === undefined ? 'unknown, because its record was not found' : delayed.isCancelled ? 'cancelled' : 'delayed'),
+    state:
+      job?.state ??
+      (delayed === undefined
+        ? 'unknown, because its record was not found'
+        : delayed.isCancelled
+          ? 'cancelled'
+          : 'delayed'),
     record: job && `${job.partition}:${job.offset}`,
     added: formatTime(job?.appendedAt),
     ...(!areAttemptsNew && attempts),

@@ -90,7 +90,7 @@ export const jobQueueOperations: readonly ControlOperation[] = [
     path: `${QUEUE_PATH}/result`,
     leader: 'queue',
     tag: 'queues',
-    summary: 'Wait for the result of a job',
+    summary: 'Get the result of a job',
     responses: { 200: { about: 'The job has completed or failed.', shape: JobResultSchema } },
     problems: [...QUEUE_READ_PROBLEMS, 'key-not-found', 'queue-differs', 'results-unavailable'],
     ...defineQueryParamHandler(RESULT_QUERY, getJobResult),
