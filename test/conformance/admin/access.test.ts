@@ -90,8 +90,8 @@ async function isRefused(method: string, response: Response): Promise<boolean> {
   if (method === 'HEAD') return response.status === 401 || response.status === 403
   if (!isProblem) return response.body?.cancel().then(() => false) ?? false
   const { code, detail } = (await response.json()) as { code: string; detail: string }
-  // Only the handler knows whether a queue is new, and therefore needs a results topic.
-  return code === 'token-missing' || (code === 'not-allowed' && !detail.includes('.results'))
+  // Only the handler knows whether a queue is new, and therefore needs further topics.
+  return code === 'token-missing' || (code === 'not-allowed' && !/\.(results|dead)\b/.test(detail))
 }
 
 test('the table of expected route permissions in this test lists every broker route and no others', () => {
