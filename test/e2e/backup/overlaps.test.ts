@@ -82,7 +82,10 @@ test('a run succeeds if the server rejects the condition, reports a conflict, or
     return new Response(null, { status })
   })
   while (statuses.length > 0)
-    expect(await run('create', 'odd', proxy.url.origin)).toMatchObject({ code: 0, stderr: '' })
+    expect(await run('create', 'odd', proxy.url.origin)).toMatchObject({
+      code: 0,
+      stderr: expect.stringMatching(/^(.*pass --keep 7d\n)?$/),
+    })
   expect(await run('verify', 'odd')).toMatchObject({ code: 0, stderr: '' })
 })
 

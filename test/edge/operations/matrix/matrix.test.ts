@@ -22,7 +22,9 @@ test('every setting and every operation with a dry run has a column', () => {
   expect(TOPIC_SAMPLES).toContainAllKeys(TOPIC_CONFIG_KEYS)
   expect(QUEUE_SAMPLES).toContainAllKeys(writable.map(([name]) => name))
   // The dry run of an erasure counts records instead of listing effects. erasure.test.ts checks it.
-  expect(OPERATION_COLUMNS).toContainAllKeys(planned.filter((id) => id !== 'eraseKeys'))
+  // A queue with one name only combines the plans of operations that have columns.
+  const exempt = ['eraseKeys', 'putJobQueue', 'deleteJobQueue']
+  expect(OPERATION_COLUMNS).toContainAllKeys(planned.filter((id) => !exempt.includes(id)))
 })
 
 /** Harms that must be observed, so that a broken probe cannot pass for a kept promise. */

@@ -77,7 +77,10 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
       {topic === null && (
         <FormField
           label="Topic"
-          hint="Leave it empty to give the queue its own topic, which keeps each job until it is done, and to store results. Otherwise, each record in this topic is a job."
+          hint={
+            'Leave it empty to give the queue its own topic, which keeps each job until it is done, and to store results. ' +
+            'Otherwise, each record in this topic is a job.'
+          }
           pattern={NAME_PATTERN}
           placeholder="its own"
           value={typed.topic}
