@@ -1,4 +1,5 @@
-// `JobQueue` against a broker process.
+// `JobQueue` against a broker process. The tests also make calls that its types forbid.
+// oxlint-disable typescript/no-explicit-any
 
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { z } from 'zod'

@@ -7,6 +7,8 @@ import { JobQueue } from '../../../src/client/index.ts'
 import { BrokerProcess, createScratchFolder, runCli, waitUntil } from '../../support/broker-process.ts'
 import { CAN_SET_CLOCK, fakeClockEnvironment } from '../../support/fake-time.ts'
 
+type Answer = { status: number; body: { key: string; records: unknown[] } }
+
 const MONTH_MS = 31 * 86_400_000
 const adminKey = (await runCli(['key', 'new'])).out.trim()
 let scratch: ReturnType<typeof createScratchFolder>
@@ -29,11 +31,11 @@ afterEach(async () => {
   scratch.remove()
 })
 
-async function call(line: string, body?: unknown, key = adminKey): Promise<{ status: number; body: any }> {
+async function call(line: string, body?: unknown, key = adminKey): Promise<Answer> {
   const [method, path] = line.split(' ')
   const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' }
   const response = await fetch(`${broker.url}/v1${path}`, { method, headers, body: JSON.stringify(body) ?? null })
-  return { status: response.status, body: await response.json().catch(() => null) }
+  return { status: response.status, body: (await response.json().catch(() => null)) as Answer['body'] }
 }
 
 async function createKey(actions: string[], quota?: object): Promise<string> {
@@ -45,8 +47,10 @@ test.skipIf(!CAN_SET_CLOCK)('keeps a job for a month, however its queue was crea
   const naru = (line: string) => runCli([...line.split(' '), '--server', broker.url, '--key-file', pathOf('admin.key')])
   const addPlainly = (name: string) => call(`POST /topics/${name}/records`, { value: 1 })
   const open = (name: string) => new JobQueue(name, { brokers: broker.url, key: adminKey, onWarning() {} })
-  const use = (name: string, act: (queue: JobQueue) => Promise<unknown>, queue = open(name)) =>
-    act(queue).finally(() => queue.close())
+  const use = async (name: string, act: (queue: JobQueue) => Promise<unknown>, queue = open(name)) => {
+    await act(queue)
+    await queue.close()
+  }
   writeFileSync(pathOf('naru.json'), JSON.stringify({ queues: { applied: {} } }))
   const ways: Record<string, (name: string) => Promise<unknown>> = {
     posted: (name) => call(`POST /queues/${name}/jobs`, 1),

@@ -4,7 +4,7 @@ import { isatty } from 'node:tty'
 import { type Command, Option } from 'commander'
 import { type AddOptions, JobQueue, NaruError } from '../../../client/index.ts'
 import { escapeControlChars } from '../../../core/foundation/base/index.ts'
-import { ApiClient, type ApiClientOptions, BrokerResponseError, exitCodeForStatus } from '../api-client.ts'
+import { ApiClient, type ApiClientOptions, type BrokerResponseError, exitCodeForStatus } from '../api-client.ts'
 import { parseDurationOption, parseIsoTime } from '../duration.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
@@ -51,8 +51,8 @@ export function addJobCommand(program: Command): void {
       text.split(',').map(parseNonNegativeIntegerOption),
     )
     .option('--ttl <duration>', 'drop the job unless it has started within this time', parseDurationOption)
-    .option('--tag <tag>', 'tag of the job; can be repeated', (tag: string, earlier: string[] = []) => [
-      ...earlier,
+    .option('--tag <tag>', 'tag of the job; can be repeated', (tag: string, earlier?: string[]) => [
+      ...(earlier ?? []),
       tag,
     ])
     .addOption(
