@@ -24,7 +24,7 @@ export function renderLimitsPage(): string {
     '# Limits',
     'These limits are fixed. `GET /v1/limits` returns them together with the limits that depend on ' +
       '[server settings](server-settings.md) and on the machine. `GET /v1/limits/usage` shows how much is used.',
-    `A broker with [little memory](../operations/sizing.md) lowers ${new Intl.ListFormat('en-GB').format(budgets)}.`,
+    `A broker with [little memory](memory-budgets.md) lowers ${new Intl.ListFormat('en-GB').format(budgets)}.`,
     '## Limits that fill up',
     `At ${CAPACITY_NOTICE_SHARE * 100}% of one of these limits, the health report has the notice \`limit-near\`. ` +
       'The metrics `naru_limit_used` and `naru_limit_max` have its name in the label `limit`.',

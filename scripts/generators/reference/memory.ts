@@ -1,4 +1,4 @@
-// Renders the table of memory budgets for the sizing page.
+// Renders the table of memory budgets for the reference.
 
 import { MEMORY_BUDGETS, type MemoryBudgets, memoryBudgetsFor } from '../../../src/core/foundation/base/index.ts'
 import { SETTINGS } from '../../../src/edge/config.ts'

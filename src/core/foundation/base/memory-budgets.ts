@@ -1,5 +1,5 @@
 // The memory budgets for transfers and caches, which follow the memory of the broker's host or container. A new buffer
-// or cache gets a limit in limits.ts and a row here, and reads its size from `Broker.budgets`. The sizing page and
+// or cache gets a limit in limits.ts and a row here, and reads its size from `Broker.budgets`. The reference and
 // `GET /v1/limits` are derived from this table. state-budgets.ts covers long-lived state.
 
 import * as limits from './limits.ts'
