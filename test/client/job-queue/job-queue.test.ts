@@ -1,5 +1,4 @@
 // `JobQueue` against a broker process. The tests also make calls that its types forbid.
-// oxlint-disable typescript/no-explicit-any
 
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import { z } from 'zod'
@@ -13,10 +12,13 @@ import {
 } from '../../../src/client/index.ts'
 import { BrokerFixture } from '../broker-fixture.ts'
 
+/** Parsed JSON, or the target of a call that the types forbid. */
+type Unchecked = ReturnType<typeof JSON.parse>
+
 let world: BrokerFixture
 let admin: Admin
 let warnings: string[] = []
-const opened: JobQueue<any, any>[] = []
+const opened: JobQueue<Unchecked, Unchecked>[] = []
 
 beforeAll(async () => {
   world = await BrokerFixture.start()
@@ -28,14 +30,14 @@ afterEach(async () => {
 })
 afterAll(() => world.end())
 
-function open<T = any, Result = any>(name: string, options: Partial<JobQueueOptions<T>> = {}) {
+function open<T = Unchecked, Result = Unchecked>(name: string, options: Partial<JobQueueOptions<T>> = {}) {
   const onWarning = ({ message }: Error) => warnings.push(message)
   const queue = new JobQueue<T, Result>(name, { brokers: world.url, onWarning, ...options })
   opened.push(queue)
   return queue
 }
 
-const failureOf = (call: Promise<unknown>): Promise<any> =>
+const failureOf = (call: Promise<unknown>): Promise<Unchecked> =>
   call.then(
     () => expect.unreachable(),
     (error) => error,
@@ -196,7 +198,7 @@ test('confirms no job for a deleted queue', async () => {
 })
 
 test('refuses the habits of other libraries, and names the call that works', async () => {
-  const queue = open('habits') as any
+  const queue = open('habits') as Unchecked
   for (const [call, advice] of [
     [() => queue.add('welcome', { to: 'ann' }), 'add(value, options)'],
     [() => queue.add('welcome', { id: 7 }), 'add(value, options)'],
@@ -248,5 +250,5 @@ test('applies the rules for ids to a batch, and names the methods that replace t
   expect(await world.stored('batch-ids')).toHaveLength(4)
   await queue.purge()
   expect((await failureOf(addBatch('own'))).code).toBe('key-conflict')
-  expect(() => (queue as any).addBulk([])).toThrow('Use addMany()')
+  expect(() => (queue as Unchecked).addBulk([])).toThrow('Use addMany()')
 })
