@@ -48,7 +48,7 @@ forEachTarget((target) => {
   )
 
   test('a guide shows the contents of the example files that it links to', async () => {
-    expect(await (await target().fetch('/docs/manual/python')).text()).toContain('def ship(job):')
+    expect(await (await target().fetch('/docs/manual/python')).text()).toContain('consumer.stop()')
   })
 
   test.each([

@@ -36,7 +36,6 @@ async function setUp(cleanup: AsyncDisposableStack, queue: string, settings: obj
   const { folder } = cleanup.adopt(createScratchFolder('python-recipe'), ({ remove }) => remove())
   for (const [name, text] of Object.entries(files)) await Bun.write(join(folder, name), text)
   const broker = cleanup.adopt(await BrokerProcess.start({ data: join(folder, 'data') }), (started) => started.kill())
-  await broker.call('PUT', queue.split('/queues/')[0], {})
   await broker.call('PUT', queue, settings)
   const start = (...args: string[]) => {
     const env = { NARU_SERVER: broker.url, DJANGO_SETTINGS_MODULE: 'settings' }
@@ -62,7 +61,7 @@ class Order(models.Model):
 
 test("the guide's Django view enqueues only committed orders, and its command ships them", async () => {
   await using cleanup = new AsyncDisposableStack()
-  const queue = '/v1/topics/orders/queues/ship'
+  const queue = '/v1/queues/shipments'
   const { broker, start } = await setUp(cleanup, queue, {}, DJANGO_PROJECT)
   const shell = (code: string) => start('-m', 'django', 'shell', '-v0', '-c', code)
   expect(await start('-m', 'django', 'migrate', '--run-syncdb').exited).toBe(0)
@@ -74,7 +73,7 @@ for item in ("rolled back", "tea"):
     with transaction.atomic():
         create_order(RequestFactory().post("/", {"item": item}))
         transaction.set_rollback(item != "tea")`)
-  expect([await ordering.exited, await broker.readValues('orders')]).toEqual([0, [{ id: 1 }]])
+  expect([await ordering.exited, await broker.readValues('shipments')]).toEqual([0, [{ id: 1 }]])
   const worker = start('-m', 'django', 'ship_orders')
   await waitUntil(async () => (await broker.call('GET', queue)).completed === 1)
   worker.kill('SIGTERM')
@@ -85,7 +84,7 @@ for item in ("rolled back", "tea"):
 
 test("the guide's process pool keeps the lease during calls that hold the global interpreter lock", async () => {
   await using cleanup = new AsyncDisposableStack()
-  const queue = '/v1/topics/reports/queues/render'
+  const queue = '/v1/queues/reports'
   const { broker, start } = await setUp(
     cleanup,
     queue,
