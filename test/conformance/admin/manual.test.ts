@@ -57,6 +57,7 @@ forEachTarget((target) => {
     ['/docs/manual/operating', '/docs/manual/running'],
     ['/docs/manual/speed', '/docs/manual/performance'],
     ['/docs/manual/github', '/docs/manual/integrations'],
+    ['/docs/manual/reported-conditions', '/docs/manual/record-rules'],
     ['/docs/reference/events', '/docs/manual/log-events'],
   ])('%s redirects to %s, also under the path prefix of a proxy', async (from, to) => {
     const response = await target().fetch(from, { redirect: 'manual' })
