@@ -67,7 +67,7 @@ const routes = {
   },
 }
 
-createServer(async (request, response) => {
+async function serve(request, response) {
   const { pathname, searchParams } = new URL(request.url, 'http://localhost')
   if (pathname === '/naru-client.js') return response.setHeader('Content-Type', 'text/javascript').end(client)
   const route = routes[`${request.method} ${pathname}`]
@@ -82,4 +82,6 @@ createServer(async (request, response) => {
     console.error(error)
     response.writeHead(502).end()
   }
-}).listen(process.env.PORT ?? 8000, '127.0.0.1')
+}
+
+createServer((request, response) => void serve(request, response)).listen(process.env.PORT ?? 8000, '127.0.0.1')
