@@ -41,11 +41,10 @@ export class HostStage extends AsyncDisposableStack {
     cpSync(join(import.meta.dir, 'application.js'), stage.path('application.js'))
     stage.fixture = stage.adopt(await BrokerFixture.start(['--allow-origins', stage.url]), (fixture) => fixture.end())
     await stage.fixture.broker.setUp('PUT', '/v1/topics/state', { config: { keyIndex: 'on' } })
-    const [, ...setup] = readDocExample('functions-setup')
-      .trim()
-      .replace('https://app.example.org', stage.url)
-      .split(' ')
-    stage.secret = (await stage.fixture.broker.cli(...setup)).out.trim()
+    const setup = readDocExample('functions-setup').trim().replace('https://app.example.org', stage.url)
+    const [create, push] = setup.split('\n').map((command) => command.split(' ').slice(1))
+    await stage.fixture.broker.cli(...create)
+    stage.secret = (await stage.fixture.broker.cli(...push)).out.trim()
     return stage
   }
 
@@ -129,7 +128,7 @@ export class HostStage extends AsyncDisposableStack {
       fetch(this.url + path, { method: 'POST', body: JSON.stringify({ name }) })
     expect((await post('/jobs', 'nobody')).ok).toBe(false)
     expect((await post('/signup', 'zoë')).status, this.output).toBe(204)
-    await waitUntil(async () => (await this.fixture.broker.call('GET', '/v1/topics/mail/queues/send')).completed === 1)
+    await waitUntil(async () => (await this.fixture.broker.call('GET', '/v1/queues/mail')).completed === 1)
     await waitUntil(() => this.output.includes('welcome, zoë'))
     expect(this.output).not.toContain('welcome, nobody')
   }
