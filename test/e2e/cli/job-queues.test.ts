@@ -3,6 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { buildProgram } from '../../../src/edge/cli/program.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('job-queues')
@@ -11,7 +12,7 @@ let broker: BrokerProcess
 beforeAll(async () => {
   broker = await BrokerProcess.start({
     data: join(folder, 'data'),
-    flags: ['--topic-defaults', 'recordBytesMax=5000000'],
+    flags: ['--topic-defaults', 'recordBytesMax=5000000', '--push-allow', '127.0.0.1'],
   })
 })
 afterAll(async () => {
@@ -179,4 +180,32 @@ test('neither uses nor deletes the topics of somebody else', async () => {
   await naru('queue create guest --results own.results')
   expect((await naru('queue delete own --topics')).code).toBe(0)
   expect(await Promise.all(['own', 'own.results', 'own.progress'].map(exists))).toEqual([false, true, true])
+})
+
+test('every queue command that creates a queue from one name makes it keep its jobs and store results', async () => {
+  using endpoint = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response() })
+  const values: Record<string, string> = { '<url>': endpoint.url.href, '<order>': 'key', '<id>': 'x' }
+  const options: Record<string, string> = { discard: ' --all', resend: ' --record 0:0' }
+  const get = (path: string) => fetch(`${broker.url}/v1/${path}`)
+  const settingsOf = async (name: string) => ({
+    keep: ((await (await get(`topics/${name}`)).json()) as { config: { keep: { value: string } } }).config.keep.value,
+    results: ((await (await get(`queues/${name}`)).json()) as { results?: string }).results ?? null,
+  })
+  const creators: string[] = []
+  const { commands } = await buildProgram('0', 'queue')
+  for (const command of commands.find((one) => one.name() === 'queue')!.commands) {
+    const [, last] = command.usage().split('[topic] <queue>')
+    if (last === undefined) continue
+    const verb = command.name()
+    const rest = last.replace(/<\w+>/, (argument) => values[argument]) + (options[verb] ?? '')
+    const { code, err } = await naru(`queue ${verb} one-${verb}${rest}`)
+    expect(code, `${verb}: ${err}`).not.toBe(2)
+    if ((await get(`topics/one-${verb}`)).status === 404) continue
+    expect(code, `${verb}: ${err}`).toBe(0)
+    creators.push(verb)
+    expect(await settingsOf(`one-${verb}`)).toEqual({ keep: 'both', results: `one-${verb}.results` })
+    await naru(`queue ${verb} two-${verb} two-${verb}${rest}`)
+    expect(await settingsOf(`two-${verb}`)).toEqual({ keep: 'recent', results: null })
+  }
+  expect(creators).toEqual(['create', 'push'])
 })

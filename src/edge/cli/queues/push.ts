@@ -9,6 +9,7 @@ import { ApiClient } from '../api-client.ts'
 import { addChangeOptions, type ChangeOptions, runChange } from '../changes.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { print, printJson, warn } from '../output.ts'
+import { jobQueuePath } from './one-name.ts'
 import { addSettingOptions, formatNewerSettings, settingsFromOptions } from './setting-options.ts'
 
 interface CommandOptions {
@@ -41,7 +42,7 @@ export function addPushCommands(
     .addOption(new Option('--no-headers', 'remove the stored request headers').conflicts('header'))
     .option('--from <position>', 'where a new queue starts: earliest, latest, -N or @time')
     .addOption(
-      new Option('--order <order>', 'delivery order of records, if the command creates the queue').choices([
+      new Option('--order <order>', 'delivery order of records; with two names, only for a new queue').choices([
         'none',
         'key',
       ]),
@@ -51,13 +52,14 @@ export function addPushCommands(
       '\nThe command creates the queue if it does not exist.\n\nExample:\n' +
         '  naru queue push orders billing https://billing.example.org/hooks --order key',
     )
-    .action(async (topic: string, queue: string, url: string, options: PushOptions) => {
+    .action(async (topic: string, queue: string, url: string, options: PushOptions, { args }: Command) => {
+      const hasOneName = args.length === 2
       const { from, order } = options
       const headers = options.headers ? options.header && Object.fromEntries(options.header.map(splitHeader)) : {}
       const body = { from, order, push: { url, ...settingsFromOptions(PUSH_SETTINGS, options), headers } }
       await runChange<QueueView>(options, {
         name: queue,
-        request: ['PUT', queuePath(topic, queue), body],
+        request: ['PUT', hasOneName ? jobQueuePath(queue) : queuePath(topic, queue), body],
         async print(view) {
           if (options.json === true) return printJson(view)
           const secret = view.push?.secret
