@@ -209,3 +209,8 @@ test('every queue command that creates a queue from one name makes it keep its j
   }
   expect(creators).toEqual(['create', 'push'])
 })
+
+test('a refused push URL leaves no topic behind', async () => {
+  expect((await naru('queue push refused http://ann:secret@127.0.0.1/')).err).toContain('user name or password')
+  expect((await fetch(`${broker.url}/v1/topics/refused`)).status).toBe(404)
+})
