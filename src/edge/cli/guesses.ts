@@ -63,6 +63,7 @@ const PHRASES: readonly (readonly [RegExp, string])[] = [
   [/^naru job (?:wait|await)$/, 'naru job result QUEUE ID --wait 1m'],
   [/^naru job (?:status|show|describe|info)$/, 'naru job get QUEUE ID'],
   [/^naru job (?:delete|rm|remove)$/, 'naru job cancel QUEUE ID'],
+  [/^naru job retry --all$/, 'naru queue redrive QUEUE'],
   [/^naru schedule cancel$/, 'naru schedule delete or naru queue cancel'],
   [/^naru backup .*\//, 'naru backup create LOCATION'],
   [/^naru restore [^-]/, 'naru backup restore LOCATION'],

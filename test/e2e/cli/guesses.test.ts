@@ -43,6 +43,7 @@ test.each([
   ['redrive mail send', 'naru queue redrive'],
   ['topic ls', 'naru topic list'],
   ['topic consume orders', 'naru consume'],
+  ['job retry mail --all', 'naru queue redrive QUEUE'],
   ['queue send mail', 'naru job add QUEUE VALUE'],
   ['key delete a', 'naru key revoke'],
   ['consume orders --key a', '--record-key'],

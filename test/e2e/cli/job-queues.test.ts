@@ -214,3 +214,11 @@ test('a refused push URL leaves no topic behind', async () => {
   expect((await naru('queue push refused http://ann:secret@127.0.0.1/')).err).toContain('user name or password')
   expect((await fetch(`${broker.url}/v1/topics/refused`)).status).toBe(404)
 })
+
+test('names the call that lists delayed jobs, and the one that adds several jobs', async () => {
+  await naru('queue create hinted')
+  const jobs = `${broker.url}/v1/queues/hinted/jobs`
+  expect(await (await fetch(`${jobs}?state=delayed`)).text()).toContain('GET /v1/topics/{topic}/scheduled')
+  const bulk = await fetch(`${jobs}/bulk`, { method: 'POST', body: '[1]' })
+  expect(await bulk.text()).toContain('POST /v1/queues/hinted/jobs?split=array')
+})
