@@ -101,6 +101,8 @@ def test_the_habits_of_other_libraries_name_the_call_that_works(stage, queue):
         (lambda: queue.add(1, countdown=5), "delay_ms"),
         (lambda: queue.add(1, job_id="a"), "Use id"),
         (lambda: queue.add(1, deliver_at=1_800_000_000), "milliseconds"),
+        (lambda: queue.result("a", timeout=5), "wait_ms"),
+        (lambda: asyncio.run(AsyncJobQueue(stage.topic).result("a", timeout=5)), "wait_ms"),
         (lambda: stage.producer().send(stage.topic, 1, delay_ms=5), "schedule("),
     ]:
         with pytest.raises((TypeError, ValueError)) as refused:
