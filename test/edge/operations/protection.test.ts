@@ -54,6 +54,7 @@ const ALLOWED: Record<string, string> = {
   'ends one job or transaction': 'cancelJob cancelScheduled abortTransaction',
   'moves a reader, as consuming does': 'leaveGroup putGroupOffsets resetGroupOffsets',
   'is refused if keep holds unread records for the group': 'deleteGroup deleteGroupOffsets',
+  'is refused where its steps are': 'putJobQueue deleteJobQueue',
   'accepts a loss that has already happened': 'recoverPartition',
 }
 
@@ -134,6 +135,22 @@ test.each([
 ])('setting %j on a topic with a queue has the notes %j', (config, codes) => {
   const { effects = [] } = startWithJobs({}).http('PATCH', 'topics/t', { config }) as { effects?: Effect[] }
   expect(effects.map(({ code }) => code).filter((code) => code.startsWith('protected'))).toEqual(codes)
+})
+
+test('a queue with one name is protected under that name too', () => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', 'queues/mail')
+  rig.http('POST', 'queues/mail/jobs', { to: 'ann' })
+  expect(rig.http('PATCH', 'topics/mail', { config: DATA }).ok).toBe(true)
+  const refusals = [
+    rig.http('PUT', 'queues/mail', { merge: true }),
+    rig.http('POST', 'queues/mail/purge'),
+    rig.http('DELETE', 'queues/mail'),
+    rig.http('DELETE', 'queues/mail?topics=true'),
+  ]
+  expect(refusals.map(({ code }) => code)).toEqual(Array(4).fill('topic-protected'))
+  expect(rig.http('GET', 'queues/mail')).toMatchObject({ backlog: 1, merge: false, order: 'none' })
+  expect(rig.http('GET', 'topics/mail.results').ok).toBe(true)
 })
 
 test('with protected=on, only the deletion of the topic is refused', () => {
