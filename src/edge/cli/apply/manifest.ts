@@ -51,7 +51,7 @@ export function readManifest(file: string, onMissingSecret?: (message: string) =
 
 function checkSections({ topics, queues }: Manifest, text: ParsedText): string[] {
   if (topics === undefined && queues === undefined)
-    return formatErrors(Problem.at('/topics', 'must be a mapping from names to settings'), [], text)
+    return formatErrors(Problem.at('/topics', 'this field is required, unless the manifest has queues'), [], text)
   const twice = Problem.at('', 'the name is also a topic. Declare the queue under that topic, or remove the topic.')
   const names = Object.keys(queues ?? {}).filter((name) => Object.hasOwn(topics ?? {}, name))
   return names.flatMap((name) => formatErrors(twice, ['queues', name], text))
