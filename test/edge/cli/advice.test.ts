@@ -39,7 +39,7 @@ test('every command recommended by a health finding exists and has valid argumen
   )
   expect(lines.length).toBeGreaterThan(10)
   expect((await Promise.all(lines.map(validateCommandLine))).filter((found) => found !== 'good')).toEqual([])
-  expect(await validateCommandLine('naru queue describe TOPIC')).toContain('other arguments')
+  expect(await validateCommandLine('naru topic describe')).toContain('other arguments')
   expect(await validateCommandLine('naru cluster mend')).toContain('no such command')
 })
 

@@ -44,7 +44,11 @@ function run({ isStandalone = false, featureLevel = 12, endMs = {}, ...settings 
       image: { featureLevel },
       member: { stops },
       attempts: { flush: step('attempts') },
-      queues: { push: counting('finishingCount', 'push', { beginDrain: step('no pushes') }), forwarder },
+      queues: {
+        push: counting('finishingCount', 'push', { beginDrain: step('no pushes') }),
+        provisionalAcks: { close: step('acknowledgements') },
+        forwarder,
+      },
       announceStop: step('unready'),
       transferLeaderships: step('handover'),
       beginDrain: step('drain'),
@@ -80,7 +84,7 @@ test.each([0, 10_000])(
     const { steps, log } = run({ drainMs })
     expect(Object.keys(steps).join(', ')).toBe(
       'unready, handover, drain, no pushes, no silent connections, no Kafka requests, no jobs, no polls, connections, ' +
-        'attempts, finished, no bodies, no sockets, close, answer, no links, no Kafka, exit',
+        'acknowledgements, attempts, finished, no bodies, no sockets, close, answer, no links, no Kafka, exit',
     )
     expect([steps.exit, log]).toEqual([0, []])
   },

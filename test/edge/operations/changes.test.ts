@@ -233,10 +233,11 @@ test.each([
   expect(rig.http('POST', 'topics/jobs/queues/new/receive?limit=9&wait=1s').records).toHaveLength(waiting)
 })
 
-test('a new queue gets no warning on a topic without an archive, or without records', () => {
+test('a new queue gets no warning about the archive on a topic without one, or without records', () => {
   settle(2, 'ack')
   rig.http('PUT', 'topics/empty', { config: { archive: 'copy' } })
-  for (const topic of ['t', 'empty']) expect(codesOf(rig.http('PUT', `topics/${topic}/queues/new`))).toEqual([])
+  expect(codesOf(rig.http('PUT', 'topics/empty/queues/new'))).toEqual([])
+  expect(codesOf(rig.http('PUT', 'topics/t/queues/new'))).toEqual(['note second-queue'])
 })
 
 test('adding partitions warns that Kafka consumers can skip their first records', () => {

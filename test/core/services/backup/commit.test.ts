@@ -436,6 +436,9 @@ describe('a run and its cluster', () => {
     const rig = new LocationRig().write('a')
     rig.store.files.set(MANIFEST, Uint8Array.of(1))
     await rig.backUp()
-    expect(rig.warnings).toEqual([expect.stringContaining('all records are copied again')])
+    expect(rig.warnings).toEqual([
+      expect.stringContaining('all records are copied again'),
+      expect.stringContaining('To keep earlier points'),
+    ])
   })
 })

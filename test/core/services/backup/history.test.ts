@@ -91,7 +91,10 @@ test('a backup without a history names the topic that it drops', () => {
   const rig = new HistoryRig().start().seed('a').seed('b')
   rig.backUp()
   rig.drop('a').backUp()
-  expect(rig.warnings).toEqual([expect.stringContaining('deleted topic "a"')])
+  expect(rig.warnings).toEqual([
+    expect.stringContaining('To keep earlier points'),
+    expect.stringContaining('deleted topic "a"'),
+  ])
 })
 
 test('reading a topic that was created again requires a point', () => {

@@ -28,7 +28,7 @@ class Location {
   }
 
   backUp(rig: BrokerRig, tool = connect(rig)) {
-    return rig.run(new BackupRun(this.context(rig), tool).run())
+    return rig.run(new BackupRun(this.context(rig), tool).run(0))
   }
 
   restore({ ageMs = HOUR_MS / 2, keepsExpired = false, target = new BrokerRig({ seed: 2 }) } = {}) {
