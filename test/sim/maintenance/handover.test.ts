@@ -79,16 +79,22 @@ test('the tables of waiting requests have every operation that can wait for a ch
   expect(untested.map(([template]) => template.split('/').at(-1))).toEqual(['result', 'commit', 'abort', '{recordKey}'])
 })
 
-test.each([1, 2, 3])("a wait for a job's result ends with a response that invites a repeat when broker %d stops", (nodeId) => {
-  const cluster = start()
-  const { sim } = cluster
-  sim.finish(cluster.call('PUT', 'queues/mail'))
-  sim.finish(cluster.call('POST', 'queues/mail/jobs?id=a', { to: 'ann' }))
-  const waiting = cluster.frontOf(nodeId).fetch('queues/mail/result?id=a&wait=60s', { method: 'GET' })
-  sim.pass(20_000)
-  sim.finish(cluster.stop(nodeId))
-  expect(sim.finish(waiting.then((response) => response.json()))).toMatchObject({ code: expect.stringMatching(/^(key-not-found|shutting-down)$/), outcome: 'none' })
-})
+test.each([1, 2, 3])(
+  "a wait for a job's result ends with a response that invites a repeat when broker %d stops",
+  (nodeId) => {
+    const cluster = start()
+    const { sim } = cluster
+    sim.finish(cluster.call('PUT', 'queues/mail'))
+    sim.finish(cluster.call('POST', 'queues/mail/jobs?id=a', { to: 'ann' }))
+    const waiting = cluster.frontOf(nodeId).fetch('queues/mail/result?id=a&wait=60s', { method: 'GET' })
+    sim.pass(20_000)
+    sim.finish(cluster.stop(nodeId))
+    expect(sim.finish(waiting.then((response) => response.json()))).toMatchObject({
+      code: expect.stringMatching(/^(key-not-found|shutting-down)$/),
+      outcome: 'none',
+    })
+  },
+)
 
 test.each([1, 2, 3])('a wait for a key continues during the drain when broker %d stops', (nodeId) => {
   const cluster = start()
