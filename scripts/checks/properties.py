@@ -443,6 +443,7 @@ BEYOND_OPENAPI = [
     "the encoded headers exceed the limit",
     "A search requires at least one filter",
     'exactly one of the fields "cron" and "every"',
+    'give either "subject" or "subjects"',
     "subscribes to the retry topic",
     "preview must be at most",
     "cannot be used in a transaction",
