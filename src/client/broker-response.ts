@@ -26,13 +26,17 @@ export type Verdict =
 
 /**
  * A field that the successful response of each route has in every release. A route is the method and the path after
- * `/v1/`, with `_` for every second segment. The first match applies.
+ * `/v1/`, with `_` for every second segment. The first match applies. If a response has several forms, `|` separates
+ * their fields.
  */
 const REQUIRED_FIELDS: readonly (readonly [route: RegExp, field: string])[] = [
   [/^GET (topics.*)?records$|\/(receive|poll)$/, 'records'],
   [/^POST (topics.*)?(records|batches)$|^(PUT|DELETE) .*\/(keys\/_|offsets|dead|scheduled)$/, 'count'],
   [/queues\/_\/(n?ack|release|postpone|extend|visibility|retry|redrive|discard)$/, 'count'],
   [/ topics\/_(\/(resize|partitions|(queues|webhooks|scheduled)\/_(\/(pause|resume|purge|order|rotate))?))?$/, 'topic'],
+  [/ queues\/_$/, 'queue'],
+  [/^POST queues\/_\/jobs$/, 'jobs|duplicate'],
+  [/^GET queues\/_\/result$/, 'status'],
   [/^DELETE .*members\/_$/, 'member'],
   [/members\/_(\/heartbeat)?$/, 'generation'],
   [/ schedules\/_/, 'name'],
@@ -83,9 +87,9 @@ export function judgeResponse(
     if (route === 'GET ') return { kind: 'success', data }
     if (typeof data === 'string') {
       const body = parseObject(data, parse)
-      const field = requiredFieldOf(route)
-      if (field === undefined ? Object.keys(body).length > 0 : field in body) return { kind: 'success', data: body }
-      lacks = field === undefined ? 'a JSON object' : `the JSON field "${field}"`
+      const names = requiredFieldOf(route)?.split('|')
+      if (names?.some((name) => name in body) ?? Object.keys(body).length > 0) return { kind: 'success', data: body }
+      lacks = names === undefined ? 'a JSON object' : `the JSON field "${names[0]}"`
     } else if (route.endsWith('/keys/_')) {
       if (offsetOfKeyResponse(headers) !== null) return { kind: 'success', data }
       lacks = "the header Naru-Offset or a broker's ETag"

@@ -16,12 +16,16 @@ from ._errors import NaruError, error_of
 
 EXCERPT_CHARS_MAX = 120
 # A field that the successful response of each route has in every release. A route is the method and the path after
-# `/v1/`, with `_` for every second segment. The first match applies.
+# `/v1/`, with `_` for every second segment. The first match applies. If a response has several forms, `|` separates
+# their fields.
 _REQUIRED_FIELDS = [
     (r"^GET (topics.*)?records$|/(receive|poll)$", "records"),
     (r"^POST (topics.*)?(records|batches)$|^(PUT|DELETE) .*/(keys/_|offsets|dead|scheduled)$", "count"),
     (r"queues/_/(n?ack|release|postpone|extend|visibility|retry|redrive|discard)$", "count"),
     (r" topics/_(/(resize|partitions|(queues|webhooks|scheduled)/_(/(pause|resume|purge|order|rotate))?))?$", "topic"),
+    (r" queues/_$", "queue"),
+    (r"^POST queues/_/jobs$", "jobs|duplicate"),
+    (r"^GET queues/_/result$", "status"),
     (r"^DELETE .*members/_$", "member"),
     (r"members/_(/heartbeat)?$", "generation"),
     (r" schedules/_", "name"),
@@ -79,7 +83,7 @@ def is_success(
         return "Naru-Offset" in headers or _KEY_ETAG.fullmatch(headers.get("ETag", "")) is not None
     field, body = required_field_of(route), response.body
     if field is not None and (isinstance(body, dict) or not may_choose_format):
-        return isinstance(body, dict) and field in body
+        return isinstance(body, dict) and any(name in body for name in field.split("|"))
     is_page = body == b"" or headers.get("Content-Type", "").startswith("text/html")
     if not is_page or any(name.lower().startswith("naru-") for name in headers):
         return True
@@ -97,7 +101,7 @@ def _describe_proof(route: str) -> str:
     if route == _KEY_ROUTE:
         return "the header Naru-Offset or a broker's ETag"
     field = required_field_of(route)
-    return "a JSON object" if field is None else f'the JSON field "{field}"'
+    return "a JSON object" if field is None else f'the JSON field "{field.partition("|")[0]}"'
 
 
 def error_of_response(url: str, method: str, path: str, response: Response, has_body: bool) -> NaruError:
