@@ -13,6 +13,7 @@ from ._records import (
     Duration,
     Instant,
     ProducerRecord,
+    decode_json,
     encode_duration,
     encode_instant,
     encode_record,
@@ -69,6 +70,12 @@ def encode_job(value: Any, options: Mapping[str, Any], is_tracing: bool) -> Enco
         record = add_current_trace(record)
     time = {"delayMs": encode_duration("delay_ms", delay_ms), "deliverAt": encode_instant("deliver_at", deliver_at)}
     return EncodedJob(encode_record(record, time), id is not None)
+
+
+def copy_to_record(value: Any) -> ProducerRecord:
+    """Checks a value as `add` does, and returns a record that later changes of the value do not affect."""
+    fields = decode_json(encode_job(value, {}, False).record)
+    return ProducerRecord(fields["value"] if "value" in fields else bytes(value))
 
 
 def encode_settings(settings: Mapping[str, Any]) -> dict[str, Any]:
