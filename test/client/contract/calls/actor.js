@@ -5,6 +5,13 @@
 import * as client from '../../../../src/client/index.ts'
 
 const instances = new Map()
+/** The run of each worker. `JobQueue.work` does not return it, so its error would otherwise end this process. */
+const runs = new WeakMap()
+const run = Reflect.get(client.Worker.prototype, 'run')
+client.Worker.prototype.run = function (...args) {
+  runs.set(this, run.apply(this, args))
+  return runs.get(this)
+}
 
 function revive(_, value) {
   if (value?.$bytes !== undefined) return new TextEncoder().encode(value.$bytes)
@@ -74,6 +81,17 @@ const DRIVERS = {
     if (failures.length > 0) throw failures[0]
     return values
   },
+  async 'JobQueue.work'(queue, [count]) {
+    const [values, failures] = [[], []]
+    const handle = (job) => {
+      if (values.push(job.value) >= count) void queue.close()
+      scramble(job)
+    }
+    await runs.get(await queue.work(handle, { onFailed: (error) => failures.push(error) }))
+    await queue.close()
+    if (failures.length > 0) throw failures[0]
+    return values
+  },
 }
 
 function describe(error) {
@@ -89,8 +107,10 @@ function start({ id, options }, { name, args }) {
   if (method === undefined) return Reflect.get(client, owner)({ ...options, onWarning() {} }, ...args)
   const failures = []
   const own = owner === 'Worker' ? { onFailed: (error) => failures.push(error) } : {}
-  const instance =
-    instances.get(`${id} ${owner}`) ?? new (Reflect.get(client, owner))({ ...options, ...own, onWarning() {} })
+  const { name: queueName, ...others } = options
+  const given =
+    owner === 'JobQueue' ? [queueName, { ...others, onWarning() {} }] : [{ ...options, ...own, onWarning() {} }]
+  const instance = instances.get(`${id} ${owner}`) ?? new (Reflect.get(client, owner))(...given)
   instances.set(`${id} ${owner}`, instance)
   return DRIVERS[name]?.(instance, args, { ...options, failures }) ?? instance[method](...args)
 }

@@ -8,6 +8,7 @@ import logging
 import os
 import sys
 import traceback
+import types
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -75,6 +76,11 @@ def call_blocking(instance, name, args, kwargs, options):
             return scramble([*args, *kwargs.values()])
     if name == "KeyStore.list":
         return [listed.key for listed in instance.list()]
+    if name == "JobQueue.work":
+        take = Taker(types.SimpleNamespace(stop=lambda: threads.submit(instance.close)), args[0])
+        with instance:
+            instance.work(take, **kwargs)
+        return take.values
     if not name.startswith(("Consumer", "Worker")):
         return getattr(instance, method)(*args, **kwargs)
     take = Taker(instance, args[0])
@@ -99,6 +105,13 @@ async def call_async(instance, name, args, kwargs, options):
             return transaction.add(*args, **kwargs)
     if name == "KeyStore.list":
         return [listed.key async for listed in instance.list()]
+    if name == "JobQueue.work":
+        loop = asyncio.get_running_loop()
+        closer = types.SimpleNamespace(stop=lambda: asyncio.run_coroutine_threadsafe(instance.close(), loop))
+        take = Taker(closer, args[0])
+        async with instance:
+            await instance.work(take, **kwargs)
+        return take.values
     if not name.startswith(("Consumer", "Worker")):
         return await getattr(instance, method)(*args, **kwargs)
     take = Taker(instance, args[0])
@@ -116,8 +129,8 @@ async def call_async(instance, name, args, kwargs, options):
 async def run(request, call):
     name, args, kwargs, options = call["name"], call["args"], call.get("kwargs", {}), dict(request["options"])
     owner, failures = name.partition(".")[0], []
-    if owner == "Worker":
-        options["on_failed"] = lambda error, _: failures.append(error)
+    if owner == "Worker" or name == "JobQueue.work":
+        (options if owner == "Worker" else kwargs)["on_failed"] = lambda error, _: failures.append(error)
     try:
         if (request["id"], owner) not in instances:
             with mock.patch.dict(os.environ, options.pop("$env", {})):

@@ -5,19 +5,25 @@ import type { BrokerProcess } from '../../../support/broker-process.ts'
 
 export interface Row {
   /** Added to the options of the client. */
-  readonly options?: object
+  readonly options?: Readonly<Record<string, unknown>>
   readonly args: readonly unknown[]
   readonly kwargs?: object
   /** Requests that create what the call needs. */
   readonly setup?: readonly [method: string, path: string, body?: object][]
+  /** Runs after `setup`, for requests that depend on each other's responses. */
+  readonly prepare?: (broker: BrokerProcess) => Promise<void>
   /** Set if a repeat would not be safe, so that the call reports a lost response. */
   readonly isOnce?: true
-  /** Set if the call stores its id as a value in the topic `out`. */
+  /** Set if such a call begins with a read, which it does repeat. */
+  readonly readsFirst?: true
+  /** Set if the call stores its id as a value in the topic `out`, or in the topic of its `JobQueue`. */
   readonly stores?: true
   /** Set if the call delivers the records of `in`, and names where it records that progress. */
   readonly reads?: 'cursor' | 'group' | 'queue'
   /** What the result must match. */
   readonly result?: unknown
+  /** A path, and what its content must match once the call has succeeded. */
+  readonly leaves?: readonly [path: string, content: object]
 }
 
 /** Each row has an id of its own. */
@@ -44,7 +50,20 @@ export async function createSharedObjects(broker: BrokerProcess, pushUrl: string
   await broker.setUp('PUT', '/v1/topics/t/queues/push', { push: { url: pushUrl } })
   await broker.setUp('PUT', '/v1/topics/t/webhooks/w', {})
   await broker.setUp('PUT', '/v1/schedules/s', SCHEDULE)
+  for (const queue of ['jobs', 'ended']) await broker.setUp('PUT', `/v1/queues/${queue}`, {})
+  await endJob(broker, 'ended', 'done', 'ack', { values: [7] })
+  await endJob(broker, 'ended', 'failed', 'nack', { dead: true })
 }
+
+/** Adds a job to a queue in which no other job waits, receives it and ends it. */
+async function endJob(broker: BrokerProcess, queue: string, id: string, verb: string, fields: object): Promise<void> {
+  await broker.setUp('POST', `/v1/queues/${queue}/jobs?id=${id}`, { id })
+  const path = pathOf(queue)
+  const { records } = await broker.setUp<{ records: { receipt: string }[] }>('POST', `${path}/receive?wait=30s`)
+  await broker.setUp('POST', `${path}/${verb}`, { receipts: [records[0].receipt], ...fields })
+}
+
+const pathOf = (jobQueue: string): string => `/v1/topics/${jobQueue}/queues/${jobQueue}`
 
 const plain =
   (...args: unknown[]) =>
@@ -80,6 +99,55 @@ const sending = (id: string, fields: object = {}): Row => ({
 })
 const POLLING = { transports: ['poll'] }
 
+const inQueue = (name: string, row: Row): Row => ({ ...row, options: { name } })
+const adding = (row: Row): Row => inQueue('jobs', { ...row, stores: true })
+/** Gives the row a queue of its own, with a waiting job for each of `values`. */
+const inOwnQueue = (id: string, row: Row, values: readonly string[] = [], settings: object = {}): Row => ({
+  ...inQueue(id, row),
+  setup: [
+    ['PUT', `/v1/topics/${id}`, { partitions: 1 }],
+    ['PUT', pathOf(id), settings],
+    ...values.map((value): [string, string, object] => ['POST', `/v1/topics/${id}/records`, { value }]),
+  ],
+})
+const configuring = (id: string, row: Row): Row =>
+  inOwnQueue(id, { ...row, result: { attemptsMax: 7 }, leaves: [pathOf(id), { attemptsMax: 7 }] })
+const scheduling = (id: string, row: Row): Row =>
+  inQueue('jobs', { ...row, leaves: [`/v1/schedules/jobs.${id}`, { cron: SCHEDULE.cron, topic: 'jobs' }] })
+
+/** The calls of `JobQueue` that have the same name and arguments in both clients. */
+const JOB_QUEUE_CALLS: Table = {
+  'JobQueue.add': (id) => adding({ args: [{ id }], result: { id: String, duplicate: false } }),
+  'JobQueue.unschedule': (id) =>
+    inQueue('jobs', { ...deleting(`/v1/schedules/jobs.${id}`, SCHEDULE, id), result: true }),
+  'JobQueue.work': (id) =>
+    inOwnQueue(id, { args: [INPUT.length], reads: 'queue' }, INPUT, { leaseMs: 2_000, backoffMs: [0] }),
+  'JobQueue.result': () => inQueue('ended', { args: ['done'], result: 7 }),
+  'JobQueue.get': () => inQueue('ended', { args: ['done'], result: { state: 'completed', result: 7 } }),
+  'JobQueue.cancel': (id) =>
+    inQueue('jobs', {
+      args: [id],
+      setup: [['POST', `/v1/queues/jobs/jobs?id=${id}`, { id }]],
+      result: true,
+      leaves: [`/v1/queues/jobs/result?id=${id}`, { status: 'failed', reason: 'cancelled' }],
+    }),
+  'JobQueue.dead': () => inQueue('ended', { args: [], result: [{ id: 'failed', state: 'dead' }] }),
+  'JobQueue.retry': (id) =>
+    inOwnQueue(id, {
+      args: [id],
+      prepare: (broker) => endJob(broker, id, id, 'nack', { dead: true }),
+      isOnce: true,
+      readsFirst: true,
+      result: true,
+      leaves: [pathOf(id), { dead: 0 }],
+    }),
+  'JobQueue.purge': (id) => inOwnQueue(id, { args: [], isOnce: true, leaves: [pathOf(id), { backlog: 0 }] }, INPUT),
+  'JobQueue.counts': () => inQueue('ended', { args: [], result: { waiting: 0, dead: 1 } }),
+  'JobQueue.pause': (id) => inOwnQueue(id, { args: [], leaves: [pathOf(id), { paused: true }] }),
+  'JobQueue.resume': (id) =>
+    inOwnQueue(id, { args: [], leaves: [pathOf(id), { paused: false }] }, [], { paused: true }),
+}
+
 /** The text after a space tells the rows of one call apart. */
 export const TYPESCRIPT_CALLS: Table = {
   send: sending,
@@ -113,6 +181,11 @@ export const TYPESCRIPT_CALLS: Table = {
   'Consumer.run': (id) => member(id, POLLING),
   'Consumer.transact': transforming,
   'Worker.run': working,
+  ...JOB_QUEUE_CALLS,
+  'JobQueue.configure': (id) => configuring(id, { args: [{ attemptsMax: 7 }] }),
+  'JobQueue.addMany': (id) => adding({ args: [[{ value: { id }, id, tags: ['tag'] }]], result: [{ id }] }),
+  'JobQueue.addBatch': (id) => adding({ args: [[{ id }], { final: ['x'], id }], result: { id } }),
+  'JobQueue.schedule': (id) => scheduling(id, { args: [id, { cron: SCHEDULE.cron, value: ['x'] }] }),
   'Admin.createTopic': plain('made', { config: { cleanup: 'delete' } }),
   'Admin.alterTopic': plain('t', { config: { retentionMs: 24 * HOUR_MS } }),
   'Admin.resizeTopic': plain('grown', { count: 2 }, { dryRun: true }),
@@ -192,6 +265,15 @@ export const PYTHON_CALLS: Table = {
   'Consumer.batches': () => ({ options: { topics: 'in' }, args: [INPUT.length], reads: 'cursor' }),
   'Consumer.transact': transforming,
   'Worker.run': working,
+  ...JOB_QUEUE_CALLS,
+  'JobQueue.configure': (id) => configuring(id, { args: [], kwargs: { attempts_max: 7 } }),
+  'JobQueue.add_many': TYPESCRIPT_CALLS['JobQueue.addMany'],
+  'JobQueue.add_batch': (id) => adding({ args: [[{ id }]], kwargs: { final: ['x'], id }, result: { id } }),
+  'JobQueue.schedule': (id) => scheduling(id, { args: [id], kwargs: { cron: SCHEDULE.cron, value: ['x'] } }),
+  'Admin.request that adds one job': (id) => ({
+    ...once('POST', `/v1/queues/jobs/jobs?id=${id}`, { id })(),
+    result: { id },
+  }),
   'Admin.request': () => ({ args: ['PUT', '/v1/topics/t/queues/q', { backoffMs: [1_000] }], result: { queue: 'q' } }),
   'Admin.request that must not be repeated': once('POST', '/v1/topics/t/queues/q/retry', { reason: 'x' }),
   'Admin.find_job': plain('t', 'q', 'job'),
@@ -221,4 +303,5 @@ export const CALLS_WITHOUT_ROWS: Readonly<Record<string, string>> = {
   'Consumer.shutdown': 'Consumer.open',
   'Worker.stop': 'Worker.run',
   'Worker.close': 'Worker.run',
+  'JobQueue.close': 'JobQueue.work',
 }

@@ -73,21 +73,25 @@ async function checkResult(id: string, row: Row, lane: Lane, { value, error }: R
   } else if (row.isOnce && isReplaced) {
     expect(error).toMatchObject({ name: 'NaruError', code: 'unreachable', outcome: 'unknown' })
     expect(error!.message).toMatch(SHOWN[fault] ?? /./)
-    expect([...routes.values()].map(({ count }) => count)).toEqual([1])
+    expect([...routes.values()].map(({ count }) => count)).toEqual(row.readsFirst ? [2, 1] : [1])
   } else {
     expect(error).toBeUndefined()
     if (row.result !== undefined) expect([value]).toMatchObject([toMatcher(row.result)])
+    if (row.leaves !== undefined) expect(await fixture.broker.setUp('GET', row.leaves[0])).toMatchObject(row.leaves[1])
     if (row.reads !== undefined) await checkProgress(id, row, lane, value)
     else if (isReplaced)
       for (const [name, { count }] of routes) expect(count > 1 || name.endsWith('true'), name).toBe(true)
   }
   if (!row.stores) return
   // The open transaction of another row would hide later records.
-  const values = await fixture.broker.readValues<{ id: string }>('out', 'isolation=uncommitted')
+  const values = await fixture.broker.readValues<{ id: string }>(jobQueueOf(row) ?? 'out', 'isolation=uncommitted')
   expect(values.filter((stored) => stored.id === id)).toHaveLength(error === undefined ? 1 : 0)
 }
 
-async function checkProgress(id: string, { reads, args }: Row, lane: Lane, value: unknown): Promise<void> {
+const jobQueueOf = ({ options }: Row): string | undefined => options?.['name'] as string | undefined
+
+async function checkProgress(id: string, row: Row, lane: Lane, value: unknown): Promise<void> {
+  const { reads, args } = row
   if (args.length > 0) expect((value as string[]).toSorted()).toEqual(INPUT)
   // A refused commit is a warning.
   if (reads === 'group' && refusalOf(lane) === null)
@@ -95,7 +99,9 @@ async function checkProgress(id: string, { reads, args }: Row, lane: Lane, value
       offsets: [{ nextOffset: 3 }],
     })
   if (reads === 'queue')
-    expect(await fixture.broker.setUp('GET', `/v1/topics/in/queues/${id}`)).toMatchObject({ completed: 3 })
+    expect(await fixture.broker.setUp('GET', `/v1/topics/${jobQueueOf(row) ?? 'in'}/queues/${id}`)).toMatchObject({
+      completed: 3,
+    })
 }
 
 /** A constructor in an expected result stands for any value of its type. */
@@ -117,6 +123,7 @@ async function runCall(actor: Actor, title: string, build: (id: string) => Row):
     const row = build(id)
     const lane = gateway.openLane(fault === HIDDEN_HEADERS ? { passesOnlyStandardHeaders: true } : { fault })
     for (const request of row.setup ?? []) await fixture.broker.setUp(...request)
+    await row.prepare?.(fixture.broker)
     const args = JSON.parse(JSON.stringify(row.args).replace('$receipt', receipt)) as unknown[]
     const call = { name: title.split(' ')[0], args, kwargs: row.kwargs ?? {} }
     const isBlocking = (CONDITIONS.indexOf(fault) + title.length) % 2 === 0
@@ -190,8 +197,11 @@ hooks.test.each(RELEASES)(
       const field = requiredFieldOf(routeOf({ method, url }, ''))
       for (const [status, { body }] of Object.entries(responses)) {
         const schema = body['application/json']
-        const { required = [] } = (schema?.$ref === undefined ? schema : schemas[schema.$ref]) ?? {}
-        if (field !== undefined && status.startsWith('2') && !required.includes(field)) missing.push(`${name} ${field}`)
+        const resolved = (schema?.$ref === undefined ? schema : schemas[schema.$ref]) ?? {}
+        const hasField = (resolved.anyOf ?? [resolved]).every(({ required = [] }) =>
+          field?.split('|').some((one) => required.includes(one)),
+        )
+        if (field !== undefined && status.startsWith('2') && !hasField) missing.push(`${name} ${field}`)
       }
     }
     expect(missing).toEqual([])
