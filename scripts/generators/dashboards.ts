@@ -186,6 +186,7 @@ export const DASHBOARDS: Readonly<Record<string, Rows>> = {
       panel('Files synced', 'naru_log_synced_files_total', 'instance'),
       panel('Free disk space', 'naru_disk_free_bytes', 'instance'),
       panel('Minimum free space for writes', 'naru_disk_refuse_below_bytes', 'instance'),
+      panel('Few inodes left', 'naru_disk_inodes_low', 'instance'),
       panel('Disk state', 'naru_disk_state', 'instance', 'state'),
       usagePanel('Write-ahead journal usage', 'naru_journal_used_bytes', 'naru_journal_size_bytes', 'instance'),
       usagePanel('Open log file limit usage', 'naru_log_open_files', 'naru_log_open_files_limit', 'instance'),
