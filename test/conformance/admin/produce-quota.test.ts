@@ -15,6 +15,7 @@ import { generateRequests, type Operation, OPERATIONS, type RequestVariant } fro
 /** The operations that store records from a caller. */
 const WRITERS = [
   'ackRecords',
+  'addJobs',
   'deleteKeyValue',
   'produce',
   'produceBatches',

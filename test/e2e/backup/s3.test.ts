@@ -36,7 +36,7 @@ test.each(['my backups', 'Zürich', 'naru#1', ' a?b=c&d/100%+'])(
   'a backup is stored under the literal prefix "%s"',
   async (prefix) => {
     using s3 = new StrictS3()
-    expect(await run(s3, 'create', prefix)).toMatchObject({ code: 0, stderr: '' })
+    expect(await run(s3, 'create', prefix, ['--keep', '7d'])).toMatchObject({ code: 0, stderr: '' })
     expect(prefixesOf(s3)).toEqual([prefix])
     expect(await run(s3, 'verify', prefix)).toMatchObject({ code: 0, stderr: '' })
   },
@@ -56,7 +56,7 @@ test.each([
 test('a backup needs no permission for the former prefix', async () => {
   using s3 = new StrictS3()
   s3.deniedPrefix = 'my%20'
-  expect(await run(s3, 'create', 'my backups')).toMatchObject({ code: 0, stderr: '' })
+  expect(await run(s3, 'create', 'my backups', ['--keep', '7d'])).toMatchObject({ code: 0, stderr: '' })
 })
 
 test('status 400 fails a backup without a retry, unless a timeout or damage in transit caused it', async () => {

@@ -16,8 +16,10 @@ test('the table has every read of records that is forwarded', () => {
   const forwarded = routes.filter(
     ({ operation, leader }) => dataEndpoints.includes(operation) && ['group', 'queue'].includes(leader),
   )
-  // A receive calls its coordinator, which sends the whole reply at once.
-  expect(forwarded.map(({ operation }) => operation.id).sort()).toEqual([...Object.keys(READS), 'receive'].sort())
+  // A receive calls its coordinator, which sends the whole reply at once. Adding jobs reads no records.
+  expect(forwarded.map(({ operation }) => operation.id).sort()).toEqual(
+    [...Object.keys(READS), 'receive', 'addJobs'].sort(),
+  )
 })
 
 testRequiring('C compiler')('forwarding adds one round trip to a read of up to 1 MiB', async () => {

@@ -146,8 +146,9 @@ test("shows a job's level, limit, progress and batch, and the handler for dead j
   await call('POST', `${queue}/extend`, { receipts: await take({ attemptsMax: 2 }), progress: [{ step: '<b>3</b>' }] })
   await call('POST', `${queue}/nack`, { receipts: await take({ attemptsMax: 1 }) })
   const batch = { topic: 'imports', queue: 'run', results: 'results', id: 'b7', count: 3, deadlineMs: 3_600_000 }
-  const receipts = await take({ headers: { 'naru-job-after': JSON.stringify(batch) } })
-  await call('POST', `${queue}/postpone`, { receipts, delayMs: 600_000 })
+  const final = { value: 1, priority: 1, headers: { 'naru-job-after': JSON.stringify(batch) } }
+  await call('POST', `${topic}/records`, [final])
+  expect((await call('POST', `${queue}/receive?wait=1s`)).records).toEqual([])
   await pollUntilTrue(Date.now() + 60_000, async () =>
     (await cli('explain', 'imports', '--record=1:0')).includes('progress'),
   )
