@@ -148,8 +148,10 @@ export class TopicSendQueues {
 
   /** Adds a record to a batch and returns the batch. Returns null if the record must wait. Throws if it is invalid. */
   take(record: ProducerRecord): PendingBatch | null {
+    // The record is not validated yet, so it can even be null.
+    const priority = (record as ProducerRecord | null)?.priority
     // The topic may have gained levels since it was loaded.
-    if (this.#route !== null && lacksLevel(this.#route, record.priority) && Date.now() >= this.#levelCheckAtMs) {
+    if (this.#route !== null && lacksLevel(this.#route, priority) && Date.now() >= this.#levelCheckAtMs) {
       this.#levelCheckAtMs = Date.now() + LEVEL_CHECK_INTERVAL_MS
       this.#awaitsLevels = true
       void this.#load()
