@@ -62,7 +62,7 @@ test('an exchange that did not end is foreign, and keeps its error', () => {
     { request, error: 'reset' },
     { response, error: 'aborted' },
   ])
-    expect(judgeResponse(exchange, BASE)).toEqual({ kind: 'foreign', cause: exchange.error })
+    expect(judgeResponse(exchange, BASE)).toEqual({ kind: 'foreign', cause: exchange.error, isSuspect: false })
   expect(judgeResponse({ request, response, error: PROBLEM }, BASE).kind).toBe('foreign')
 })
 

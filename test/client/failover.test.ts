@@ -3,7 +3,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import * as client from '../../src/client/index.ts'
-import { Admin, Consumer, KeyStore, NaruError, Producer, Worker } from '../../src/client/index.ts'
+import { Admin, Consumer, JobQueue, KeyStore, NaruError, Producer, Worker } from '../../src/client/index.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { shuttingDownResponse } from './faulty-proxy.ts'
 import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
@@ -17,6 +17,7 @@ const LOCAL_CALLS = [
   ...['Admin.close', 'KeyStore.close', 'Consumer.pause', 'Consumer.resume'],
   // These only finish the work of the other calls, whose entries use them.
   ...['Producer.flush', 'Producer.close', 'Consumer.close', 'Consumer.shutdown', 'Worker.close'],
+  ...['Consumer.renewTicket', 'JobQueue.close'],
 ]
 let fixture: BrokerFixture
 let admin: Admin
@@ -71,6 +72,16 @@ const consuming =
     return Promise.all(consumers.map((consumer) => use(consumer).then(() => consumer.shutdown())))
   }
 
+/** Each call gets a queue of its own, with the job `a`. */
+const queueing =
+  (use: (queue: JobQueue) => Promise<unknown>): Call =>
+  async (options) => {
+    const name = crypto.randomUUID()
+    await fixture.broker.setUp('POST', `/v1/queues/${name}/jobs?id=a`, { n: 1 })
+    const queue = new JobQueue(name, options)
+    await use(queue).finally(() => queue.close())
+  }
+
 const CALLS: Record<string, Call> = {
   ...Object.fromEntries(
     methodsOf(Admin)
@@ -103,6 +114,30 @@ const CALLS: Record<string, Call> = {
     const consumer = new Consumer({ ...options, topics: 'input', group: crypto.randomUUID() })
     await consumer.transact(producer, () => void consumer.close())
   },
+  'JobQueue.configure': queueing((queue) => queue.configure({ attemptsMax: 2 })),
+  'JobQueue.add': queueing((queue) => queue.add(1)),
+  'JobQueue.addMany': queueing((queue) => queue.addMany([{ value: 1 }])),
+  'JobQueue.addBatch': queueing((queue) => queue.addBatch([1], { final: 2 })),
+  'JobQueue.schedule': queueing((queue) => queue.schedule('yearly', { cron: '0 0 1 1 *', value: 1 })),
+  'JobQueue.unschedule': queueing((queue) => queue.unschedule('missing')),
+  'JobQueue.work': queueing(async (queue) => {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    await queue.work(() => resolve())
+    await promise
+  }),
+  'JobQueue.result': queueing(async (queue) => {
+    await using direct = new JobQueue(queue.name, { brokers: fixture.url })
+    await direct.work(() => 1)
+    await queue.result('a')
+  }),
+  'JobQueue.get': queueing((queue) => queue.get('a')),
+  'JobQueue.cancel': queueing((queue) => queue.cancel('a')),
+  'JobQueue.dead': queueing((queue) => queue.dead()),
+  'JobQueue.retry': queueing((queue) => queue.retry('a')),
+  'JobQueue.purge': queueing((queue) => queue.purge()),
+  'JobQueue.counts': queueing((queue) => queue.counts()),
+  'JobQueue.pause': queueing((queue) => queue.pause()),
+  'JobQueue.resume': queueing((queue) => queue.resume()),
   'Worker.run': async (options) => {
     const queue = crypto.randomUUID()
     await admin.putQueue('input', queue, { from: 'earliest' })
