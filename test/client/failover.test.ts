@@ -78,8 +78,8 @@ const queueing =
   async (options) => {
     const name = crypto.randomUUID()
     await fixture.broker.setUp('POST', `/v1/queues/${name}/jobs?id=a`, { n: 1 })
-    const queue = new JobQueue(name, options)
-    await use(queue).finally(() => queue.close())
+    await using queue = new JobQueue(name, options)
+    await use(queue)
   }
 
 const CALLS: Record<string, Call> = {
