@@ -1,0 +1,101 @@
+// A queue with one name drops only true duplicates, and neither takes nor deletes a topic that has another purpose.
+
+import { expect, test } from 'bun:test'
+import { FrontEndRig } from './front-end-rig.ts'
+
+const add = (rig: FrontEndRig, query = '') => rig.http('POST', `queues/mail/jobs?id=a${query}`, { to: 'ann' })
+const topicsOf = (rig: FrontEndRig) => rig.http('GET', 'topics').topics.map(({ topic }) => topic)
+const receive = (rig: FrontEndRig) => rig.http('POST', 'queues/mail/receive?wait=1s').records
+
+function settle(rig: FrontEndRig, operation: string, fields = {}) {
+  rig.http('POST', `queues/mail/${operation}`, { receipts: [receive(rig)[0].receipt], ...fields })
+}
+
+const DUPLICATE = { duplicate: true }
+const CONFLICT = { code: 'key-conflict' }
+const FATES: [string, string, (rig: FrontEndRig) => unknown, object][] = [
+  ['waiting', '', () => {}, DUPLICATE],
+  ['running', '', receive, DUPLICATE],
+  ['completed', '', (rig) => settle(rig, 'ack'), DUPLICATE],
+  ['dead', '', (rig) => settle(rig, 'nack', { dead: true }), CONFLICT],
+  ['cancelled', '', (rig) => rig.http('POST', 'queues/mail/cancel', { id: 'a' }), CONFLICT],
+  ['purged', '', (rig) => rig.http('POST', 'queues/mail/purge'), CONFLICT],
+  ['delayed', '&delay=1h', () => {}, DUPLICATE],
+  ['due after a delay', '&delay=1s', (rig) => rig.pass(3_000), DUPLICATE],
+  ['delayed and cancelled', '&delay=1h', (rig) => rig.http('POST', 'queues/mail/cancel', { id: 'a' }), CONFLICT],
+]
+
+for (const results of ['mail.results', null]) {
+  test.each(FATES)(
+    `the id of a job that is %s stores no other job (results: ${results})`,
+    (fate, query, act, expected) => {
+      const rig = new FrontEndRig().start()
+      rig.http('PUT', 'queues/mail', { results })
+      expect(add(rig, query)).toMatchObject({ id: 'a', duplicate: false })
+      act(rig)
+      rig.pass(1_000)
+      const count = rig.values('mail').length
+      expect(add(rig)).toMatchObject(expected)
+      expect(add(rig, '&delay=1s')).toMatchObject(fate === 'delayed' ? { duplicate: false } : expected)
+      rig.pass(3_000)
+      expect(rig.values('mail')).toHaveLength(count + (fate === 'delayed' ? 1 : 0))
+    },
+  )
+}
+
+test('an id is free again in a queue that was deleted with its topics', () => {
+  const rig = new FrontEndRig().start()
+  add(rig)
+  settle(rig, 'ack')
+  expect(rig.http('DELETE', 'queues/mail?topics=true').ok).toBe(true)
+  expect(topicsOf(rig)).toEqual([])
+  rig.http('PUT', 'queues/mail')
+  expect(add(rig)).toMatchObject({ duplicate: false })
+  expect(receive(rig)).toHaveLength(1)
+})
+
+test.each<[string, [string, string, object?][]]>([
+  ['its topic has records', [['POST', 'topics/mail/records', { value: 1 }]]],
+  ['its topic has another queue', [['PUT', 'topics/mail/queues/other']]],
+  ['its topic of progress has no key index', [['PUT', 'topics/mail.progress']]],
+  [
+    'its topic of results has records',
+    [
+      ['PUT', 'topics/mail.results', { config: { keyIndex: 'on' } }],
+      ['POST', 'topics/mail.results/records', { key: 'k', value: 1 }],
+    ],
+  ],
+])('a queue is not created if %s', (_, requests) => {
+  const rig = new FrontEndRig().start()
+  for (const request of requests) expect(rig.http(...request).ok).toBe(true)
+  const before = topicsOf(rig)
+  expect([add(rig).code, rig.http('PUT', 'queues/mail').code]).toEqual(['queue-differs', 'queue-differs'])
+  expect(topicsOf(rig)).toEqual(before)
+})
+
+test.each<[string, [string, string, object?][], string[]]>([
+  ['it has no queue', [['DELETE', 'queues/mail']], ['mail', 'mail.progress', 'mail.results']],
+  ['its topic has another queue', [['PUT', 'topics/mail/queues/other']], ['mail', 'mail.progress', 'mail.results']],
+  [
+    'one of them is protected',
+    [['PATCH', 'topics/mail.progress', { config: { protected: 'on' } }]],
+    ['mail', 'mail.progress', 'mail.results'],
+  ],
+  ['it no longer stores results', [['PUT', 'queues/mail', { results: null }]], ['mail.results']],
+  ['its results have a queue', [['PUT', 'topics/mail.results/queues/audit']], ['mail.results']],
+  ['another queue shares its results', [['PUT', 'topics/t/queues/q', { results: 'mail.results' }]], ['mail.results']],
+])('deleting a queue with its topics keeps some if %s', (_, requests, kept) => {
+  const rig = new FrontEndRig().start()
+  add(rig)
+  for (const request of requests) expect(rig.http(...request).ok).toBe(true)
+  rig.http('DELETE', 'queues/mail?topics=true')
+  expect(topicsOf(rig).filter((name) => name.startsWith('mail') && !name.endsWith('.dead'))).toEqual(kept)
+})
+
+test('a dry run deletes no topic', () => {
+  const rig = new FrontEndRig().start()
+  add(rig)
+  const before = topicsOf(rig)
+  expect(rig.http('DELETE', 'queues/mail?topics=true&dryRun=true').ok).toBe(true)
+  expect(topicsOf(rig)).toEqual(before)
+})
