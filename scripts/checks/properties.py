@@ -76,6 +76,15 @@ def receipt() -> str:
     return received.json()["records"][0]["receipt"]
 
 
+def finished_job() -> dict:
+    """Completes a job in a queue with one name, and returns the parameters that read its result."""
+    queue = f"{URL}/v1/queues/finished"
+    job = requests.post(f"{queue}/jobs", json={"n": 1}).json()
+    received = requests.post(f"{queue}/receive", params={"wait": "5s"}).json()
+    requests.post(f"{queue}/ack", json={"receipts": [received["records"][0]["receipt"]]})
+    return {"path_parameters": {"queue": "finished"}, "query": {"id": job["id"]}}
+
+
 def scheduled() -> str:
     """Produces a delayed record and returns its id."""
     later = requests.post(f"{URL}/v1/topics/orders/records", params={"delay": "1h"}, json={"value": 1})
@@ -251,6 +260,7 @@ def after_load_schema(context, schema) -> None:
         **{name: lambda: {"path_parameters": jobs} for name in ("pauseQueue", "resumeQueue", "purgeQueue", "listJobs", "listDeadReasons", "getQueueStats")},
         **{name: lambda: {"path_parameters": jobs} for name in ("listCompletedJobs", "getQueueHistory")},
         "listAllQueues": lambda: {},
+        "getJobResult": finished_job,
         "discardRecords": lambda: {"path_parameters": jobs, "body": {"records": [{"partition": 0, "offset": 0}]}, **json_type},
         "rotatePushSecret": lambda: {"path_parameters": pushing_queue(), "body": {}, **json_type},
         "testPush": lambda: {"path_parameters": pushing_queue()},
