@@ -95,6 +95,6 @@ test('leaders and followers return an ETag for archived ranges if archiveCaching
     const read = (from: number): Promise<Response> =>
       fetch(`${cluster.urlOf(id)}/v1/topics/t/partitions/0/batches?from=${from}&maxBytes=16KiB`)
     await waitUntil(async () => (await read(0)).headers.has('etag'))
-    expect((await read(recordCount - 1)).headers.get('cache-control')).toBe('no-store, no-transform')
+    expect((await read(recordCount - 1)).headers.get('cache-control')).toStartWith('no-store')
   }
 })

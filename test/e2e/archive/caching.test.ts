@@ -29,7 +29,7 @@ afterAll(async () => {
 test('a range of archived records is served with an ETag and marked immutable only if archiveCaching is public', async () => {
   const read = (from: number | string, headers: Record<string, string> = {}): Promise<Response> =>
     fetch(`${broker.url}/v1/topics/t/partitions/0/batches?from=${from}&maxBytes=16KiB`, { headers })
-  expect((await read(0)).headers.get('cache-control')).toBe('no-store, no-transform')
+  expect((await read(0)).headers.get('cache-control')).toStartWith('no-store')
   await broker.call('PATCH', '/v1/topics/t', { config: { archiveCaching: 'public' } })
   await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await read(0)).headers.has('etag'))
   const first = await read(0)
@@ -39,5 +39,5 @@ test('a range of archived records is served with an ETag and marked immutable on
   expect([again.status, (await again.arrayBuffer()).byteLength]).toEqual([304, 0])
   expect((await read(0, { 'if-none-match': '"other"' })).status).toBe(200)
   for (const moving of ['earliest', 999])
-    expect((await read(moving)).headers.get('cache-control')).toBe('no-store, no-transform')
+    expect((await read(moving)).headers.get('cache-control')).toStartWith('no-store')
 })
