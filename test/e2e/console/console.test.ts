@@ -123,6 +123,8 @@ test('the console browses a topic from either end, from an offset, by tag and by
     const numbers = Array.from({ length: 10 }, (_, i) => n + i)
     const records = numbers.map((value) => ({ value, ...(value % 50 === 0 && { tags: ['round'] }) }))
     await broker.call('POST', `/v1/topics/orders/partitions/${(n / 10) % 3}/records`, { records })
+    // The console orders the partitions' records by time, so two requests must not share a millisecond.
+    await Bun.sleep(2)
   }
   const values = (from: number, to: number): string[] =>
     Array.from({ length: Math.abs(to - from) }, (_, i) => String(from < to ? from + i : from - i))
@@ -263,7 +265,7 @@ test('a user can search, open a topic and open a record with the keyboard only',
   await page.getByRole('heading', { name: 'Partition 0, offset 88' }).waitFor()
   await page.keyboard.press('g')
   await page.keyboard.press('t')
-  await page.getByRole('heading', { name: 'Topics' }).waitFor()
+  await page.getByRole('heading', { name: 'Topics', exact: true }).waitFor()
 })
 
 test('the overview reports dead records, and the queue page retries the selected ones or all of them', async () => {
