@@ -1970,6 +1970,10 @@ export type GroupResetDone = {
          */
         nextOffset: number;
     }>;
+    /**
+     * One for each topic with `protected=data` and `keep` in which the reset skips unread records.
+     */
+    warnings?: Array<string>;
 };
 
 export type GroupReset = {

@@ -416,7 +416,7 @@ groups:
         for: 1m
         labels: { severity: notice }
         annotations:
-          summary: 'In the last hour, a topic or queue was deleted, or a queue was purged, while it had unfinished jobs or records.'
+          summary: 'In the last hour, a topic or queue was deleted, a queue was purged, or a group of a protected topic was reset, while it had unfinished jobs or records.'
           action: 'Run `naru cluster changes` to see who did it. If it was not intended, restore the topic from a backup. After a purge or the deletion of a queue, a new queue can run the jobs that the topic still has.'
           runbook: /docs/runbooks/work-deleted
       - alert: NaruErasureOverdue

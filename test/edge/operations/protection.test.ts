@@ -52,7 +52,8 @@ const ALLOWED: Record<string, string> = {
   'is refused unless the messages keep their protection': 'moveMessages',
   'needs the permission that lifts the protection': 'eraseKeys',
   'ends one job or transaction': 'cancelJob cancelScheduled abortTransaction',
-  'moves a reader, as consuming does': 'leaveGroup putGroupOffsets resetGroupOffsets',
+  'moves a reader, as consuming does': 'leaveGroup putGroupOffsets',
+  'warns if it skips records that keep holds for the group': 'resetGroupOffsets',
   'is refused if keep holds unread records for the group': 'deleteGroup deleteGroupOffsets',
   'is refused where its steps are': 'putJobQueue deleteJobQueue',
   'accepts a loss that has already happened': 'recoverPartition',
@@ -127,6 +128,32 @@ test.each([
   const [{ partitions }] = rig.send('OffsetDelete', { groupId: 'd', topics }).topics
   const errorCode = isRefused ? POLICY_VIOLATION : 0
   expect([...results, ...partitions]).toMatchObject([{ errorCode }, { errorCode }])
+})
+
+test.each([
+  [{ ...DATA, keep: 'unfinished' }, { to: 'latest' }, 5],
+  [{ ...DATA, keep: 'both' }, { to: '-1' }, 3],
+  [{ ...DATA, keep: 'both' }, { to: 2, topic: 't', partition: 0 }, 1],
+  [{ ...DATA, keep: 'both' }, { to: 'latest', topic: 't', partition: 1 }, 3],
+  [{ ...DATA, keep: 'both' }, { to: 'earliest' }, 0],
+  [{ ...DATA, keep: 'both' }, { to: 'latest', topic: 'other' }, 0],
+  [DATA, { to: 'latest' }, 0],
+  [{ protected: 'on', keep: 'both' }, { to: 'latest' }, 0],
+])('with %j, the reset %j warns of %d skipped records', (config, reset, count) => {
+  const rig = new FrontEndRig().start()
+  for (const topic of ['t', 'other']) {
+    rig.http('PUT', `topics/${topic}`, { partitions: 2, config: topic === 't' ? config : {} })
+    for (const partition of [0, 1])
+      rig.http('POST', `topics/${topic}/partitions/${partition}/records`, Array(3).fill({ value: 1 }))
+    const created = rig.http('POST', 'groups/g/offsets/reset', { topic, partition: 0, to: 1, create: true })
+    expect([created.ok, created.warnings]).toEqual([true, undefined])
+  }
+  const expected = count === 0 ? undefined : [expect.stringContaining(`topic "t" (up to ${count})`)]
+  for (const dryRun of [true, false]) {
+    const { ok, warnings } = rig.http('POST', 'groups/g/offsets/reset', { ...reset, dryRun })
+    expect([ok, warnings]).toEqual([true, expected])
+    expect(findingsOf(rig, 'work-deleted')).toHaveLength(Number(!dryRun && count > 0))
+  }
 })
 
 test.each([

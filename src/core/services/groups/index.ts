@@ -2,6 +2,7 @@ export type {
   DescribedGroup,
   GroupPartitionPosition,
   GroupServiceRefusal,
+  PartitionResetResult,
   GroupMemberRequest,
   OffsetResetRequest,
   MembershipResult,

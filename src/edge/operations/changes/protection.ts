@@ -8,6 +8,12 @@ import {
   retentionSizeBytes,
 } from '../../../core/cluster/metadata/index.ts'
 import type { TopicId } from '../../../core/foundation/base/index.ts'
+import type {
+  GroupPartitionPosition,
+  GroupServiceRefusal,
+  OffsetResetRequest,
+  PartitionResetResult,
+} from '../../../core/services/groups/index.ts'
 import { type QueueSettings, selectsMore } from '../../../core/services/queues/index.ts'
 import { Problem, queueRefusalToProblem, refusalToProblem } from '../../wire/index.ts'
 import { type Broker, coreOf } from '../broker.ts'
@@ -32,25 +38,67 @@ export async function checkGroupProtection(
   group: string,
   only?: { readonly topicId: TopicId; readonly partition: number | null },
 ): Promise<Problem | null> {
-  const { changes, groups, image } = coreOf(broker)
-  if (![...image.topics()].some(({ config }) => protectsData(config))) return null
+  const held = await listHeldPlaces(broker, group)
+  if (held instanceof Problem) return held
+  const place = held.find(
+    ({ topicId, partition }) =>
+      only === undefined || (only.topicId === topicId && (only.partition ?? partition) === partition),
+  )
+  return place === undefined ? null : checkProtection(broker, place.topic, 'delete-group', group)
+}
+
+/** Lists the partitions of protected topics in which `keep` holds unread records for a group. */
+async function listHeldPlaces(broker: Broker, group: string): Promise<GroupPartitionPosition[] | Problem> {
+  const { groups, image } = coreOf(broker)
+  if (![...image.topics()].some(({ config }) => protectsData(config))) return []
   const described = await groups.describe(group)
   if ('kind' in described)
-    // The deletion itself reports a missing group or another coordinator.
+    // The change itself reports a missing group or another coordinator.
     return described.kind === 'unknown-group' || described.kind === 'not-coordinator'
-      ? null
+      ? []
       : new Problem(
           'loading',
           `It is unknown whether group "${group}" has unread records in a protected topic. Try again.`,
         )
-  const behind = described.places.filter(
-    ({ topicId, partition, lag }) =>
-      lag !== 0 && (only === undefined || (only.topicId === topicId && (only.partition ?? partition) === partition)),
+  return described.places.filter(({ topic, lag }) => lag !== 0 && holdsForGroups(broker, topic))
+}
+
+function holdsForGroups(broker: Broker, topic: string): boolean {
+  const { changes, image } = coreOf(broker)
+  return protectsData(image.topicNamed(topic)?.config ?? {}) && changes.stateOf(topic).keep !== 'recent'
+}
+
+/** Resets a group, and warns of each protected topic in which that skips records that `keep` has held for it. */
+export async function resetGroup(
+  broker: Broker,
+  request: OffsetResetRequest,
+): Promise<{ places: readonly PartitionResetResult[]; warnings: string[] } | GroupServiceRefusal> {
+  const { changes, groups, image } = coreOf(broker)
+  const { group, dryRun } = request
+  const held = await listHeldPlaces(broker, group)
+  const done = await groups.reset(request)
+  if ('kind' in done) return done
+  // A partition without an offset is held from its start, unless the group is new to the topic or starts at the end.
+  const starts = new Map(
+    (held instanceof Problem ? [] : held).map((one) => [`${one.topic}/${one.partition}`, one.logStartOffset ?? 0]),
   )
-  const held = behind.find(
-    ({ topic }) => protectsData(image.topicNamed(topic)?.config ?? {}) && changes.stateOf(topic).keep !== 'recent',
-  )
-  return held === undefined ? null : checkProtection(broker, held.topic, 'delete-group', group)
+  const skipped = new Map<string, number>()
+  for (const { topic, partition, before, nextOffset } of done.places) {
+    const count = nextOffset - (before ?? starts.get(`${topic}/${partition}`) ?? Infinity)
+    if (count > 0 && holdsForGroups(broker, topic)) skipped.set(topic, (skipped.get(topic) ?? 0) + count)
+  }
+  const warnings = Array.from(skipped, ([name, count]) => {
+    const topic = image.topicNamed(name)
+    if (!dryRun && topic !== null) changes.reportDeletedWork(topic, count, `A group of topic ${name} was reset`)
+    return (
+      `This reset skips unread records of topic "${name}" (up to ${count}), which has protected=data. Once group "${group}" ` +
+      `is past them, \`keep\` no longer holds them for it, and they can be deleted within seconds. ` +
+      (dryRun
+        ? 'To keep them, let the group read them.'
+        : 'To keep what is left, reset the group to its old offsets now.')
+    )
+  })
+  return { places: done.places, warnings }
 }
 
 /** Returns the error for new settings by which a queue of a protected topic could lose jobs. `before` is null for a new queue. */

@@ -636,6 +636,10 @@ export const OffsetResetResponseSchema = z
         }),
       )
       .describe('The previous and the new offset of each partition.'),
+    warnings: z
+      .array(z.string())
+      .optional()
+      .describe('One for each topic with `protected=data` and `keep` in which the reset skips unread records.'),
   })
   .openapi('GroupResetDone')
 

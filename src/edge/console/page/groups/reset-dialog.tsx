@@ -112,6 +112,11 @@ export function ResetOffsetsDialog({ group, onClose, onDone }: ResetOffsetsDialo
             <p>
               <strong>{summarizeChanges(shown.offsets)}</strong>
             </p>
+            {shown.warnings?.map((text) => (
+              <p key={text} class="notice warn">
+                {text}
+              </p>
+            ))}
             <DataTable
               label="Offset changes"
               columns={CHANGES}
