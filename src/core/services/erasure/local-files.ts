@@ -26,6 +26,9 @@ export class LocalFiles {
   readonly #context: ErasureContext
   /** For each erasure, the state of the replicas after which the journal was last overwritten. */
   readonly #confirmations = new Map<string, { readonly proof: string; readonly at: number }>()
+  /** Numbers the logs, because one that is opened again starts its version afresh. */
+  readonly #logNumbers = new WeakMap<object, number>()
+  #logCount = 0
 
   constructor(context: ErasureContext) {
     this.#context = context
@@ -92,7 +95,10 @@ export class LocalFiles {
         if (endIn(order, partition) === undefined || (replica === null && !assigned.includes(nodeId))) continue
         const problem = replica === null ? 'has not opened' : this.#findProblem(replica, order.serial)
         if (problem !== null) obstacles.add(`Broker ${nodeId} ${problem} partition ${partition} of topic "${name}".`)
-        state.push(replica?.live.folder, replica?.live.eraser.version, findPartition(topic, partition)?.replicas.join())
+        // The passes of other erasures must not change the proof, or none would complete while more keep arriving.
+        const eraser = replica?.live.eraser
+        const log = eraser && this.#logNumbers.getOrInsertComputed(eraser, () => this.#logCount++)
+        state.push(log, eraser?.version, findPartition(topic, partition)?.replicas.join())
       }
       const folder = `${TOPICS_FOLDER}/${topicId}`
       for (const path of disk

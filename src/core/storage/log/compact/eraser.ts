@@ -23,7 +23,7 @@ const PAUSE_MS_PER_MIB = 10_000
 const PAUSE_MS_MAX = 24 * 60 * 60_000
 
 export class Eraser {
-  /** Changes whenever the log completes a pass or forgets its passes. */
+  /** Changes whenever the log forgets its passes, which is the only way for it to get an erased record back. */
   version = 0
   /** Why the latest pass has failed, if it has. */
   failure: 'no-space' | 'unreadable' | 'too-large' | null = null
@@ -81,7 +81,6 @@ export class Eraser {
     this.failure = outcome === 'done' ? null : outcome
     if (outcome !== 'done') return
     this.#checkpoint.write({ end: gapsEnd, nextHorizon: serial })
-    this.version++
     const pauseMs = (this.#log.segments.bytes / 2 ** 20) * PAUSE_MS_PER_MIB
     this.#nextPassAtMs = this.#context.clock.monotonic() + Math.min(pauseMs, PAUSE_MS_MAX)
   }
