@@ -1,7 +1,7 @@
 // Measures what erasure costs on a standalone broker.
 //
 //   scripts/build && bun test/bench/erasure.ts pass [--mib 2048] [--keys 1000]
-//   scripts/build && bun test/bench/erasure.ts many [--mib 256] [--keys 100]
+//   scripts/build && bun test/bench/erasure.ts many [--mib 256] [--keys 100] [--compact]
 //   scripts/build && bun test/bench/erasure.ts backups [--delayed 1000000] [--days 28] [--scattered]
 //
 // `pass` erases keys from a full topic, while 16 connections write to another one. `backups` measures how daily backups
@@ -35,11 +35,14 @@ const { values: options, positionals } = parseArgs({
   options: {
     mib: { type: 'string' },
     keys: { type: 'string' },
+    compact: { type: 'boolean', default: false },
     delayed: { type: 'string', default: '1000000' },
     scattered: { type: 'boolean' },
     days: { type: 'string', default: '28' },
   },
 })
+/** The lag keeps compactions from reading the topic. */
+const config = options.compact ? { cleanup: 'compact', compactionLagMs: DAY_MS } : {}
 const scratch = createScratchFolder('erasure-bench')
 await using cleanup = new AsyncDisposableStack()
 cleanup.defer(scratch.remove)
@@ -68,7 +71,7 @@ const toMib = (bytes: number): number => Math.round((10 * bytes) / MIB) / 10
 /** Starts a broker whose topic `people` has this much data. */
 async function startFilled(name: string, mib: number) {
   const broker = await startBroker(name, ['--memory-bytes', String(MEMORY_LIMIT_MIB * MIB)])
-  const { topicId } = await broker.call<{ topicId: string }>('PUT', '/v1/topics/people', { partitions: 4 })
+  const { topicId } = await broker.call<{ topicId: string }>('PUT', '/v1/topics/people', { partitions: 4, config })
   await broker.call('PUT', '/v1/topics/other', { partitions: 1 })
   const noise = crypto.getRandomValues(new Uint8Array(65_536)).toBase64()
   const total = Math.ceil((mib * MIB) / RECORD_BYTES / RECORDS_PER_REQUEST) * RECORDS_PER_REQUEST
@@ -98,11 +101,12 @@ async function measureSearches(count: number) {
   )
   const readBytes = (): number => Number(/rchar: (\d+)/.exec(readFileSync(`/proc/${broker.pid}/io`, 'utf8'))![1])
   const [startMs, bytesBefore] = [performance.now(), readBytes()]
-  for (let i = 0; i < count; i++) {
+  const request = async (_: unknown, i: number): Promise<void> => {
+    // The others arrive during the first search, which is that of the request in a compacted topic.
+    if (i > 0) await Bun.sleep(options.compact ? 100 : 1_100)
     await broker.call('POST', path, { keys: [`user-${i}`] })
-    // The others arrive during the search for the first key.
-    if (i === 0 && count > 1) await Bun.sleep(1_100)
   }
+  await Promise.all(Array.from({ length: count }, request))
   const isSearching = async (): Promise<boolean> =>
     (await broker.call<{ erasures: ErasureView[] }>('GET', `${path}?limit=${count}`)).erasures.some(
       ({ counts }) => counts.records === 0,

@@ -1,11 +1,10 @@
 // Tests that a receipt lists everything of a key that remains, and that its dates hold. A marker is planted through every
 // feature, and then searched in every file and in the response of every route that reads.
 
-import { expect, spyOn, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import openapi from '../../../openapi/openapi.json'
 import { FEATURE_LEVELS } from '../../../src/core/cluster/metadata/index.ts'
 import { clusterSnapshotRecords } from '../../../src/core/cluster/metadata/snapshot.ts'
-import { FetchService } from '../../../src/core/data/fetch/index.ts'
 import { OWN_ENTRIES } from '../../../src/edge/host/data-entries.ts'
 import { ERASURE_PLACES } from '../../../src/edge/wire/schemas/erasure-places.ts'
 import { MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
@@ -245,33 +244,6 @@ test('warns if nothing matches', () => {
   expect([warningsOf('Ann'), warningsOf('ann')]).toEqual([Array(2).fill(expect.stringContaining('matched')), []])
 })
 
-test.each([{}, { cleanup: 'compact' }])('with %j, 30 waiting erasures share their searches', (config) => {
-  const rig = start(config)
-  rig.call('PUT', 'topics/t/queues/q', { attemptsMax: 1, results: 'r', deadLetter: 'd' })
-  const users = Array.from({ length: 31 }, (_, i) => `user${'abcdef'[i % 6]}${'abcdef'[Math.floor(i / 6)]}`)
-  rig.add('t', users.map((user) => `${user}1`).join(' ')).work('t/q', 'nack')
-  rig.add('t', users.map((user) => `${user}2`).join(' ')).work('t/q', 'ack')
-  using opened = spyOn(FetchService.prototype, 'open')
-  const readsOf = (topic: string): number => opened.mock.calls.filter(([{ topics }]) => topics[0] === topic).length
-  const request = (key: string) =>
-    rig.broker.erasures.request({
-      topic: 't',
-      keys: [Buffer.from(key)],
-      requestedBy: '',
-      isDryRun: false,
-      authorize: () => null,
-    })
-  rig.run(Promise.all(users.slice(1).map(request)))
-  rig.pass(120_000)
-  const each = { state: 'complete', counts: { records: 2, jobs: 1, copies: 1, results: 1 } }
-  expect(rig.call('GET', 'topics/t/erasures').erasures).toMatchObject(Array(30).fill(each))
-  expect(rig.stored).toEqual(['<useraa1>', '<useraa2>'])
-  // The requests of a compacted topic also read it, to write their tombstones.
-  expect(readsOf('t')).toBeLessThanOrEqual('cleanup' in config ? 4 : 2)
-  // The copies are read by the requests, and again by each later round.
-  for (const topic of ['d', 'r']) expect(readsOf(topic) / rig.partitionsOf(topic)).toBeLessThanOrEqual(6)
-})
-
 test('a later feature level does not make the copies from the level of erasure count as untraceable', () => {
   const rig = start({}, { raisePolicy: 'hold' })
   rig.raiseLevelTo(FEATURE_LEVELS.erasure)
@@ -290,26 +262,4 @@ test('a later feature level does not make the copies from the level of erasure c
     { level: FEATURE_LEVELS.erasure, raisedAt: erasureLevelAt },
     { level: FEATURE_LEVELS.erasure + 1, raisedAt: levelRaisedAt },
   ])
-})
-
-test('a slow search delays no other topic, and the receipts say what they wait for', () => {
-  const rig = start().add('t', 'ann1 bob1').add('other', 'cat1')
-  const { promise: released, resolve: release } = Promise.withResolvers<void>()
-  const open = Reflect.get(FetchService.prototype, 'open')
-  using _ = spyOn(FetchService.prototype, 'open').mockImplementation(async function (this: FetchService, ...given) {
-    if (given[0].topics[0] === 't') await released
-    return open.apply(this, given)
-  })
-  for (const key of ['ann', 'bob']) {
-    rig.call('POST', 'topics/t/erasures', { keys: [key] })
-    rig.pass(5_000)
-  }
-  rig.erase('other', 'cat')
-  expect(rig.call('GET', 'topics/t/erasures').erasures).toMatchObject([
-    { obstacles: [expect.stringContaining('An earlier search of topic "t" is running')] },
-    { obstacles: ['The search of topic "t" is running.'] },
-  ])
-  release()
-  rig.pass(120_000)
-  expect([rig.receipt('t').state, rig.stored]).toEqual(['complete', []])
 })

@@ -46,10 +46,19 @@ interface Progress {
   nextStepAtMs: number
   /** Whether the next round waits for its search, or is running. */
   search: 'waiting' | 'running' | null
+  /** When `search` last became `waiting`. */
+  dueAtMs: number
   /** Why the latest step has failed. */
   obstacles: readonly string[]
   /** The answers of all brokers to the previous check, if each has confirmed. */
   confirmed: { readonly proofs: string; readonly sinceMs: number } | null
+}
+
+/** An erasure that will soon wait for a search. It is being requested, or the copies of its last round are settling. */
+interface Approach {
+  /** See `nameSearch`. */
+  readonly search: string
+  readonly sinceMs: number
 }
 
 export class ErasureService implements CoordinatorServiceLifecycle {
@@ -60,6 +69,8 @@ export class ErasureService implements CoordinatorServiceLifecycle {
   readonly #progress = new Map<string, Progress>()
   /** The names of the running searches (see `nameSearch`). */
   readonly #searches = new Set<string>()
+  /** The requests that this broker is still accepting. */
+  readonly #requests = new Set<Approach>()
   #isRunning = false
   #isStepping = false
 
@@ -85,7 +96,9 @@ export class ErasureService implements CoordinatorServiceLifecycle {
   }
 
   request<Denial>(request: ErasureRequest<Denial>): Promise<ErasureRequestResult<Denial>> {
-    return requestErasure(this.#context, request)
+    const open = { search: nameSearch({ topic: request.topic, round: 0 }), sinceMs: this.#context.timers.nowMs() }
+    if (!request.isDryRun) this.#requests.add(open)
+    return requestErasure(this.#context, request).finally(() => this.#requests.delete(open))
   }
 
   planFor(replica: LocalPartition): ErasurePlan | null {
@@ -128,6 +141,8 @@ export class ErasureService implements CoordinatorServiceLifecycle {
 
   async #stepAll(): Promise<void> {
     const { image, clock, timers, isController, submit } = this.#context
+    // The loop misses the erasure of a request that ends meanwhile.
+    const requests = [...this.#requests]
     for (const erasure of image().erasures.inForce()) {
       const { id, round, completion } = erasure
       if (!this.#isRunning || !isController()) return
@@ -139,13 +154,21 @@ export class ErasureService implements CoordinatorServiceLifecycle {
       const known = this.#progress.get(id)
       // A round that has ended during this loop has made `erasure` outdated.
       if (known?.search === 'running' || image().erasures.get(id)?.round !== round) continue
-      const fresh = { round, sinceMs: timers.nowMs(), nextStepAtMs: 0, search: null, obstacles: [], confirmed: null }
+      const fresh = {
+        round,
+        sinceMs: timers.nowMs(),
+        nextStepAtMs: 0,
+        search: null,
+        dueAtMs: 0,
+        obstacles: [],
+        confirmed: null,
+      }
       const progress: Progress = known?.round === round ? known : fresh
       this.#progress.set(id, progress)
       if (progress.search === null && timers.nowMs() >= progress.nextStepAtMs)
         await this.#attempt(erasure, progress, () => this.#step(erasure, progress))
     }
-    await this.#startSearches()
+    await this.#startSearches(requests)
   }
 
   /** Makes a step, and stores what blocks the erasure. */
@@ -158,7 +181,10 @@ export class ErasureService implements CoordinatorServiceLifecycle {
     })
     const waitedMs = timers.nowMs() - progress.sinceMs
     progress.nextStepAtMs = timers.nowMs() + Math.min(Math.max(STEP_INTERVAL_MS, waitedMs / 20), STEP_INTERVAL_MS_MAX)
-    if (progress.search === 'waiting') return
+    if (progress.search === 'waiting') {
+      progress.dueAtMs = timers.nowMs()
+      return
+    }
     progress.search = null
     progress.obstacles = obstacles
     await this.#storeObstacles(id, obstacles)
@@ -170,18 +196,33 @@ export class ErasureService implements CoordinatorServiceLifecycle {
       await this.#context.submit({ kind: 'block-erasure', id, obstacles: listed })
   }
 
-  /** Starts the waiting rounds, oldest first, and tells the receipts of the others what they wait for. */
-  async #startSearches(): Promise<void> {
+  /**
+   * Starts the waiting rounds, oldest first, and tells the receipts of the others what they wait for. A round waits for
+   * the erasures that were approaching when it became due, so that they share its search. Later ones cannot delay it.
+   */
+  async #startSearches(requests: readonly Approach[]): Promise<void> {
     const { image, isController } = this.#context
-    const searching = image()
+    const pending = image()
       .erasures.inForce()
       .flatMap((erasure) => {
         const progress = this.#progress.get(erasure.id)
-        return progress?.round === erasure.round && progress.search !== null ? { erasure, progress } : []
+        return progress?.round === erasure.round ? { erasure, progress } : []
       })
-    const running = searching.filter(({ progress }) => progress.search === 'running')
-    const waiting = searching.filter(({ progress }) => progress.search === 'waiting')
+    const running = pending.filter(({ progress }) => progress.search === 'running')
+    const waiting = pending.filter(({ progress }) => progress.search === 'waiting')
+    const settling = pending.flatMap(({ erasure, progress: { search, confirmed, obstacles } }) =>
+      search === null && confirmed !== null && obstacles.length === 0 && !erasure.isLastRound
+        ? { search: nameSearch(erasure), sinceMs: confirmed.sinceMs }
+        : [],
+    )
+    const approaching = [...requests, ...settling]
+    const deferred = new Set<string>()
     for (const [name, all] of Map.groupBy(waiting, ({ erasure }) => nameSearch(erasure))) {
+      const dueAtMs = Math.min(...all.map(({ progress }) => progress.dueAtMs))
+      if (approaching.some(({ search, sinceMs }) => search === name && sinceMs <= dueAtMs)) {
+        deferred.add(name)
+        continue
+      }
       if (!this.#isRunning || this.#searches.has(name) || this.#searches.size >= CONCURRENT_SEARCHES_MAX) continue
       let keyCount = 0
       void this.#runRounds(
@@ -197,7 +238,9 @@ export class ErasureService implements CoordinatorServiceLifecycle {
           ? `The search of ${subject} is running.`
           : this.#searches.has(nameSearch(erasure))
             ? `An earlier search of ${subject} is running. The erasures that wait for it share the next one.`
-            : `The searches of ${CONCURRENT_SEARCHES_MAX} other topics are running.`
+            : deferred.has(nameSearch(erasure))
+              ? `Further erasures are about to share the search of ${subject}.`
+              : `The searches of ${CONCURRENT_SEARCHES_MAX} other topics are running.`
       await this.#storeObstacles(erasure.id, [...progress.obstacles, text])
     }
   }
@@ -283,6 +326,6 @@ export class ErasureService implements CoordinatorServiceLifecycle {
 }
 
 /** Names the search that a round can share. Later rounds read only the copies, so they do not wait for a first one. */
-function nameSearch({ topic, round }: Erasure): string {
+function nameSearch({ topic, round }: Pick<Erasure, 'topic' | 'round'>): string {
   return `${topic}/${round === 0 ? 'records' : 'copies'}`
 }
