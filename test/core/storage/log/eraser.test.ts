@@ -69,7 +69,7 @@ test.each<[Partial<ErasurePlan>, Rig['rewritten']]>([
 ])('the pass %j rewrites %j, and is remembered after a restart', async (plan, expected) => {
   const rig = new Rig()
   expect(rig.eraser.serial).toBe(0)
-  expect(await rig.run(plan)).toMatchObject({ serial: 5, version: 1, failure: null })
+  expect(await rig.run(plan)).toMatchObject({ serial: 5, version: 0, failure: null })
   expect([rig.rewritten, rig.reopen().serial]).toEqual([expected, 5])
 })
 
@@ -106,9 +106,9 @@ test('forgets its passes before it gets covered offsets again, also during a pas
   const rig = new Rig()
   const eraser = await rig.run()
   await eraser.forgetFrom(20)
-  expect(eraser).toMatchObject({ serial: 5, version: 1 })
+  expect(eraser).toMatchObject({ serial: 5, version: 0 })
   await eraser.forgetFrom(19)
-  expect([eraser, rig.reopen()]).toMatchObject([{ serial: 0, version: 2, isPausing: false }, { serial: 0 }])
+  expect([eraser, rig.reopen()]).toMatchObject([{ serial: 0, version: 1, isPausing: false }, { serial: 0 }])
   rig.duringPass = () => eraser.forgetFrom(0)
   expect((await rig.run()).serial).toBe(0)
 })
