@@ -19887,9 +19887,9 @@ export type AddJobsData = {
          */
         format?: 'value' | 'record' | 'raw';
         /**
-         * Only reports what would happen to each job, and stores none. A missing queue is still created.
+         * Stores nothing, and reports whether the id of the only job is free for a batch. A missing queue is still created.
          */
-        check?: boolean;
+        checkBatch?: boolean;
         /**
          * States that the ids are random, so that only a retry can repeat one. The broker then skips most lookups.
          */

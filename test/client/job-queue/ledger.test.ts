@@ -81,7 +81,7 @@ test('a recreated queue runs a reused id, and never answers with the earlier res
   const [adder, first, second] = await Promise.all([0, 1, 2].map((at) => open('again', at)))
   await first.work(({ value }) => value)
   expect(await adder.result((await adder.add('old', { id: 'x' })).id)).toBe('old')
-  await adder.result((await adder.addBatch(['a'], { final: 'new', id: 'b' })).id)
+  await adder.result((await adder.addBatch(['a'], { final: 'new', id: 'batch:b' })).id)
   await first.close()
   await brokers.call('DELETE', '/v1/queues/again')
   await expect(adder.add('new', { id: 'x' })).rejects.toMatchObject({ code: 'queue-differs' })
@@ -94,7 +94,7 @@ test('a recreated queue runs a reused id, and never answers with the earlier res
   await second.work(({ value }) => value)
   expect(await adder.add('new', { id: 'x' })).toEqual({ id: 'x', duplicate: false })
   expect(await adder.result('x')).toBe('new')
-  expect(await adder.result((await adder.addBatch(['a'], { final: 'new', id: 'b' })).id)).toBe('new')
+  expect(await adder.result((await adder.addBatch(['a'], { final: 'new', id: 'batch:b' })).id)).toBe('new')
   await second.close()
   for (const url of brokers.urls) {
     await adder.configure()

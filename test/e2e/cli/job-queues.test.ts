@@ -33,7 +33,7 @@ test('adds jobs, works them and prints their results', async () => {
   expect(await naru('job add mail {"n":12345678901234567890} --id big')).toMatchObject({ code: 0, out: 'big\n' })
   expect((await naru('job add mail again --id big')).err).toContain('nothing was added')
   expect((await naru('job result mail big')).code).toBe(5)
-  expect((await naru('job add mail --final done --id all', 'a\nb\n')).out).toBe('all\n')
+  expect((await naru('job add mail --final done --id batch:all', 'a\nb\n')).out).toBe('batch:all\n')
   const script = 'echo "$NARU_JOB_ID $(cat)"; [ $NARU_JOB_ID != bad ] || exit 9'
   const worker = Bun.spawn(
     [binaryPath(), 'work', 'mail', '--dead-on', '9', '--server', broker.url, '--', 'sh', '-c', script],
@@ -43,7 +43,7 @@ test('adds jobs, works them and prints their results', async () => {
   )
   try {
     expect((await naru('job result mail big --wait 60s')).out).toBe('big {"n":12345678901234567890}\n')
-    expect((await naru('job result mail all --wait 60s')).out).toBe('all done\n')
+    expect((await naru('job result mail batch:all --wait 60s')).out).toBe('batch:all done\n')
     await naru('job add mail 1 --id bad')
     expect(await naru('job result mail bad --wait 60s')).toMatchObject({
       code: 1,

@@ -8,6 +8,12 @@ import * as limits from './limits.ts'
 /** Its value is a `JobBatch` as JSON. */
 export const JOB_AFTER_HEADER = 'naru-job-after'
 
+/**
+ * In a queue with one name, this begins the id of every batch and of no other job. A batch is a transaction, whose
+ * records have no idempotency keys, so only separate ids keep a single job from sharing a result with one of them.
+ */
+export const BATCH_ID_PREFIX = 'batch:'
+
 export interface JobBatch {
   /** The topic and queue of the batch's jobs. */
   readonly topic: string
