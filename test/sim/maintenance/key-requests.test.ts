@@ -47,6 +47,22 @@ test.each(NODE_IDS)('key requests wait for a loading leader while broker %d drai
   sim.finish(stopped)
 })
 
+test.each(NODE_IDS)('no wait for the result of a job prolongs the drain of broker %d', (nodeId) => {
+  const cluster = start()
+  const { sim } = cluster
+  sim.finish(cluster.call('POST', 'queues/mail/jobs?id=a', { to: 'ann' }))
+  const front = cluster.frontOf(nodeId)
+  const paths = ['topics/mail.results/keys/mail:mail:a?wait=60s', 'queues/mail/result?id=a&wait=60s']
+  const waiting = Promise.all(paths.map((path) => front.fetch(path, {})))
+  sim.pass(17_000)
+  expect(front.requestsInFlight).toBe(2)
+  const stopped = cluster.stop(nodeId)
+  sim.pass(2_000)
+  expect(front.requestsInFlight).toBe(0)
+  for (const { status } of sim.finish(waiting)) expect(status).toBeOneOf([404, 503])
+  sim.finish(stopped)
+})
+
 test.each(['has exited', 'is stopping too'])('a wait for a key does not prolong a drain if its leader %s', (state) => {
   const cluster = start()
   const { sim } = cluster

@@ -127,6 +127,13 @@ export class FetchWaitManager {
     })
   }
 
+  /** Calls `end` when the broker begins to stop, unless the result is disposed first. It is for a wait on another broker. */
+  onClose(end: () => void): Disposable {
+    let leave = (): void => {}
+    void this.wait([], Infinity, (cancel) => (leave = cancel)).then((wake) => wake === 'closing' && end())
+    return { [Symbol.dispose]: leave }
+  }
+
   /**
    * Resolves when a fetch of this many partitions may start, or returns null if it may start now. The clients that one
    * record has woken send their next fetches at the same time.

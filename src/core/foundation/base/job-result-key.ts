@@ -33,6 +33,12 @@ export function deadHandlerQueueOf(topic: string, queue: string): string {
   return `${topic}.${queue}`
 }
 
+/** Whether a key is where a queue with one name stores a result by default. */
+export function isJobQueueResultKey(topic: string, key: string): boolean {
+  const [name] = key.split(':', 1)
+  return topic === jobQueueTopicsOf(name).results && key.startsWith(jobResultKey(name, name, ''))
+}
+
 /** Returns the topics that a queue with one name has by default, beside the topic of its name. */
 export function jobQueueTopicsOf(name: string): { results: string; progress: string; deadLetter: string } {
   return { results: `${name}.results`, progress: `${name}.progress`, deadLetter: `${name}.${name}.dead` }
