@@ -99,3 +99,18 @@ test('a dry run deletes no topic', () => {
   expect(rig.http('DELETE', 'queues/mail?topics=true&dryRun=true').ok).toBe(true)
   expect(topicsOf(rig)).toEqual(before)
 })
+
+test.each<[string, [string, string, object?][], number]>([
+  ['nothing else', [], 3],
+  ['a producer', [['POST', 'topics/mail/records', { value: 1 }]], 0],
+  ['a group', [['PUT', 'groups/readers', { topics: ['mail'] }]], 0],
+])('the records of an earlier schedule become jobs unless the topic has other uses: %s', (_, requests, count) => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', 'schedules/nightly', { topic: 'mail', cron: '0 0 * * *', record: { value: 'tick' } })
+  for (let run = 0; run < 2; run++) rig.http('POST', 'schedules/nightly/run')
+  rig.pass(2_000)
+  for (const request of requests) expect(rig.http(...request).ok).toBe(true)
+  expect(add(rig).code).toBe(count === 0 ? 'queue-differs' : undefined)
+  expect(rig.http('POST', 'queues/mail/receive?limit=10').records ?? []).toHaveLength(count)
+  if (count > 0) expect(rig.http('GET', 'topics/mail').config.keep.value).toBe('both')
+})

@@ -7,7 +7,7 @@ import { RecordFieldSpans, setRecordHeaders } from '../../storage/record/index.t
 import type { CronScheduleRecord } from './machine/records.ts'
 import type { ScheduledRecordBuffer } from './machine/scheduled-record-buffer.ts'
 import {
-  decodeScheduledRecord,
+  decodeScheduledRecord, SCHEDULE_HEADER,
   decodeScheduledRecordMetadata,
   ScheduledRecordWriter,
 } from './machine/scheduled-record.ts'
@@ -152,7 +152,7 @@ export function buildCronRecords(
   const writer = new ScheduledRecordWriter(codec, { scheduledAt, topicId, partition: null })
   for (const deliverAt of times) {
     setRecordHeaders(record, [
-      ['naru-schedule', name],
+      [SCHEDULE_HEADER, name],
       ['naru-due-at', String(deliverAt)],
     ])
     writer.add(record, null, deliverAt)

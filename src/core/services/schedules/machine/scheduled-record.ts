@@ -73,6 +73,8 @@ const TTL_BYTES = 8
 const TOPIC_ID_AT = 22
 const ID_AT = 42
 export const SCHEDULED_AT_HEADER = 'naru-scheduled-at'
+/** Names the recurring schedule that has sent a record. */
+export const SCHEDULE_HEADER = 'naru-schedule'
 const NO_TAGS: readonly never[] = []
 const NO_HEADER = new Uint8Array(0)
 const encoder = new TextEncoder()
