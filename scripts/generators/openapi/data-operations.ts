@@ -456,7 +456,8 @@ export const dataOperations: Readonly<Record<DataOperationId, DataOperation>> = 
       {
         name: 'Idempotency-Key',
         about:
-          'Makes the request safe to repeat. The jobs without an `id` get ids that derive from the key and the body.',
+          'Makes the request safe to repeat. The jobs without an `id` get ids that derive from the key and the body. ' +
+          'A repeat does not report its own jobs with an `id` as duplicates.',
         shape: z.string().min(1),
       },
     ],

@@ -20,7 +20,7 @@ REQUEST_BYTES_MAX = 768 * 1024
 
 @dataclass(frozen=True)
 class AddedJob:
-    """`duplicate` is true if the queue already had a job with the caller's `id`. A retry may have stored it."""
+    """`duplicate` is true if the queue already had a job with the caller's `id`."""
 
     id: str
     duplicate: bool

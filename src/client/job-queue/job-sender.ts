@@ -8,7 +8,7 @@ import { NaruError } from '../naru-error.ts'
 /** The result of {@link JobQueue.add}. */
 export interface AddedJob {
   readonly id: string
-  /** True if the queue already had a job with the `id` that you gave. A retry within this call may have stored it. */
+  /** True if the queue already had a job with the `id` that you gave. A delayed job that replaces another is no duplicate. */
   readonly duplicate: boolean
 }
 

@@ -114,3 +114,17 @@ test.each<[string, [string, string, object?][], number]>([
   expect(rig.http('POST', 'queues/mail/receive?limit=10').records ?? []).toHaveLength(count)
   if (count > 0) expect(rig.http('GET', 'topics/mail').config.keep.value).toBe('both')
 })
+
+test.each(FATES.filter(([fate]) => !fate.startsWith('delayed')))(
+  'a retry is no duplicate of its own first try, which is %s',
+  (_, query, act, expected) => {
+    const rig = new FrontEndRig().start()
+    const send = (key: string) => rig.http('POST', `queues/mail/jobs?id=a${query}`, 1, { 'idempotency-key': key })
+    send('first')
+    act(rig)
+    expect(send('first')).toMatchObject({ duplicate: false })
+    expect(send('second')).toMatchObject(expected)
+    rig.pass(3_000)
+    expect(rig.values('mail')).toHaveLength(1)
+  },
+)
