@@ -6,6 +6,8 @@ from typing import Any, Literal
 from ._records import decode_record
 
 JobState = Literal["delayed", "waiting", "in-flight", "retrying", "dead", "completed", "cancelled", "removed"]
+# The reasons with which a wait fails for a job that has left its queue without a result.
+_REMOVALS = ("purged", "expired", "skipped")
 
 
 @dataclass(frozen=True)
@@ -44,9 +46,9 @@ def decode_job_status(id: str, found: dict[str, Any]) -> JobStatus | None:
     return JobStatus(
         id,
         state,
-        decode_record(job, "", "auto").value if job else None,
+        decode_record(job, "", "auto").value if "offset" in job else None,
         job.get("attempts", result.get("attempts", 0)),
-        job.get("ending", {}).get("cause") if state == "removed" else job.get("reason", result.get("reason")),
+        job.get("ending", {}).get("cause") if job and state == "removed" else job.get("reason", result.get("reason")),
         delayed["deliverAt"] if state == "delayed" else None,
         found.get("progress", {}).get("value"),
         result.get("value"),
@@ -62,5 +64,6 @@ def _state_of(job: dict[str, Any], delayed: dict[str, Any], result: dict[str, An
     if "completed" in (job.get("outcome"), result.get("status")):
         return "completed"
     if not job:
-        return "cancelled" if result.get("reason") == "cancelled" else "dead"
+        reason = result.get("reason")
+        return "cancelled" if reason == "cancelled" else "removed" if reason in _REMOVALS else "dead"
     return "cancelled" if job.get("ending", {}).get("cause") == "cancelled" else "removed"

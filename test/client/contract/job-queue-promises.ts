@@ -21,6 +21,9 @@ export const PROMISES: readonly ClientPromise[] = [
       await worker.work(({ value }) => (value < 0 ? Promise.reject(new NonRetryableError('negative')) : value))
       const added = await Promise.all(range(0, 10).map((n) => requester.add(n, n % 2 === 0 ? {} : { delayMs: 1 })))
       for (const [n, { id }] of added.entries()) assertEqual(await requester.result(id), n)
+      assertEqual((await requester.get(added[3].id))?.result, 3)
+      assertEqual((await requester.get((await requester.add(0, { delayMs: 3_600_000 })).id))?.state, 'delayed')
+      assertEqual(await requester.get('unknown'), null)
       assertEqual((await requester.add(99, { id: added[0].id })).duplicate, true)
       assertMatch(await failureOf(requester.result((await requester.add(-1)).id)), /negative/)
     },

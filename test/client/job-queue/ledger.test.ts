@@ -67,11 +67,13 @@ test('each role has what its program needs, and a producer creates nothing', asy
     expect(await requester.result((await requester.add('later', { delayMs: 50 })).id)).toBe('later')
     const { id } = await producer.add('bad', { id: `bad-${index}`, attemptsMax: 1 })
     await expect(requester.result(id)).rejects.toBeInstanceOf(JobFailedError)
+    expect(await requester.get(id)).toMatchObject({ state: 'dead', attempts: 1, value: undefined })
     await waitUntil(async () => dead.includes(id), 60_000)
     await runner.close()
   }
   expect(await deployer.configure({ attemptsMax: 2, order: 'key' })).toMatchObject({ attemptsMax: 2 })
   expect(await viewer.counts()).toMatchObject({ dead: 2 })
+  expect(await requester.get((await requester.add('idle')).id)).toMatchObject({ state: 'waiting', value: undefined })
   for (const narrow of [producer, requester, viewer])
     await expect(narrow.configure({ attemptsMax: 3 })).rejects.toMatchObject({ code: 'not-allowed' })
   await expect(viewer.add('no')).rejects.toMatchObject({ code: 'not-allowed' })
