@@ -169,3 +169,8 @@ def test_a_batch_follows_the_rules_for_ids(queue):
     queue.purge()
     with pytest.raises(NaruError, match="Use a new id"):
         queue.add_batch([1], final=2, id="batch:own")
+
+
+def test_an_added_job_names_the_call_that_replaces_the_get_of_celery(queue):
+    with pytest.raises(AttributeError, match=r"Use queue.result\(job.id\)"):
+        queue.add(1).get()

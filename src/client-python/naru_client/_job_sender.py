@@ -7,7 +7,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._errors import NaruError, is_content_rejected
 from ._runtime import Operation, spawn
@@ -16,6 +16,12 @@ from ._tracing import leave_trace
 JOBS_PER_REQUEST_MAX = 1_000
 # Stays below the default body limit of nginx.
 REQUEST_BYTES_MAX = 768 * 1024
+# What the jobs of Celery and RQ have, each with the method of the queue that does its work.
+_GUESSED_METHODS = {
+    **dict.fromkeys(("get", "wait", "result", "return_value"), "result"),
+    **dict.fromkeys(("state", "status", "ready", "get_status"), "get"),
+    **dict.fromkeys(("revoke", "cancel"), "cancel"),
+}
 
 
 @dataclass(frozen=True)
@@ -24,6 +30,12 @@ class AddedJob:
 
     id: str
     duplicate: bool
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            hint = f". Use queue.{_GUESSED_METHODS[name]}(job.id)" if name in _GUESSED_METHODS else ""
+            raise AttributeError(f"AddedJob has no attribute {name!r}{hint}")
 
 
 @dataclass(frozen=True)

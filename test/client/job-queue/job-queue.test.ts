@@ -214,6 +214,9 @@ test('refuses the habits of other libraries, and names the call that works', asy
     expect((await failureOf(call())).message).toContain(advice)
   expect(await world.stored('habits')).toEqual([])
   warnings = []
+  const before = warnings.length
+  for (const id of ['x', 'y']) await queue.add(`${id}.png`, { id })
+  expect(warnings).toHaveLength(before)
   for (const id of ['a', 'b']) await queue.add('welcome', { id })
   expect(warnings).toEqual([expect.stringContaining('add(value, options)')])
 })
