@@ -19827,7 +19827,7 @@ export type AddJobsData = {
     body: unknown;
     headers?: {
         /**
-         * Makes the request safe to repeat. The jobs without an `id` get ids that derive from the key and the body.
+         * Makes the request safe to repeat. The jobs without an `id` get ids that derive from the key and the body. A repeat does not report its own jobs with an `id` as duplicates.
          */
         'Idempotency-Key'?: string;
     };

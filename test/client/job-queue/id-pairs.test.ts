@@ -29,7 +29,8 @@ const KINDS: Record<string, (queue: Queue, id: string) => Promise<string>> = {
   'random final': async (queue) => (await queue.addBatch([], { final: 'first' })).id,
   member: async (queue, id) => (await queue.addBatch(['first'], { final: 'other', id: `batch:${id}` })).jobIds[0],
   'random member': async (queue) => (await queue.addBatch(['first'], { final: 'other' })).jobIds[0],
-  merged: async (queue, id) => (await queue.addMany([id, `${id}-2`].map((id) => ({ id, key: id.replace('-2', ''), value: 'first' }))))[0].id,
+  merged: async (queue, id) =>
+    (await queue.addMany([id, `${id}-2`].map((id) => ({ id, key: id.replace('-2', ''), value: 'first' }))))[0].id,
   async scheduled(queue, id) {
     const admin = new Admin({ brokers: world.url })
     await queue.schedule(id, { cron: '0 0 1 1 *', value: 'first' })
@@ -46,7 +47,8 @@ const CALLS: Record<string, (queue: Queue, id: string) => Promise<{ duplicate?: 
   add: (queue, id) => queue.add('second', { id }),
   'delayed add': (queue, id) => queue.add('second', { id, delayMs: 1 }),
   'batch of that id': (queue, id) => queue.addBatch(['second'], { final: 'second', id }),
-  'batch with such a member': (queue, id) => queue.addBatch(['second'], { final: 'second', id: id.replace(/\.0$/, '') }),
+  'batch with such a member': (queue, id) =>
+    queue.addBatch(['second'], { final: 'second', id: id.replace(/\.0$/, '') }),
 }
 const STATES = ['waiting', 'running', 'completed', 'dead', 'cancelled', 'purged'] as const
 

@@ -103,7 +103,7 @@ test('a dry run deletes no topic', () => {
 test.each<[string, [string, string, object?][], number]>([
   ['nothing else', [], 3],
   ['a producer', [['POST', 'topics/mail/records', { value: 1 }]], 0],
-  ['a group', [['PUT', 'groups/readers', { topics: ['mail'] }]], 0],
+  ['a group', [['PUT', 'groups/g/offsets', { offsets: [{ topic: 'mail', partition: 0, nextOffset: 1 }] }]], 0],
 ])('the records of an earlier schedule become jobs unless the topic has other uses: %s', (_, requests, count) => {
   const rig = new FrontEndRig().start()
   rig.http('PUT', 'schedules/nightly', { topic: 'mail', cron: '0 0 * * *', record: { value: 'tick' } })

@@ -130,8 +130,19 @@ export class FetchWaitManager {
   /** Calls `end` when the broker begins to stop, unless the result is disposed first. It is for a wait on another broker. */
   onClose(end: () => void): Disposable {
     let leave = (): void => {}
-    void this.wait([], Infinity, (cancel) => (leave = cancel)).then((wake) => wake === 'closing' && end())
-    return { [Symbol.dispose]: leave }
+    let isDisposed = false
+    const watch = async (): Promise<void> => {
+      // `expireAll` also wakes this waiter.
+      while (!isDisposed && !this.#closing) await this.wait([], Infinity, (cancel) => (leave = cancel))
+      if (!isDisposed) end()
+    }
+    void watch()
+    return {
+      [Symbol.dispose]() {
+        isDisposed = true
+        leave()
+      },
+    }
   }
 
   /**

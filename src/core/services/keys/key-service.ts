@@ -268,6 +268,7 @@ export class KeyService {
     return context.retrier.acrossFailovers({
       attempt,
       mayRepeat: () => isTransient && !cancellation.isCancelled,
+      isCancelled: () => cancellation.isCancelled,
       untilMs: waitEndMs + Math.min(timeoutMs, READ_TIMEOUT_MS) - LAST_ATTEMPT_MS,
       leader: () => locator.leaderOf(topicId, partition),
       ifStopping: { kind: 'closing' },

@@ -7,7 +7,8 @@ import { RecordFieldSpans, setRecordHeaders } from '../../storage/record/index.t
 import type { CronScheduleRecord } from './machine/records.ts'
 import type { ScheduledRecordBuffer } from './machine/scheduled-record-buffer.ts'
 import {
-  decodeScheduledRecord, SCHEDULE_HEADER,
+  decodeScheduledRecord,
+  SCHEDULE_HEADER,
   decodeScheduledRecordMetadata,
   ScheduledRecordWriter,
 } from './machine/scheduled-record.ts'

@@ -7,7 +7,14 @@ import { fetchOffsetBounds } from '../../groups/index.ts'
 import { readRecordsFrom } from '../../redelivery/index.ts'
 import { SCHEDULE_HEADER } from '../../schedules/index.ts'
 
-const WANTED = { recordsMax: 1_000, bytesMax: limits.FETCH_BYTES_DEFAULT, tags: null, offsets: null, isKeyed: false }
+const WANTED = {
+  recordsMax: 1_000,
+  bytesMax: limits.FETCH_BYTES_DEFAULT,
+  tags: null,
+  offsets: null,
+  isKeyed: false,
+  takesExpired: true,
+}
 
 /** Whether schedules have sent all of the oldest records of each partition. Resolves to null if one is unreadable. */
 export async function beginsWithScheduled(host: FetchSessionDependencies, topicId: TopicId): Promise<boolean | null> {
