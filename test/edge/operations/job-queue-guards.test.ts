@@ -1,6 +1,7 @@
 // A queue with one name drops only true duplicates, and neither takes nor deletes a topic that has another purpose.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
+import { submitTopicChange } from '../../../src/edge/operations/changes/topic-changes.ts'
 import { FrontEndRig } from './front-end-rig.ts'
 
 const add = (rig: FrontEndRig, query = '') => rig.http('POST', `queues/mail/jobs?id=a${query}`, { to: 'ann' })
@@ -128,3 +129,15 @@ test.each(FATES.filter(([fate]) => !fate.startsWith('delayed')))(
     expect(rig.values('mail')).toHaveLength(1)
   },
 )
+
+test.each(['', '&delay=1h'])('an add%s that the deletion of its queue overtakes says so, and creates nothing', (query) => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', 'queues/mail')
+  const { broker } = rig
+  using _ = spyOn(broker.keys, 'read').mockImplementationOnce(async () => {
+    await submitTopicChange(broker, { kind: 'delete-topic', name: 'mail' })
+    return { kind: 'absent', partition: 0 }
+  })
+  expect(add(rig, query)).toMatchObject({ code: 'unknown-queue', outcome: 'none' })
+  expect(topicsOf(rig)).not.toContain('mail')
+})
