@@ -130,14 +130,17 @@ test.each(FATES.filter(([fate]) => !fate.startsWith('delayed')))(
   },
 )
 
-test.each(['', '&delay=1h'])('an add%s that the deletion of its queue overtakes says so, and creates nothing', (query) => {
-  const rig = new FrontEndRig().start()
-  rig.http('PUT', 'queues/mail')
-  const { broker } = rig
-  using _ = spyOn(broker.keys, 'read').mockImplementationOnce(async () => {
-    await submitTopicChange(broker, { kind: 'delete-topic', name: 'mail' })
-    return { kind: 'absent', partition: 0 }
-  })
-  expect(add(rig, query)).toMatchObject({ code: 'unknown-queue', outcome: 'none' })
-  expect(topicsOf(rig)).not.toContain('mail')
-})
+test.each(['', '&delay=1h'])(
+  'an add%s that the deletion of its queue overtakes says so, and creates nothing',
+  (query) => {
+    const rig = new FrontEndRig().start()
+    rig.http('PUT', 'queues/mail')
+    const { broker } = rig
+    using _ = spyOn(broker.keys, 'read').mockImplementationOnce(async () => {
+      await submitTopicChange(broker, { kind: 'delete-topic', name: 'mail' })
+      return { kind: 'absent', partition: 0 }
+    })
+    expect(add(rig, query)).toMatchObject({ code: 'unknown-queue', outcome: 'none' })
+    expect(topicsOf(rig)).not.toContain('mail')
+  },
+)

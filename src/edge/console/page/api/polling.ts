@@ -28,6 +28,7 @@ const POLL_INTERVAL_MS_MAX = 60_000
  */
 export const SORTED_LIST_POLL_INTERVAL_MS = 15_000
 const CACHE_ENTRIES_MAX = 50
+const EMPTY_LIST = /^\{"\w+":\[\]/
 /** Displayed data counts as stale if the request that refreshes it takes longer than this. */
 const STALE_AFTER_MS = 5_000
 
@@ -111,6 +112,8 @@ class Poll {
       if (this.#listeners.size > 0) return
       clearTimeout(this.#timer)
       polls.delete(this.#to)
+      // A revisited view would claim that nothing exists, although the user may just have created the first entry.
+      if (EMPTY_LIST.test(responseCache.get(this.#to)?.text ?? '')) responseCache.delete(this.#to)
       this.#markStale(false)
     }
   }

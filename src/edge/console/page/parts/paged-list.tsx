@@ -51,8 +51,11 @@ export function PagedList<Result extends { readonly after: string | null }, Row>
   // Keep the previous response until the next arrives, so that the list does not flicker while the user types.
   const displayed = useRef<Result | null>(null)
   displayed.current = answer ?? displayed.current
-  const rows = displayed.current === null ? null : rowsOf(displayed.current)
-  const isEmpty = rows?.length === 0 && q === '' && after === ''
+  const isWhole = q === '' && after === ''
+  const kept = displayed.current === null ? null : rowsOf(displayed.current)
+  // A filter that has matched nothing does not show that nothing exists.
+  const rows = isWhole && answer === null && kept?.length === 0 ? null : kept
+  const isEmpty = isWhole && rows?.length === 0
   return (
     <section class="screen">
       <header class="head">

@@ -78,11 +78,11 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
         <FormField
           label="Topic"
           hint={
-            'Leave it empty to give the queue its own topic, which keeps each job until it is done, and to store results. ' +
-            'Otherwise, each record in this topic is a job.'
+            'Leave it empty for an ordinary queue, which keeps each job until it is done and stores its result. ' +
+            'If you name a topic, each of its records is a job.'
           }
           pattern={NAME_PATTERN}
-          placeholder="its own"
+          placeholder="optional"
           value={typed.topic}
           onChange={(text) => setName({ ...typed, topic: text })}
         />

@@ -58,7 +58,7 @@ function NoReceivers({ queue }: { queue: Queue }) {
         jobs to a URL instead, <a href={buildRouteLink(['queues', topic, queue.queue, 'push'])}>enable push</a>.
       </p>
       <CodeSnippet
-        text={`naru work --server ${toAbsoluteUrl('.').replace(/\/$/, '')} ${topic} --queue ${queue.queue} -- ./handle-job`}
+        text={`naru work --server ${toAbsoluteUrl('.').replace(/\/$/, '')} ${topic}${queue.queue === topic ? '' : ` --queue ${queue.queue}`} -- ./handle-job`}
         label="Start a worker"
       />
       <CodeSnippet
