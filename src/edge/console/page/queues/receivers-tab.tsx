@@ -51,6 +51,7 @@ function NoReceivers({ queue }: { queue: Queue }) {
   if (queue.push !== undefined) {
     return <p class="muted">The broker pushes the jobs of this queue to an endpoint, so the queue needs no worker.</p>
   }
+  const names = queue.queue === topic ? topic : `${topic} --queue ${queue.queue}`
   return (
     <EmptyState title="No receivers in the last minute">
       <p>
@@ -58,7 +59,7 @@ function NoReceivers({ queue }: { queue: Queue }) {
         jobs to a URL instead, <a href={buildRouteLink(['queues', topic, queue.queue, 'push'])}>enable push</a>.
       </p>
       <CodeSnippet
-        text={`naru work --server ${toAbsoluteUrl('.').replace(/\/$/, '')} ${topic}${queue.queue === topic ? '' : ` --queue ${queue.queue}`} -- ./handle-job`}
+        text={`naru work --server ${toAbsoluteUrl('.').replace(/\/$/, '')} ${names} -- ./handle-job`}
         label="Start a worker"
       />
       <CodeSnippet
