@@ -70,7 +70,7 @@ testRequiring('root')('the Debian package creates its user, serves clients, and 
   withProject([], (project) => {
     // The package is installed into overlays in a private mount namespace, so the host is not changed.
     const script = `set -e
-      mkdir layers && mount -t tmpfs tmpfs layers && mount -t tmpfs tmpfs /run
+      mkdir -p layers && mount -t tmpfs tmpfs layers && mount -t tmpfs tmpfs /run
       for top in etc usr var; do
         mkdir layers/$top layers/$top.work
         mount -t overlay overlay -o "lowerdir=/$top,upperdir=$PWD/layers/$top,workdir=$PWD/layers/$top.work" /$top

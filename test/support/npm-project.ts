@@ -1,5 +1,6 @@
 // An empty project outside the repository, in which tests install Naru's packages as a user would.
 
+import { expect } from 'bun:test'
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { createScratchFolder, pollUntilTrue } from './broker-process.ts'
@@ -44,7 +45,20 @@ export class NpmProject {
     return join(this.folder, stdout.trim())
   }
 
-  /** Starts a broker with `launcher`, such as `npx naru`, calls `use` with its addresses, and stops it with SIGTERM. */
+  /** Adds a job to the broker at `url`, and checks that `naru work` completes it when it is started with `launcher`. */
+  async #expectCompletedJob(launcher: readonly string[], url: string): Promise<void> {
+    await fetch(`${url}/v1/queues/shout/jobs?id=first`, { method: 'POST', body: 'hello' })
+    const command = [...launcher, 'work', 'shout', '--server', url, '--', 'tr', 'a-z', 'A-Z']
+    const worker = Bun.spawn(command, { cwd: this.folder, env: this.#environment, stdout: 'ignore', detached: true })
+    try {
+      const result = await fetch(`${url}/v1/queues/shout/result?id=first&wait=60s`)
+      expect(await result.json()).toEqual({ status: 'completed', value: 'HELLO' })
+    } finally {
+      if (worker.exitCode === null) process.kill(-worker.pid, 'SIGKILL')
+    }
+  }
+
+  /** Starts a broker with `launcher`, such as `npx naru`, calls `use` with its addresses, runs a job and stops it. */
   async withBroker(launcher: readonly string[], use: (url: string, kafkaPort: number) => Promise<void>): Promise<void> {
     const log = join(this.folder, 'broker.log')
     const child = Bun.spawn([...launcher, 'serve', '--port', '0', '--kafka-port', '0'], {
@@ -58,6 +72,7 @@ export class NpmProject {
       await pollUntilTrue(Date.now() + 240_000, async () => child.exitCode !== null || listeners() !== null)
       if (child.exitCode !== null) throw new Error(`the broker exited:\n${readFileSync(log, 'utf8')}`)
       await use(...listeners()!)
+      await this.#expectCompletedJob(launcher, listeners()![0])
       // The launcher is not the broker's process, so the process id comes from the data directory.
       const holder = readFileSync(join(this.folder, 'data/lock.holder'), 'utf8')
       process.kill(Number(/^process (\d+)/.exec(holder)![1]), 'SIGTERM')
