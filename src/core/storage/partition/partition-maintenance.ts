@@ -67,8 +67,13 @@ export class PartitionMaintenance {
       // Retention may delete records only after the producer state derived from them has been saved in a snapshot. If
       // the log seals a further segment during this run, that segment waits for the snapshot of the next run.
       let savedEnd = this.#keeper.state?.isEmpty === true ? Infinity : this.#keeper.savedEnd
-      if (savedEnd < this.#retentionLimit(config, allowedEnd))
-        savedEnd = (await this.#save()) ? allowedEnd : this.#keeper.savedEnd
+      if (savedEnd < this.#retentionLimit(config, allowedEnd)) {
+        const end = Math.min(
+          allowedEnd,
+          this.#keeper.mayHaveGaps ? await this.#log.predictRetention(options) : Infinity,
+        )
+        savedEnd = (await this.#save(end)) ? end : this.#keeper.savedEnd
+      }
       const overdueEnd =
         overdueAgeMs === null || config.cleanup === 'delete'
           ? 0
@@ -106,7 +111,8 @@ export class PartitionMaintenance {
     const wasOpen = await this.#runExclusive(async () => {
       if (beforeOffset <= this.#log.startOffset) return
       const freedBytes = isRequested ? Infinity : this.#bytesFreedBy(beforeOffset)
-      const isSaved = !this.#log.isClosed && (beforeOffset <= this.#keeper.savedEnd || (await this.#save(freedBytes)))
+      const isSaved =
+        !this.#log.isClosed && (beforeOffset <= this.#keeper.savedEnd || (await this.#save(beforeOffset, freedBytes)))
       if (!isSaved || beforeOffset > deletableEnd()) {
         outcome = 'uncommitted'
         return
@@ -160,11 +166,12 @@ export class PartitionMaintenance {
    * before.
    */
   async #saveAfterDeletion(): Promise<void> {
-    if (this.#log.startOffset > this.#keeper.savedEnd) await this.#save()
+    this.#keeper.forgetDeletedGaps()
+    if (this.#log.startOffset > this.#keeper.savedEnd) await this.#save(this.#log.startOffset)
   }
 
-  #save(freedBytes = Infinity): Promise<boolean> {
-    return this.#keeper.saveNow((lastOffset) => this.#waitForCommit(lastOffset), freedBytes)
+  #save(deletionEnd: number, freedBytes = Infinity): Promise<boolean> {
+    return this.#keeper.saveNow(deletionEnd, (lastOffset) => this.#waitForCommit(lastOffset), freedBytes)
   }
 
   /** Only whole segments free space. */

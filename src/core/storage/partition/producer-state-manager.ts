@@ -1,6 +1,9 @@
 // Manages the producer state of one open partition and its snapshots. The state is loaded at startup, updated by each
 // append, reloaded after a truncation, and saved to speed up the next start. Snapshots cover only committed batches, so
 // a normal truncation never removes batches that a snapshot covers. Only `Partition` owns this class.
+//
+// Invariant: a snapshot reflects every batch below its offset, except corrupt ones that are being deleted. Otherwise a
+// repair could not restore their state, because a load reads only the batches after the snapshot.
 
 import { assert, SerialExecutor } from '../../foundation/base/index.ts'
 import type { Log, LogContext } from '../log/index.ts'
@@ -15,7 +18,7 @@ import {
 } from './producers/producer-snapshot.ts'
 import { ProducerState } from './producers/producer-state.ts'
 import { type ProducerSnapshotChunk, ProducerSnapshotStream } from './producers/producer-snapshot-stream.ts'
-import { ProducerSnapshotStore } from './snapshot-store.ts'
+import { type LoadedState, ProducerSnapshotStore, type StateGap } from './snapshot-store.ts'
 import { PartitionTransactions } from './transactions/transactions.ts'
 
 /** Other state that is derived from the log, and is discarded and reloaded together with the producer state. */
@@ -41,6 +44,8 @@ export class ProducerStateManager {
    * high watermark.
    */
   #transactions = new PartitionTransactions()
+  /** The corrupt ranges that are missing from the state, and that the log still has. */
+  #gaps: readonly StateGap[] = []
   readonly #loads = new SerialExecutor()
   /** The state captured at a segment roll. It is saved once the batches that it covers are committed. */
   #capture: ProducerStateSnapshot | null = null
@@ -81,8 +86,23 @@ export class ProducerStateManager {
     return this.#transactions
   }
 
-  #setState(state: ProducerState): void {
+  /** Whether the state may lack batches that a repair can still restore. */
+  get mayHaveGaps(): boolean {
+    return this.#state === null || this.#gaps.length > 0
+  }
+
+  /** Reports the corrupt ranges that were deleted before their repair. Call it after a deletion. */
+  forgetDeletedGaps(): void {
+    const { folder: path, startOffset } = this.#log
+    const deleted = this.#gaps.filter(({ endOffset }) => endOffset <= startOffset)
+    if (deleted.length === 0) return
+    this.#gaps = this.#gaps.slice(deleted.length)
+    this.#context.events.error('producer-state-lost', { path, fromOffset: deleted[0].before.nextOffset, startOffset })
+  }
+
+  #setState({ state, gaps }: LoadedState): void {
     this.#state = state
+    this.#gaps = gaps
     this.#transactions = state.transactions
   }
 
@@ -177,9 +197,9 @@ export class ProducerStateManager {
     await this.#saves.idle()
     const { endOffset } = this.#log
     try {
-      const state = await this.#snapshots.load(this.#log, this.#keyBudget, this.#idempotencyMs)
+      const loaded = await this.#snapshots.load(this.#log, this.#keyBudget, this.#idempotencyMs)
       assert(endOffset === this.#log.endOffset, 'nothing is appended while the state is read')
-      this.#setState(state)
+      this.#setState(loaded)
       this.derived?.load()
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
@@ -193,7 +213,8 @@ export class ProducerStateManager {
    */
   rolled(): void {
     const state = this.#state
-    if (state === null || this.#appendedBytes - this.#bytesAtSnapshot < this.#snapshots.newestBytes) return
+    if (state === null || this.#gaps.length > 0) return
+    if (this.#appendedBytes - this.#bytesAtSnapshot < this.#snapshots.newestBytes) return
     this.#bytesAtSnapshot = this.#appendedBytes
     this.#capture = captureProducerState(state, this.#log.latestEpoch)
   }
@@ -207,11 +228,16 @@ export class ProducerStateManager {
   }
 
   /**
-   * Saves a durable snapshot of all appended batches before log segments are deleted. Returns false, without saving, if
-   * the batches do not commit or the state is unavailable. If the disk is too full for a snapshot, returns true only
-   * if the deletion frees enough for one. `freedBytes` is `Infinity` for a deletion that must not wait for space.
+   * Saves a durable snapshot before the records below `deletionEnd` are deleted. It covers all appended batches, or
+   * those before the first gap that the deletion leaves. Returns false, without saving, if the batches do not commit or
+   * the state is unavailable. If the disk is too full for a snapshot, returns true only if the deletion frees enough
+   * for one. `freedBytes` is `Infinity` for a deletion that must not wait for space.
    */
-  async saveNow(whenCommitted: (lastOffset: number) => Promise<boolean>, freedBytes: number): Promise<boolean> {
+  async saveNow(
+    deletionEnd: number,
+    whenCommitted: (lastOffset: number) => Promise<boolean>,
+    freedBytes: number,
+  ): Promise<boolean> {
     await this.#loads.idle()
     const state = this.#state
     if (state === null) return false
@@ -220,7 +246,10 @@ export class ProducerStateManager {
       if (hasSurplus) await this.#saves.run(() => this.#snapshots.dropSurplus(newestOffset))
       return true
     }
-    const capture = captureProducerState(state, this.#log.latestEpoch)
+    const gap = this.#gaps.find(({ endOffset }) => endOffset > deletionEnd)
+    const capture = gap?.before ?? captureProducerState(state, this.#log.latestEpoch)
+    // Every readable batch before the gap may be saved or deleted already.
+    if (gap !== undefined && capture.nextOffset <= Math.max(this.savedEnd, this.#log.startOffset)) return true
     if (!(await whenCommitted(capture.nextOffset - 1))) return false
     // Sync the log first, because a snapshot beyond the log end would be discarded after a power loss.
     await this.#log.synced(capture.nextOffset)

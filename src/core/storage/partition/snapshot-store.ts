@@ -12,6 +12,7 @@ import { DiskError, type DiskFile } from '../../foundation/ports/index.ts'
 import { baseOffsetOf } from '../record/index.ts'
 import type { IdempotencyKeyBudget } from './idempotency-keys.ts'
 import {
+  captureProducerState,
   encodeSnapshot,
   isSnapshotRestorable,
   readSnapshotHeader,
@@ -31,6 +32,19 @@ const RESTORE_SLICE_MS = 5
 interface VerifiedSnapshot {
   readonly bytes: Uint8Array
   readonly header: SnapshotHeader
+}
+
+/** A corrupt range of the log that a load has skipped. */
+export interface StateGap {
+  /** The exact state at the start of the range. */
+  readonly before: ProducerStateSnapshot
+  readonly endOffset: number
+}
+
+export interface LoadedState {
+  readonly state: ProducerState
+  /** In ascending order. */
+  readonly gaps: readonly StateGap[]
 }
 
 export class ProducerSnapshotStore {
@@ -64,7 +78,7 @@ export class ProducerSnapshotStore {
    * Rebuilds the producer state at the log end. It loads the newest snapshot that matches this log and applies the
    * batches after it.
    */
-  async load(log: Log, budget: IdempotencyKeyBudget, expiryMs: number): Promise<ProducerState> {
+  async load(log: Log, budget: IdempotencyKeyBudget, expiryMs: number): Promise<LoadedState> {
     this.#offsets = [...new Set(this.#files.list().map(({ offset }) => offset))]
     let state: ProducerState | null = null
     let lostOffset = 0
@@ -87,14 +101,18 @@ export class ProducerSnapshotStore {
     // hidden.
     const from = Math.max(log.startOffset, state?.nextOffset ?? 0)
     const loaded = state ?? new ProducerState(0, budget)
-    if (from < log.endOffset)
-      await log.scan(from, log.endOffset, (bytes, at) => {
-        // Skip a batch that starts below the snapshot's end offset. Such a batch is always an empty placeholder for
-        // records that compaction removed.
-        if (baseOffsetOf(bytes, at) >= loaded.nextOffset) loaded.apply(bytes, at, expiryMs)
-      })
+    const gaps: StateGap[] = []
+    const apply = (bytes: Uint8Array, at: number): void => {
+      // Skip a batch that starts below the snapshot's end offset. Such a batch is always an empty placeholder for
+      // records that compaction removed.
+      if (baseOffsetOf(bytes, at) >= loaded.nextOffset) loaded.apply(bytes, at, expiryMs)
+    }
+    const noteGap = (nextOffset: number, endOffset: number): void => {
+      gaps.push({ before: { ...captureProducerState(loaded, log.epochAt(nextOffset - 1)), nextOffset }, endOffset })
+    }
+    if (from < log.endOffset) await log.scan(from, log.endOffset, apply, noteGap)
     loaded.nextOffset = log.endOffset
-    return loaded
+    return { state: loaded, gaps }
   }
 
   /** Whether snapshots have accumulated that only a synced one can make redundant. */

@@ -1,7 +1,7 @@
 // Tests that an idempotency key holds for its whole window, and that the snapshots that preserve it do not accumulate.
 
 import { drainMicrotasks } from 'bun:jsc'
-import { expect, test } from 'bun:test'
+import { describe, expect, test } from 'bun:test'
 import { loseAllUnsynced } from '../../../sim/disk.ts'
 import { createIdempotencyEntry, PARTITION_DIRECTORY, PartitionRig } from './partition-bench.ts'
 import { assignLeadership, catchUpFollower, createLeaderAssignment, openThreeReplicas } from './replica-bench.ts'
@@ -133,4 +133,60 @@ test('a full disk gives up redundant snapshots to make room for one that a delet
   expect(rig.run(rig.partition.deleteFinished(1))).toBe('trimmed')
   rig.crash(loseAllUnsynced).makeRoom()
   expect(rig.append(['job'], keyed(1)).kind).toBe('duplicate')
+})
+
+describe('a replica that starts with corrupt batches', () => {
+  const KEYS = [0, 1, 2, 3, 4, 5]
+  const RETAINED = { retentionBytes: 45_000 }
+
+  /** Writes one segment for each key. Returns a function that repairs the corrupt ones from an intact replica. */
+  function startCorrupt(rig: PartitionRig, corruptOffsets: readonly number[]): () => void {
+    for (const key of KEYS) append(rig, LARGE, keyed(key))
+    const batches = KEYS.map((offset) => rig.run(Promise.resolve(rig.partition.read(offset, 1))))
+    const bytes = batches.map((read) => (read.kind === 'batches' ? read.bytes.slice() : new Uint8Array()))
+    const source = { nodeId: 2, read: async (offset: number) => ({ bytes: bytes[offset], anchorEpoch: 1 }) }
+    rig.run(rig.partition.close())
+    rig.loseSnapshots()
+    for (const offset of corruptOffsets)
+      rig.disk.flip(`${PARTITION_DIRECTORY}/${String(offset).padStart(20, '0')}.log`, 200, 1)
+    rig.crash()
+    expect(rig.partition.damages.map(({ offset }) => offset)).toEqual([...corruptOffsets])
+    return () => {
+      rig.run(rig.partition.clearDamage(rig.run(rig.partition.repair([source], () => {}))))
+      expect(rig.partition.damage).toBeNull()
+    }
+  }
+
+  const deletions: Record<string, (rig: PartitionRig) => Promise<unknown>> = {
+    'a trim': (rig) => rig.partition.trim(1),
+    'the removal of finished jobs': (rig) => rig.partition.deleteFinished(1),
+    retention: (rig) => rig.partition.maintain(),
+  }
+  const cases = Object.keys(deletions).flatMap((name) =>
+    [[0], [1], [3], [2, 4], [0, 3]].map((corruptOffsets) => ({ name, corruptOffsets })),
+  )
+
+  test.each(cases)('saves no snapshot that lacks a retained batch: $name, $corruptOffsets', (one) => {
+    const rig = new PartitionRig({ segmentBytes: 1, ...RETAINED }).open()
+    const repair = startCorrupt(rig, one.corruptOffsets)
+    rig.run(deletions[one.name](rig))
+    rig.settle()
+    expect(rig.partition.startOffset).toBe(1)
+    const isDeleted = one.corruptOffsets.includes(0)
+    expect(rig.complaints.includes('producer-state-lost')).toBe(isDeleted)
+    repair()
+    const known = () => KEYS.filter((key) => rig.partition.lookupIdempotencyKey(keyed(key).idempotency.keyHash))
+    expect(known()).toEqual(KEYS.slice(isDeleted ? 1 : 0))
+    rig.crash(loseAllUnsynced)
+    expect(known()).toEqual(KEYS.slice(isDeleted ? 1 : 0))
+  })
+
+  test('accepts writes again after retention has deleted them, and keeps the other keys', () => {
+    const rig = new PartitionRig({ segmentBytes: 1, retentionBytes: 15_000 }).open()
+    startCorrupt(rig, [2])
+    rig.run(rig.partition.maintain())
+    expect(rig.partition.startOffset).toBe(4)
+    rig.crash(loseAllUnsynced)
+    expect(KEYS.filter((key) => rig.append([LARGE], keyed(key)).kind !== 'duplicate')).toEqual([2])
+  })
 })
