@@ -61,11 +61,11 @@ export function inspectDataFolder(folder: string): FolderContents {
 function hasBrokerData(folder: string): boolean {
   const hasSegment = (path: string, depth: number): boolean =>
     list(path).some((name) => (depth === 0 ? SEGMENT_FILE.test(name) : hasSegment(join(path, name), depth - 1)))
-  return (
-    ['identity', 'identity.copy'].some((name) => /^\{"format":\d+,"clusterId"/.test(readHead(join(folder, name)))) ||
-    fs.existsSync(join(folder, 'metadata', 'vote')) ||
-    hasSegment(join(folder, 'topics'), 2)
-  )
+  const isIdentity = (name: string): boolean => /^\{"format":\d+,"clusterId"/.test(readHead(join(folder, name)))
+  if (['identity', 'identity.copy'].some(isIdentity)) return true
+  // Other programs use such names too. Kafka, for example, names its segments in the same way.
+  const hasLaterFiles = fs.existsSync(join(folder, 'metadata', 'vote')) || hasSegment(join(folder, 'topics'), 2)
+  return hasLaterFiles && hasFirstFiles(folder)
 }
 
 /** A broker first creates its lock, which stays empty, and then its journal, which a crash can leave without a header. */

@@ -100,6 +100,8 @@ const STRANGERS = [
   'peers',
   'identity',
   'topics/news.txt',
+  'topics/news/0/00000000000000000000.log',
+  'metadata/vote',
   '.doctor',
   '.unfinished/draft',
   'batches/1',
