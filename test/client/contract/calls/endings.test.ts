@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { Consumer, Producer } from '../../../../src/client/index.ts'
+import { Consumer, type NaruError, Producer } from '../../../../src/client/index.ts'
 import { binaryPath, runCli, waitUntil } from '../../../support/broker-process.ts'
 import { testRequiring } from '../../../support/requirements.ts'
 import { BrokerFixture } from '../../broker-fixture.ts'
@@ -87,6 +87,15 @@ test('a producer warns once, and names send, as soon as its flushes overlap', as
   expect(warnings).toEqual([])
   await Promise.all([3, 4, 5].map(handle))
   expect(warnings).toEqual([expect.stringContaining('await send()')])
+})
+
+test.each(['onWarning', 'onError'])("%s gets a failure that a later caller's flush takes", async (callback) => {
+  const [topic, codes] = [await createTopic({ cleanup: 'compact' }), [] as string[]]
+  await using producer = new Producer({ brokers: fixture.url, [callback]: ({ code }: NaruError) => codes.push(code) })
+  await producer.add(topic, recordOf(0))
+  await expect(producer.flush()).rejects.toMatchObject({ code: 'key-required' })
+  await producer.flush()
+  expect(codes).toEqual(['key-required'])
 })
 
 test('transact shrinks its batches to the limit of a proxy, and rejects if one record exceeds it', async () => {
