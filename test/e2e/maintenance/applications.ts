@@ -272,6 +272,8 @@ export const PLAIN_APPLICATIONS: Record<string, Application> = {
       region: 'local',
       credentials,
       maxAttempts: 1,
+      // The manual requires an idle timeout below the notice from a client that does not retry.
+      requestHandler: { httpAgent: { timeout: 2_000 } },
       useQueueUrlAsEndpoint: false,
     })
     stage.defer(() => sqs.destroy())
