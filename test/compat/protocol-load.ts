@@ -11,15 +11,18 @@ export const KAFKA_TOPIC = 'events'
 
 export class ProtocolLoad {
   rounds = 0
-  /** The values in the order of their first delivery. Without a producer id, a retried Kafka write may be stored twice. */
+  /** The values in the order of their first delivery. */
   readonly #received = { sqs: new Set<string>(), kafka: new Set<string>() }
+  readonly #repeats: string[] = []
+  readonly #forbidsRepeats: boolean
   readonly #sqs: SQS
   readonly #producer
   readonly #consumer
   #queueUrl = ''
   #isStopping = false
 
-  constructor(url: string, kafkaAddresses: () => string[]) {
+  constructor(url: string, kafkaAddresses: () => string[], forbidsRepeats: boolean) {
+    this.#forbidsRepeats = forbidsRepeats
     const credentials = { accessKeyId: 'any', secretAccessKey: 'any' }
     this.#sqs = new SQS({ endpoint: url, region: 'local', credentials })
     const kafka = new Kafka({
@@ -28,18 +31,30 @@ export class ProtocolLoad {
       connectionTimeout: 30_000,
       retry: { initialRetryTime: RETRY_MS, maxRetryTime: 1_000 },
     })
-    this.#producer = kafka.producer({ createPartitioner: Partitioners.DefaultPartitioner })
+    // Without a producer id, a retried write may be stored twice.
+    this.#producer = kafka.producer({ idempotent: forbidsRepeats, createPartitioner: Partitioners.DefaultPartitioner })
     // KafkaJS restarts a consumer only after the errors that it considers temporary, so the test would see any other.
     this.#consumer = kafka.consumer({ groupId: 'kafka-reader', maxWaitTimeInMs: 200, sessionTimeout: 10_000 })
   }
 
   async run(): Promise<void> {
-    const Attributes = { FifoQueue: 'true', VisibilityTimeout: '3' }
+    const Attributes = { FifoQueue: 'true', VisibilityTimeout: this.#forbidsRepeats ? '60' : '3' }
     this.#queueUrl = (await retry(() => this.#sqs.createQueue({ QueueName: 'orders.fifo', Attributes }))).QueueUrl!
     await retry(() => this.#producer.connect())
     await retry(() => this.#consumer.subscribe({ topic: KAFKA_TOPIC, fromBeginning: true }))
+    const [offsets, committed] = [new Map<string, number>(), new Map<number, number>()]
+    this.#consumer.on(this.#consumer.events.COMMIT_OFFSETS, ({ payload }) => {
+      for (const { partition, offset } of payload.topics.flatMap(({ partitions }) => partitions))
+        committed.set(Number(partition), Number(offset))
+    })
     await this.#consumer.run({
-      eachMessage: async ({ message }) => void this.#received.kafka.add(String(message.value)),
+      eachMessage: async ({ partition, message }) => {
+        const [value, offset] = [String(message.value), Number(message.offset)]
+        // KafkaJS drops a commit if its coordinator has moved, and reads those records again.
+        if (offsets.get(value) === offset && offset >= (committed.get(partition) ?? 0)) return
+        offsets.set(value, offset)
+        this.#note('kafka', value, `at offset ${offset}`)
+      },
     })
     while (!this.#isStopping) {
       const [value, partition] = [String(this.rounds), this.rounds % PARTITIONS]
@@ -68,6 +83,7 @@ export class ProtocolLoad {
     const sent = byPartition(Array(this.rounds).keys())
     for (const [protocol, values] of Object.entries(this.#received))
       expect({ [protocol]: byPartition(Array.from(values, Number)) }).toEqual({ [protocol]: sent })
+    if (this.#forbidsRepeats) expect(this.#repeats).toEqual([])
   }
 
   async close(): Promise<void> {
@@ -75,12 +91,19 @@ export class ProtocolLoad {
     await Promise.allSettled([this.#producer.disconnect(), this.#consumer.disconnect()])
   }
 
-  #receive(): Promise<void> {
+  #note(protocol: 'sqs' | 'kafka', value: string, position = ''): void {
+    if (this.#received[protocol].has(value)) this.#repeats.push(`${protocol}: ${value} ${position}`)
+    this.#received[protocol].add(value)
+  }
+
+  async #receive(): Promise<void> {
     const QueueUrl = this.#queueUrl
-    return retry(async () => {
-      const { Messages = [] } = await this.#sqs.receiveMessage({ QueueUrl, MaxNumberOfMessages: 10 })
-      for (const { Body } of Messages) this.#received.sqs.add(Body!)
-      for (const { ReceiptHandle } of Messages) await this.#sqs.deleteMessage({ QueueUrl, ReceiptHandle })
-    })
+    const { Messages = [] } = await retry(() => this.#sqs.receiveMessage({ QueueUrl, MaxNumberOfMessages: 10 }))
+    for (const { Body } of Messages) this.#note('sqs', Body!)
+    for (const { ReceiptHandle } of Messages) {
+      const remove = () => this.#sqs.deleteMessage({ QueueUrl, ReceiptHandle })
+      // A short visibility timeout can pass while the broker restarts. The message then returns.
+      await (this.#forbidsRepeats ? retry(remove) : remove().catch(() => {}))
+    }
   }
 }

@@ -7,6 +7,7 @@ import { ClusterProcesses } from '../support/cluster.ts'
 import { releasedBinary } from '../support/released.ts'
 import { CLUSTER_RELEASES, type Release } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
+import { CLIENT_TOPICS, ClientLoad } from './client-load.ts'
 import { expectNothingLost, MixedLoad, PARTITIONS, TOPICS } from './mixed-load.ts'
 import { KAFKA_TOPIC, ProtocolLoad } from './protocol-load.ts'
 import { findListeners } from '../support/smoke-test.ts'
@@ -18,6 +19,9 @@ const BROKERS = [1, 2, 3]
 const WITHIN_MS = 90_000
 /** The first feature level whose release serves both SQS and Kafka clients. */
 const KAFKA_LEVEL = 9
+/** The first feature level whose release has batches and erasures. From it on, no client may see a repeat. */
+const ERASURE_LEVEL = 14
+const ALL_TOPICS = [...TOPICS, KAFKA_TOPIC, ...CLIENT_TOPICS]
 
 /** Requests that an upgraded broker must reject until the cluster is at their feature level. */
 const GATED_REQUESTS = [
@@ -57,7 +61,7 @@ const GATED_REQUESTS = [
 /** Makes broker N the leader of partition N - 1 of every topic, so that both versions lead and follow. */
 async function spreadLeaders(cluster: ClusterProcesses): Promise<void> {
   const broker = cluster.broker(1)
-  for (const topic of [...TOPICS, KAFKA_TOPIC]) {
+  for (const topic of ALL_TOPICS) {
     await pollUntilTrue(
       Date.now() + WITHIN_MS,
       async () => {
@@ -78,6 +82,7 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
   const cluster = new ClusterProcesses(hasKafka ? ['--kafka-port', '0'] : [])
   const httpLoads: MixedLoad[] = []
   const protocolLoads: ProtocolLoad[] = []
+  const clientLoads: ClientLoad[] = []
   // A restarted broker has another Kafka port, and none while it starts.
   const kafkaAddresses = (): string[] =>
     cluster.up.flatMap((id) => findListeners(cluster.broker(id).output)?.[1] ?? []).map((port) => `127.0.0.1:${port}`)
@@ -89,7 +94,7 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
     await cluster.startBroker(1, [], released)
     await Promise.all([2, 3].map((id) => cluster.startBroker(id, [], released)))
     await cluster.settled(3)
-    for (const topic of [...TOPICS, KAFKA_TOPIC])
+    for (const topic of ALL_TOPICS)
       await cluster.broker(1).setUp('PUT', `/v1/topics/${topic}`, { partitions: PARTITIONS })
     const queue = { from: 'earliest', attemptsMax: 100, backoffMs: [0] }
     await pollUntilTrue(Date.now() + WITHIN_MS, () =>
@@ -100,8 +105,12 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
     )
 
     httpLoads.push(...BROKERS.map((id) => new MixedLoad(`client-${id}`, cluster.urlOf(id))))
-    if (hasKafka) protocolLoads.push(new ProtocolLoad(cluster.urlOf(2), kafkaAddresses))
-    const loads = [...httpLoads, ...protocolLoads]
+    if (hasKafka) protocolLoads.push(new ProtocolLoad(cluster.urlOf(2), kafkaAddresses, featureLevel >= ERASURE_LEVEL))
+    if (featureLevel >= ERASURE_LEVEL) {
+      await ClientLoad.setUp(cluster.broker(1))
+      clientLoads.push(new ClientLoad(BROKERS.map((id) => cluster.urlOf(id))))
+    }
+    const loads = [...httpLoads, ...protocolLoads, ...clientLoads]
     const running = Promise.all(loads.map((load) => load.run()))
     running.catch(() => {})
     const runRounds = async (): Promise<void> => {
@@ -111,6 +120,7 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
         loads.every(({ rounds }, i) => rounds >= targets[i]),
       )
       await Promise.race([progress, running])
+      for (const load of clientLoads) await load.beginErasure()
     }
 
     await runRounds()
@@ -155,16 +165,18 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
           .then(() => true),
       100,
     )
+    for (const load of clientLoads) expect(await load.countPendingErasures()).toBeGreaterThan(0)
     await runRounds()
     for (const id of BROKERS) expect(await levelAt(id)).toBe(NEWEST_FEATURE_LEVEL)
 
     for (const load of loads) load.stop()
     await running
     await expectNothingLost(httpLoads)
-    for (const load of protocolLoads) await load.expectDelivered()
+    for (const load of [...protocolLoads, ...clientLoads]) await load.expectDelivered()
+    for (const load of clientLoads) await load.expectErased((topic) => httpLoads[0].read(topic))
   } finally {
-    for (const load of [...httpLoads, ...protocolLoads]) load.stop()
-    for (const load of protocolLoads) await load.close()
+    for (const load of [...httpLoads, ...protocolLoads, ...clientLoads]) load.stop()
+    for (const load of [...protocolLoads, ...clientLoads]) await load.close()
     await cluster.end()
   }
 }
@@ -172,5 +184,5 @@ async function upgradeFrom({ commit, featureLevel }: Release): Promise<void> {
 test.each(CLUSTER_RELEASES)(
   'loses no acknowledged record under load during a rolling upgrade from $version, a rollback of one broker and a feature level upgrade',
   upgradeFrom,
-  TEST_TIMEOUT_MS,
+  2 * TEST_TIMEOUT_MS,
 )
