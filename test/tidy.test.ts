@@ -355,6 +355,15 @@ test('no runtime dependency makes npm warn about the version of Node.js 20', () 
   }
 })
 
+test('every ticket of the manual with tags or keys has a subject, so that it can be revoked', () => {
+  const requests = tracked
+    .filter((path) => /^docs\/.*\.(md|mjs|py|html)$/.test(path) && hasContent(path))
+    .flatMap((path) => readText(path).split('\n'))
+    .filter((line) => /create_?[tT]icket\(|\/v1\/tickets\b/.test(line) && /\b(tags|keys)"?[:=,]/.test(line))
+  expect(requests.length).toBeGreaterThan(3)
+  expect(requests.filter((line) => !line.includes('subject'))).toEqual([])
+})
+
 test('no file is 1 MiB or larger', () => {
   for (const path of tracked) expect(Bun.file(join(ROOT, path)).size, path).toBeLessThan(1024 * 1024)
 })

@@ -21,7 +21,8 @@ app.put('/orders/:id', async ({ params: { id }, body }, response) => {
 })
 
 app.post('/feed', async (_, response) => {
-  const { ticket } = await admin.createTicket({ topics: ['shop.orders'], tags: [`customer-${customer}`] })
+  const subject = `customer-${customer}`
+  const { ticket } = await admin.createTicket({ topics: ['shop.orders'], subject, tags: [subject] })
   const broker = brokers[Math.floor(Math.random() * brokers.length)]
   response.json(`${broker}/v1/topics/shop.orders/records/stream?from=state&ticket=${ticket}`)
 })
