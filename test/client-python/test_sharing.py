@@ -139,45 +139,6 @@ def test_exactly_the_jobs_whose_added_records_are_stored_complete(stage, style):
     asyncio.run(producer.close()) if is_async else producer.close()
 
 
-@pytest.mark.parametrize("concurrency", [1, 4])
-@pytest.mark.parametrize("helper", ["pool", "thread"])
-def test_no_job_completes_without_the_records_that_its_own_threads_have_added(stage, helper, concurrency):
-    stage.create_queue(COUNT, attemptsMax=1)
-    stage.create_topic(topic=stage.output, cleanup="compact")
-    producer = stage.producer()
-    with ThreadPoolExecutor(2) as pool:
-        start = pool.submit if helper == "pool" else in_thread
-
-        def handle(job):
-            start(lambda: producer.add(stage.output, job.value, key=key_of(job.value))).result(WAIT_S)
-
-        work = stage.work(handle, concurrency=concurrency)
-        until(lambda: len(work.values) + len(work.failures) == COUNT)
-    assert set(work.values) <= set(stage.stored(stage.output)) == set(GOOD)
-    assert concurrency > 1 or sorted(work.values) == GOOD
-
-
-@pytest.mark.parametrize("adder", ["the main thread", "a thread that flushes"])
-def test_a_job_does_not_fail_for_the_record_of_a_caller_that_is_not_its_helper(stage, adder):
-    stage.create_queue(1, attemptsMax=1)
-    stage.create_topic(topic=stage.output, cleanup="compact")
-    producer, has_started, may_end = stage.producer(), threading.Event(), threading.Event()
-
-    def handle(_):
-        has_started.set()
-        may_end.wait(WAIT_S)
-
-    work = stage.work(handle)
-    has_started.wait(WAIT_S)
-    if adder == "the main thread":
-        producer.add(stage.output, 0)
-    else:
-        assert in_thread(add_and_flush, producer, stage.output, 0).exception(WAIT_S).code == "key-required"
-    may_end.set()
-    until(lambda: work.values or work.failures)
-    assert work.values == [0]
-
-
 def test_a_job_that_handles_the_error_of_its_flush_completes(stage):
     stage.create_queue(1, attemptsMax=1)
     stage.create_topic(topic=stage.output, cleanup="compact")

@@ -40,10 +40,6 @@ class Caller:
         # The running callers of one kind are taken to be independent, like the requests of a server.
         self.kind = "task" if task is not None else _get_pool_name()
         self.job = job_writes.get()
-        # A thread inherits no context, so any job that is running may have given it its work.
-        self.may_serve_jobs = self.job is None and self.thread_id != threading.main_thread().ident
-        # The jobs for which such a caller may have added records.
-        self.served_jobs: weakref.WeakSet[JobWrites] = weakref.WeakSet()
         # The caller whose context this one has inherited. It may have delegated its flush, as `wait_for` does.
         self.parent = None if parent is None else weakref.ref(parent)
         # The ledger in which this caller is known to be listed, which spares `add` a lookup.
@@ -87,8 +83,8 @@ def get_caller() -> Caller:
 class FailureLedger:
     """Decides which flush raises the failure of an added record. Only `note_add` may run outside the I/O thread.
 
-    Invariant: nothing but a caller's own flush takes its failure away from it, and nothing but that or a flush within
-    a job takes a failure away from the job. A helper's failure reaches each caller for which it may have worked.
+    Invariant: nothing but a caller's own flush takes its failure away from it, and nothing but a flush within a job
+    takes a failure away from that job. A helper's failure reaches each caller for which it may have worked.
     """
 
     def __init__(self) -> None:
@@ -112,8 +108,8 @@ class FailureLedger:
     def note_failure(self, caller: Caller, error: NaruError) -> None:
         self._own.setdefault(caller, error)
         self._inheritable.setdefault(caller, error)
-        for job in caller.served_jobs if caller.job is None else [caller.job]:
-            job.failures.setdefault((self, caller), error)
+        if caller.job is not None:
+            caller.job.failures.setdefault((self, caller), error)
         is_new = caller not in self._unreported
         for failures in (self._unreported, *self._flushes.values()):
             failures[caller] = failures.get(caller, (error,))[0], monotonic()
@@ -134,8 +130,6 @@ class FailureLedger:
         has_added = caller in self._adders
         self._adders.discard(caller)
         caller.ledger = None
-        for job in caller.served_jobs:
-            job.failures.pop((self, caller), None)
         if not has_added and caller.parent is not None and (parent := caller.parent()) is not None:
             errors.append(self._inheritable.pop(parent, None))
         if caller.job is None and (runner := caller.runner()) is not None:
@@ -156,7 +150,7 @@ class FailureLedger:
             self._owe_to_others(error, helper, caller)
         if caller.job is not None:
             for ledger, other in list(caller.job.failures):
-                if ledger is self and (other is caller or not has_added or other.has_ended or other.job is None):
+                if ledger is self and (other is caller or not has_added or other.has_ended):
                     errors.append(caller.job.failures.pop((ledger, other)))
         return next(filter(None, errors), None)
 

@@ -14,7 +14,7 @@ from time import monotonic
 from ._callers import Caller, FailureLedger
 from ._errors import NaruError, warn
 from ._exits import before_host_exit
-from ._runtime import EXIT_TIMEOUT_S, JobWrites, call, get_runtime, running_jobs, submit
+from ._runtime import EXIT_TIMEOUT_S, call, get_runtime, submit
 from ._send_queue import RANDOM_ID_BYTES, EncodedRecord, SendQueue
 from ._termination import delay_termination, end_delay
 
@@ -49,7 +49,6 @@ class RecordBuffer:
         # Those that an exit has reported as lost. A process can pass several hooks on its way out.
         self._abandoned_sends: set[asyncio.Future[object]] = set()
         self.ledger = FailureLedger()
-        self.may_serve_jobs = False
         self._warned_at = -math.inf
 
     @property
@@ -62,8 +61,6 @@ class RecordBuffer:
             self.ledger.note_add(caller)
             if caller.job is not None:
                 caller.job.buffers.add(self)
-            elif caller.may_serve_jobs:
-                self.may_serve_jobs = True
         self._added.append((path, record))
         self._added_bytes += len(record.text) + RECORD_OVERHEAD_BYTES
         if not self._is_collection_due:
@@ -90,23 +87,13 @@ class RecordBuffer:
             by_path.setdefault(path, []).append(record)
         for path, records in by_path.items():
             self._queued_bytes += _size_of(records)
-            jobs = {job for caller in _callers_of(records) for job in self._assign_to_jobs(caller)}
+            jobs = [caller.job for caller in _callers_of(records) if caller.job is not None]
             for send in self._open_queue(path).add(records, self._timeout_s, self._settle):
                 if send not in self._sends:
                     self._sends.add(send)
                     send.add_done_callback(self._sends.discard)
                 for job in jobs:
                     job.track(send)
-
-    def _assign_to_jobs(self, caller: Caller) -> list[JobWrites]:
-        """Returns the jobs that must wait for the caller's new records."""
-        if not caller.may_serve_jobs:
-            return [] if caller.job is None else [caller.job]
-        jobs = list(running_jobs)
-        for job in jobs:
-            caller.served_jobs.add(job)
-            job.buffers.add(self)
-        return jobs
 
     async def make_room(self, path: str, record: EncodedRecord, caller: Caller) -> None:
         """Nothing sends records after the process has begun to exit, so a late one is sent now."""
@@ -171,14 +158,6 @@ class RecordBuffer:
             warn(
                 error.code, f"{len(records)} records passed to add() have failed, and flush() raises the error. {error}"
             )
-
-
-def collect_for_job(job: JobWrites) -> None:
-    """Makes `job.pending` include each record that the job's handler, which has ended, may have added."""
-    for buffer in list(_buffers.get(os.getpid(), ())):
-        if buffer.may_serve_jobs or buffer in job.buffers:
-            buffer.collect()
-    running_jobs.discard(job)
 
 
 def _callers_of(records: list[EncodedRecord]) -> list[Caller]:
