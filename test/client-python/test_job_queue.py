@@ -174,3 +174,15 @@ def test_a_batch_follows_the_rules_for_ids(queue):
 def test_an_added_job_names_the_call_that_replaces_the_get_of_celery(queue):
     with pytest.raises(AttributeError, match=r"Use queue.result\(job.id\)"):
         queue.add(1).get()
+
+
+def test_a_requester_gets_the_state_of_its_job(stage, queue):
+    queue.configure()
+    grants = [{"actions": ["write"], "topics": [queue.name]}, {"actions": ["read"], "topics": [f"{queue.name}.*"]}]
+    key = stage.admin.request("POST", "/v1/keys", {"name": f"requester-{queue.name}"[:60], "grants": grants})["key"]
+    with JobQueue(queue.name, key=key) as requester:
+        ids = [requester.add(1).id, requester.add(2, delay_ms=3_600_000).id]
+        assert [(job.state, job.value) for job in map(requester.get, ids)] == [("waiting", None), ("delayed", None)]
+        assert requester.get("unknown") is None
+        queue.purge()
+        assert (requester.get(ids[0]).state, requester.get(ids[0]).reason) == ("removed", "purged")
