@@ -164,3 +164,27 @@ test('requests for one id take turns, and others do not wait', async () => {
   await second
   expect(order).toEqual(['other', 'second'])
 })
+
+test('a refusal says whether some jobs of its request were stored', () => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', 'queues/mail')
+  rig.http('PATCH', 'topics/mail', { config: { recordBytesMax: 1_024 } })
+  const large = job('large', { value: 'x'.repeat(2_000) })
+  expect(addAll(rig, [large])).toMatchObject({ ok: false, outcome: 'none' })
+  expect(addAll(rig, [job('later', { delayMs: 60_000 }), large])).toMatchObject({ ok: false, outcome: 'partial' })
+})
+
+test('a queue with jobs can be changed, and reports a change that it refuses', () => {
+  const rig = new FrontEndRig().start()
+  addAll(rig, [job('a')])
+  expect(rig.http('PUT', 'queues/mail', { stallsMax: 2 })).toMatchObject({ stallsMax: 2 })
+  expect(rig.http('PUT', 'queues/mail', { merge: true, order: 'none' })).toMatchObject({ ok: false, outcome: 'none' })
+})
+
+test('a wait goes on for a delayed job that has the id of a purged one', () => {
+  const rig = new FrontEndRig().start()
+  addAll(rig, [job('a')])
+  rig.http('POST', 'queues/mail/purge')
+  rig.http('POST', 'topics/mail/records', [job('a', { delayMs: 60_000 })])
+  expect(resultOf(rig, 'a').code).toBe('key-not-found')
+})
