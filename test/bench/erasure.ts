@@ -93,7 +93,7 @@ async function measureSearches(count: number) {
   const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', { timeoutMs: 600_000 })
   for (let partition = 0; partition < 4; partition++)
     await broker.call('POST', `/v1/topics/people/partitions/${partition}/records?transaction=${transaction}`, [
-      { value: 1 },
+      { key: 'other', value: 1 },
     ])
   const files = listFiles(join(scratch.folder, `data-${count}`))
   const topicBytes = sum(
