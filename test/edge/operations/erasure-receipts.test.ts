@@ -1,145 +1,16 @@
-// Tests that a receipt lists everything of a key that remains, and that its dates hold. A marker is planted through every
-// feature, and then searched in every file and in the response of every route that reads.
+// Tests what the receipt of an erasure lists, and what a restore does with it.
 
 import { expect, test } from 'bun:test'
-import openapi from '../../../openapi/openapi.json'
 import { FEATURE_LEVELS } from '../../../src/core/cluster/metadata/index.ts'
 import { clusterSnapshotRecords } from '../../../src/core/cluster/metadata/snapshot.ts'
 import { OWN_ENTRIES } from '../../../src/edge/host/data-entries.ts'
 import { ERASURE_PLACES } from '../../../src/edge/wire/schemas/erasure-places.ts'
 import { MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
-import { textOfFiles } from '../../support/stored-text.ts'
-import { DAY_MS, ErasureRig, start } from './erasure-rig.ts'
-
-const KEY = 'ann.secret'
-/** The marker, and its Base64 at each of the three alignments. */
-const FORMS = [KEY, ...['', 'x', 'xx'].map((padding) => btoa(padding + KEY).slice(4, -4))]
-const RECORD = { key: KEY, value: `of ${KEY}` }
-
-type Leftover = { place: string; goneBy: number | null; message: string }
-
-const hasMarker = (text: string): boolean => FORMS.some((form) => text.includes(form))
-const putSchedule = (rig: ErasureRig, name: string, record: object = RECORD) =>
-  rig.call('PUT', `schedules/${name}`, { topic: 't', cron: '0 0 29 2 *', record })
-
-/** Names the topics, or the other entries of the data folder, whose files have the marker. */
-function findInFiles(rig: ErasureRig): string[] {
-  const paths = [...textOfFiles(rig.disk)].flatMap(([path, text]) => (hasMarker(text) ? [path.split('/')] : []))
-  const names = paths.map(([entry, id]) => (entry === 'topics' ? rig.broker.image.topicById(id as never)!.name : entry))
-  return [...new Set(names)].sort()
-}
-
-/** Lists the requests whose response has the marker. It tries every route that reads, with every resource. */
-function findInResponses(rig: ErasureRig): string[] {
-  const values: Record<string, string[]> = {
-    topic: [...rig.broker.image.names],
-    queue: ['q'],
-    group: ['g'],
-    partition: ['0'],
-    name: ['deleted', 'replaced', 'paused'],
-    schedule: ['deleted', 'replaced', 'paused'],
-  }
-  const expand = (path: string): string[] => {
-    const [parameter, name] = /\{(\w+)\}/.exec(path) ?? []
-    return parameter === undefined
-      ? [path]
-      : (values[name!] ?? []).flatMap((one) => expand(path.replace(parameter, one)))
-  }
-  const routes = Object.entries(openapi.paths).filter(([path, methods]) => path.startsWith('/v1/') && 'get' in methods)
-  const paths = routes.flatMap(([path]) => (/\/(ws|watch|stream|events)$/.test(path) ? [] : expand(path.slice(4))))
-  const requests = paths.flatMap((path) => {
-    if (path.endsWith('/job')) return [0, 1, 2, 3].map((offset) => `${path}?record=0:${offset}`)
-    return path.endsWith('/records') ? `${path}?from=earliest` : path
-  })
-  return requests.filter((path) => hasMarker(rig.text(path)))
-}
-
-/** Lets the days pass. The broker runs for a few minutes on each of them, and receives no record. */
-function passUntil(rig: ErasureRig, atMs: number): void {
-  while (rig.clock.now() + 180_000 < atMs)
-    rig.restart(Math.min(DAY_MS, atMs - rig.clock.now() - 180_000)).pass(11 * 60_000)
-}
-
-function plant(rig: ErasureRig): void {
-  const queue = 'topics/t/queues/q'
-  const send = (more: object = {}, query = '') => rig.call('POST', `topics/t/records${query}`, [{ ...RECORD, ...more }])
-  const take = () => rig.call('POST', `${queue}/receive?limit=1&wait=5s`).records[0].receipt
-  rig.call('PUT', queue, { attemptsMax: 1, results: 't.results', progress: 't.progress', leaseMs: 3_600_000 })
-  send({ headers: { 'job-id': `done-${KEY}` }, tags: [KEY] })
-  const done = take()
-  rig.call('POST', `${queue}/extend`, { receipts: [done], progress: [KEY] })
-  rig.call('POST', `${queue}/ack`, { receipts: [done], values: [KEY] })
-  send()
-  rig.call('POST', `${queue}/nack`, { receipts: [take()], reason: `no ${KEY}`, detail: `Traceback: ${KEY}` })
-  send()
-  take()
-  send({ headers: { 'job-id': `waiting-${KEY}` } })
-  send({ scheduleId: `later-${KEY}` }, '?delay=300d')
-  const { transaction } = rig.call('POST', 'transactions', {})
-  // A topic with a key index takes no transaction.
-  if (rig.broker.image.topicNamed('t')!.config.keyIndex !== 'on') send({}, `?transaction=${transaction}`)
-  rig.call('POST', `transactions/${transaction}/abort`)
-  rig.call('PUT', 'groups/g/members/m', { topics: ['t', 'g.retry'], from: 'earliest' })
-  rig.call('POST', 'groups/g/members/m/poll?wait=5s')
-  rig.call('POST', 'groups/g/members/m/retry', { records: [{ topic: 't', partition: 0, offset: 0 }], reason: KEY })
-  for (const name of ['deleted', 'replaced', 'paused']) putSchedule(rig, name)
-  rig.call('DELETE', 'schedules/deleted')
-  putSchedule(rig, 'replaced', { key: 'bob', value: 1 })
-  rig.call('POST', 'schedules/paused/pause')
-  rig.pass(15_000)
-}
+import { KEY, RECORD } from '../../support/erasure-marker.ts'
+import { DAY_MS, ErasureRig, findInFiles, putSchedule, start } from './erasure-rig.ts'
 
 test('every entry of a data folder has a row in the table of places', () => {
   expect(Object.keys(ERASURE_PLACES.dataFolder).sort()).toEqual([...OWN_ENTRIES].sort())
-})
-
-test.each([{ retentionMs: -1 }, { cleanup: 'compact' }, { cleanup: 'compact', keyIndex: 'on' }])(
-  'with %j, the receipt lists each place that has the marker, and only its undated entries outlast its dates',
-  (config) => {
-    const rig = start(config)
-    plant(rig)
-    expect(findInFiles(rig)).toEqual(
-      expect.arrayContaining(['__attempts', '__queues', '__schedules', 't', 't.results']),
-    )
-    expect(findInResponses(rig)).toContain('topics/t/queues/q/attempts')
-    const leftovers: Leftover[] = rig.erase('t', KEY).leftovers
-    const isListed = (name: string): boolean =>
-      leftovers.some(({ place, message }) =>
-        name.startsWith('__')
-          ? place === 'internal-topics'
-          : place === 'tombstones' && message.startsWith(name === 't' ? 'The topic' : `Topic "${name}"`),
-      )
-    expect(findInFiles(rig).filter((name) => !isListed(name))).toEqual([])
-    const withTombstones = (path: string): boolean => /\/(records\?|batches)/.test(path) && isListed(path.split('/')[1])
-    const ofSchedule = ['schedules', 'schedules/paused']
-    expect(findInResponses(rig).filter((path) => !withTombstones(path))).toEqual(ofSchedule)
-    expect(leftovers.filter(({ goneBy }) => goneBy === null)).toMatchObject([
-      { place: 'schedules', message: expect.stringContaining('(1): paused.') },
-    ])
-
-    passUntil(rig, Math.max(...leftovers.map(({ goneBy }) => goneBy ?? 0)))
-    expect([findInFiles(rig), findInResponses(rig)]).toEqual([['__schedules'], ofSchedule])
-    rig.call('DELETE', 'schedules/paused')
-    expect(rig.erase('t', KEY).remedies).toEqual([])
-    expect([findInFiles(rig), findInResponses(rig)]).toEqual([[], []])
-  },
-)
-
-test.each([
-  [{}, 14],
-  [{ segmentMs: 365 * DAY_MS }, 14],
-  [{ deleteRetentionMs: 20 * DAY_MS }, 28],
-  [{ compactionLagMs: 10 * DAY_MS }, 19],
-])('with %j, the tombstone in a large idle topic is gone at its date, within %d days', (config, days) => {
-  const rig = start({ cleanup: 'compact', ...config })
-  const others = Array.from({ length: 500 }, (_, i) => ({ key: `user-${i}`, value: i }))
-  rig.call('POST', 'topics/t/records', [...others, RECORD])
-  passUntil(rig, rig.clock.now() + 2 * DAY_MS)
-  const { completedAt, leftovers } = rig.erase('t', KEY)
-  const { goneBy } = leftovers.find(({ place }: Leftover) => place === 'tombstones')
-  expect([findInFiles(rig), goneBy <= completedAt + days * DAY_MS]).toEqual([['t'], true])
-  passUntil(rig, goneBy)
-  expect([findInFiles(rig), rig.values('t').length]).toEqual([[], others.length])
 })
 
 test.each([

@@ -11,6 +11,7 @@ import {
 import { ErasureService } from '../../../src/core/services/erasure/index.ts'
 import { connectTool, createToolContext, type MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
 import { SimRandom } from '../../sim/random.ts'
+import { hasMarker, RECORD } from '../../support/erasure-marker.ts'
 import { textOfBytes, textOfFiles } from '../../support/stored-text.ts'
 import { FrontEndRig } from './front-end-rig.ts'
 
@@ -140,4 +141,15 @@ export function start(config: object = {}, settings?: ConstructorParameters<type
   const rig = new ErasureRig(settings).start()
   rig.call('PUT', 'topics/t', { partitions: 1, config })
   return rig
+}
+
+export const putSchedule = (rig: ErasureRig, name: string, record: object = RECORD) =>
+  rig.call('PUT', `schedules/${name}`, { topic: 't', cron: '0 0 29 2 *', record })
+
+/** Names the topics, or the other entries of the data folder, whose files have the marker, and the archive. */
+export function findInFiles(rig: ErasureRig): string[] {
+  const paths = [...textOfFiles(rig.disk)].flatMap(([path, text]) => (hasMarker(text) ? [path.split('/')] : []))
+  const names = paths.map(([entry, id]) => (entry === 'topics' ? rig.broker.image.topicById(id as never)!.name : entry))
+  const isArchived = rig.archive.objects.values().some((bytes) => hasMarker(textOfBytes(bytes, true)))
+  return [...new Set(names), ...(isArchived ? ['archive'] : [])].sort()
 }
