@@ -188,3 +188,10 @@ test('a wait goes on for a delayed job that has the id of a purged one', () => {
   rig.http('POST', 'topics/mail/records', [job('a', { delayMs: 60_000 })])
   expect(resultOf(rig, 'a').code).toBe('key-not-found')
 })
+
+test('a deletion that one topic refuses says that it has changed nothing', () => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', 'queues/mail')
+  rig.http('PATCH', 'topics/mail.progress', { config: { protected: 'on' } })
+  expect(rig.http('DELETE', 'queues/mail?topics=true')).toMatchObject({ code: 'topic-protected', outcome: 'none' })
+})
