@@ -1273,7 +1273,7 @@ export type Erasure = {
      */
     obstacles: Array<string>;
     /**
-     * The messages of `leftovers`.
+     * The messages of `leftovers`, except that for `internal-topics`, which needs no action.
      */
     remaining: Array<string>;
     /**

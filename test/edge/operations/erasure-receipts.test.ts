@@ -40,10 +40,16 @@ test('below its feature level, the receipt says that schedules and failure texts
   const rig = start({}, { raisePolicy: 'hold' })
   rig.raiseLevelTo(FEATURE_LEVELS.erasureLeftovers - 1)
   putSchedule(rig, 'live')
-  expect(rig.erase('t', KEY).remaining).toEqual([
-    expect.stringContaining('has not searched the recurring schedules'),
-    expect.stringContaining('failure texts of the erased jobs'),
+  expect(rig.erase('t', KEY).leftovers).toMatchObject([
+    { message: expect.stringContaining('has not searched the recurring schedules') },
+    { message: expect.stringContaining('failure texts of the erased jobs') },
   ])
+})
+
+test("the broker's own files do not make `remaining` of an ordinary receipt longer", () => {
+  const rig = start()
+  putSchedule(rig, 'theirs', { key: 'bob', value: 1 })
+  expect(rig.erase('t', KEY)).toMatchObject({ remaining: [], leftovers: [{ place: 'internal-topics' }] })
 })
 
 test('a dry run lists the schedules of the key, and the receipt forgets their names with the fingerprints', () => {

@@ -185,6 +185,8 @@ function describeReceipt({
 }: ErasureView): string {
   const timeOf = (ms: number): string => new Date(ms).toISOString()
   const endLabel = state === 'complete' ? 'Completed:' : 'Ended:    '
+  // A broker before version 0.11.0 has no `leftovers`.
+  const remaining = (notes as Partial<ErasureView>).leftovers?.map(({ message }) => message) ?? notes.remaining
   const lines = [
     `Erasure ${id} of topic ${topic} is ${state}`,
     `Requested:  ${timeOf(requestedAt)} by ${requestedBy}`,
@@ -196,7 +198,7 @@ function describeReceipt({
       .join(', ')}`,
     `Topics:     ${topics.join(', ')}`,
     ...notes.obstacles.map((text) => `Waiting:    ${text}`),
-    ...notes.remaining.map((text) => `Remaining:  ${text}`),
+    ...remaining.map((text) => `Remaining:  ${text}`),
   ]
   return lines.map((line) => `${escapeControlChars(line)}\n`).join('')
 }

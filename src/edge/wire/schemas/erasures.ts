@@ -100,7 +100,9 @@ export const ErasureSchema = z
       .array(z.object({ broker: count('Node id.'), completedAt: z.int().describe('In Unix milliseconds.') }))
       .describe('When each broker had rewritten its replicas and overwritten its journal. Empty until the completion.'),
     obstacles: z.array(z.string()).describe('What a pending erasure is waiting for.'),
-    remaining: z.array(z.string()).describe('The messages of `leftovers`.'),
+    remaining: z
+      .array(z.string())
+      .describe('The messages of `leftovers`, except that for `internal-topics`, which needs no action.'),
     leftovers: z
       .array(
         z.object({
@@ -162,7 +164,8 @@ export function erasureView(
     ),
     brokers: (completion?.brokers ?? []).map(({ nodeId, at }) => ({ broker: nodeId, completedAt: at })),
     obstacles: [...obstacles],
-    remaining: leftovers.map(({ message }) => message),
+    // Almost every receipt has that entry, and programs take an empty list to mean that nothing needs attention.
+    remaining: leftovers.filter(({ place }) => place !== 'internal-topics').map(({ message }) => message),
     leftovers,
     warnings: hasSearched && Object.values(counts).every((one) => one === 0) ? [`Nothing matched. ${CHECK_KEYS}`] : [],
   }

@@ -74,7 +74,7 @@ export function ErasuresTab({ topic }: { topic: string }) {
   )
 }
 
-function Receipt({ id, state, completedAt, counts, topics, brokers, obstacles, remaining, warnings }: Erasure) {
+function Receipt({ id, state, completedAt, counts, topics, brokers, obstacles, leftovers, warnings }: Erasure) {
   return (
     <section class="receipt">
       <h2>Receipt of {id}</h2>
@@ -91,7 +91,7 @@ function Receipt({ id, state, completedAt, counts, topics, brokers, obstacles, r
       </p>
       <Notes title="Waiting for" notes={obstacles} />
       <Notes title="Warnings" notes={warnings} />
-      <Notes title="Remaining copies" notes={remaining} />
+      <Notes title="Remaining copies" notes={leftovers.map(({ message }) => message)} />
     </section>
   )
 }
