@@ -5,7 +5,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from naru_client import AsyncProducer, AsyncWorker, NaruError, ProducerRecord, Worker
+from naru_client import AsyncJobQueue, AsyncProducer, AsyncWorker, JobQueue, NaruError, ProducerRecord, Worker
 from stage import WAIT_S, in_thread, until
 
 COUNT = 40
@@ -115,7 +115,7 @@ def test_an_add_that_is_cancelled_while_the_buffer_is_full_has_no_effect(stage, 
     assert stage.stored() == ["held", *earlier]
 
 
-@pytest.mark.parametrize("style", ["flush", "no flush", "async", "async helpers"])
+@pytest.mark.parametrize("style", ["flush", "async", "async helpers"])
 def test_exactly_the_jobs_whose_added_records_are_stored_complete(stage, style):
     stage.create_queue(COUNT, attemptsMax=1)
     stage.create_topic(topic=stage.output, cleanup="compact")
@@ -128,7 +128,6 @@ def test_exactly_the_jobs_whose_added_records_are_stored_complete(stage, style):
 
     handler = {
         "flush": lambda job: add_and_flush(producer, stage.output, job.value),
-        "no flush": lambda job: producer.add(stage.output, job.value, key=key_of(job.value)),
         "async": lambda job: add_and_flush_async(producer, stage.output, job.value),
         "async helpers": with_helpers,
     }[style]
@@ -137,6 +136,75 @@ def test_exactly_the_jobs_whose_added_records_are_stored_complete(stage, style):
     work.close()
     assert sorted(work.values) == sorted(stage.stored(stage.output)) == GOOD
     asyncio.run(producer.close()) if is_async else producer.close()
+
+
+@pytest.mark.parametrize("kind", [Worker, AsyncWorker])
+@pytest.mark.parametrize("fault", ["refusal", "outage"])
+def test_a_job_of_a_worker_does_not_depend_on_records_that_it_has_not_flushed(stage, closed_url, caplog, kind, fault):
+    stage.create_queue(3, attemptsMax=1)
+    stage.create_topic(topic=stage.output, cleanup="compact")
+    options = {"brokers": closed_url} if fault == "outage" else {}
+    producer = stage.producer(AsyncProducer, **options) if kind is AsyncWorker else stage.producer(**options)
+    work = stage.work(lambda job: producer.add(stage.output, job.value), kind)
+    until(lambda: len(work.values) + len(work.failures) == 3)
+    assert work.values == [0, 1, 2]
+    if fault == "refusal":
+        until(lambda: "flush()" in caplog.text)
+    with pytest.raises(NaruError, match="key-required" if fault == "refusal" else "close-incomplete"):
+        closing = producer.close(timeout_ms=None if fault == "refusal" else 0)
+        asyncio.run(closing)
+    # The exit of the tests must not wait for the records.
+    producer._writes.buffer._abandoned_sends = set(producer._writes.buffer._sends)
+
+
+def test_only_a_job_that_has_added_nothing_raises_the_failure_that_an_earlier_job_has_left(stage):
+    stage.create_queue(4, attemptsMax=1)
+    stage.create_topic(topic=stage.output, cleanup="compact")
+    producer = stage.producer()
+    steps = [lambda: producer.add(stage.output, 0), lambda: add_and_flush(producer, stage.output, 1)]
+    work = stage.work(lambda job: [*steps, producer.flush, producer.flush][job.value]())
+    until(lambda: len(work.values) + len(work.failures) == 4)
+    assert work.values == [0, 1, 3]
+
+
+@pytest.mark.parametrize("kind", [JobQueue, AsyncJobQueue])
+@pytest.mark.parametrize("flushes", [False, True])
+def test_exactly_the_jobs_of_a_job_queue_whose_added_records_are_stored_complete(stage, kind, flushes):
+    stage.create_topic(topic=stage.output, cleanup="compact")
+    producer = stage.producer(AsyncProducer) if kind is AsyncJobQueue else stage.producer()
+    values, failures = [], []
+    options = {
+        "concurrency": 4,
+        "block": False,
+        "on_completed": lambda _, job: values.append(job.value),
+        "on_failed": lambda _, job: failures.append(job.value),
+    }
+
+    def handle(job):
+        if flushes:
+            return (ASYNC_WRITES if kind is AsyncJobQueue else WRITES)["add"](producer, stage.output, job.value)
+        return producer.add(stage.output, job.value, key=key_of(job.value))
+
+    def wait():
+        until(lambda: len({*values, *failures}) == COUNT)
+
+    async def main():
+        async def handle_async(job):
+            await handle(job)
+
+        async with AsyncJobQueue(stage.topic) as queue:
+            await queue.work(handle_async, **options)
+            await asyncio.to_thread(wait)
+
+    with JobQueue(stage.topic) as queue:
+        for n in range(COUNT):
+            queue.add(n)
+        if kind is JobQueue:
+            queue.work(handle, **options)
+            wait()
+        else:
+            asyncio.run(main())
+    assert sorted(values) == sorted(stage.stored(stage.output)) == GOOD
 
 
 def test_a_job_that_handles_the_error_of_its_flush_completes(stage):

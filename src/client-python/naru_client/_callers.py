@@ -54,6 +54,8 @@ class Caller:
 
     def may_help(self, other: "Caller") -> bool:
         """Whether this caller may have added its records for the other, which then has to report their failure."""
+        if self.job is not None and self.job is not other.job:
+            return False
         return self.has_ended or self.kind != other.kind or (self.parent is not None and self.parent() is other)
 
     @property
@@ -139,10 +141,10 @@ class FailureLedger:
             # Nobody else may be left to report the failure, as when a caller has shared its work with a pool.
             is_helper = other is not caller and other in self._unreported and other.may_help(caller)
             is_covered = not has_added or caller.is_main_program or is_helper
-            if other is caller or (is_covered and _may_be_helper(other, caller.job, failed_at)):
+            if other is caller or (is_covered and _may_report(other, caller.job, failed_at)):
                 errors.append(error)
                 # Any of the running jobs may have started a thread that belongs to no job, so each must learn of it.
-                if caller.job is None or other.job is caller.job:
+                if caller.job is None or other.job is not None:
                     self._unreported.pop(other, None)
                 if is_helper and caller.job is None and other.job is None:
                     taken.setdefault(other.loop, (other, error))
@@ -180,6 +182,8 @@ class FailureLedger:
         return own or next(iter(errors), None)
 
 
-def _may_be_helper(other: Caller, job: JobWrites | None, failed_at: float) -> bool:
-    """Whether `other` may have added its records on behalf of `job`, or of a caller outside any job."""
-    return job is None or other.job is job or (other.job is None and failed_at >= job.started_at)
+def _may_report(other: Caller, job: JobWrites | None, failed_at: float) -> bool:
+    """Whether a flush within `job`, or outside any job, may report the failure of `other`."""
+    if job is None or other.job is job:
+        return True
+    return failed_at >= job.started_at if other.job is None else other.job.has_ended

@@ -59,7 +59,7 @@ class RecordBuffer:
         """Returns True if the caller must now wait for `make_room`."""
         if caller.ledger is not self.ledger:
             self.ledger.note_add(caller)
-            if caller.job is not None:
+            if caller.job is not None and caller.job.includes_adds:
                 caller.job.buffers.add(self)
         self._added.append((path, record))
         self._added_bytes += len(record.text) + RECORD_OVERHEAD_BYTES
@@ -87,7 +87,7 @@ class RecordBuffer:
             by_path.setdefault(path, []).append(record)
         for path, records in by_path.items():
             self._queued_bytes += _size_of(records)
-            jobs = [caller.job for caller in _callers_of(records) if caller.job is not None]
+            jobs = [caller.job for caller in _callers_of(records) if caller.job and caller.job.includes_adds]
             for send in self._open_queue(path).add(records, self._timeout_s, self._settle):
                 if send not in self._sends:
                     self._sends.add(send)
