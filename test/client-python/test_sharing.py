@@ -293,13 +293,33 @@ def test_a_task_that_keeps_adding_lets_others_run_and_gathered_adds_keep_their_o
     assert stage.stored() == list(range(2_000))
 
 
-@pytest.mark.parametrize("adds_itself", [False, True])
-def test_each_task_learns_of_the_failures_of_its_helper_tasks_although_another_flushes_first(stage, adds_itself):
+@pytest.mark.parametrize("adds", ["before", "after", "never"])
+def test_a_flush_does_not_raise_the_failure_of_a_stranger_that_has_been_raised(stage, adds):
+    stage.create_topic(cleanup="compact")
+
+    async def fail(producer):
+        await asyncio.gather(producer.add(stage.topic, 0), producer.add(stage.topic, 5))
+        with pytest.raises(NaruError, match="key-required"):
+            await producer.flush()
+
+    async def main():
+        async with stage.producer(AsyncProducer) as producer:
+            failing = asyncio.create_task(fail(producer))
+            if adds == "before":
+                await producer.add(stage.topic, 1, key="k")
+            await failing
+            if adds == "after":
+                await producer.add(stage.topic, 1, key="k")
+            await producer.flush()
+
+    asyncio.run(main())
+
+
+def test_each_task_learns_of_the_failures_of_its_helper_tasks_although_another_flushes_first(stage):
     stage.create_topic(cleanup="compact")
 
     async def handle(producer, n, turn):
-        if adds_itself:
-            await producer.add(stage.topic, -1, key="header")
+        await producer.add(stage.topic, -1, key="header")
         await asyncio.gather(producer.add(stage.topic, n, key=key_of(n)))
         async with turn:
             await producer.flush()
@@ -338,6 +358,5 @@ def test_a_caller_that_also_adds_learns_of_the_failures_of_a_pool_that_stays(sta
         else:
             start = server.submit if caller == "thread of another pool" else in_thread
             run = (lambda n: asyncio.run(handle_async(n))) if caller == "task" else handle
-            calls = [start(run, n) for n in (0, 5)]
-            succeeded = [n for n, call in zip((0, 5), calls, strict=True) if call.exception(WAIT_S) is None]
+            succeeded = [n for n in (0, 5) if start(run, n).exception(WAIT_S) is None]
     assert set(succeeded) <= set(GOOD)

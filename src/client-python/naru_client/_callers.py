@@ -16,8 +16,6 @@ FAILED_CALLERS_STEP = 1_024
 # The name of a thread of a `ThreadPoolExecutor`. The group is the name of the pool.
 POOL_THREAD_PATTERN = re.compile(r"(.+)_\d+")
 
-Runner = threading.Thread | asyncio.Task[Any]
-
 
 class _Presence:
     """Only a context refers to it, so it disappears with a thread, a greenlet or a request of a server."""
@@ -35,13 +33,11 @@ class Caller:
     def __init__(self, presence: _Presence, task: asyncio.Task[Any] | None, parent: "Caller | None") -> None:
         self.thread_id = threading.get_ident()
         self.task = None if task is None else weakref.ref(task)
-        self.runner = weakref.ref(threading.current_thread() if task is None else task)
-        self.loop = None if task is None else weakref.ref(task.get_loop())
         # The running callers of one kind are taken to be independent, like the requests of a server.
         self.kind = "task" if task is not None else _get_pool_name()
         self.job = job_writes.get()
         # The caller whose context this one has inherited. It may have delegated its flush, as `wait_for` does.
-        self.parent = None if parent is None else weakref.ref(parent)
+        self._parent = None if parent is None else weakref.ref(parent)
         # The ledger in which this caller is known to be listed, which spares `add` a lookup.
         self.ledger: FailureLedger | None = None
         self._presence = weakref.ref(presence)
@@ -52,11 +48,14 @@ class Caller:
             return self._presence() is None
         return (task := self.task()) is None or task.done()
 
+    def get_parent(self) -> "Caller | None":
+        return None if self._parent is None else self._parent()
+
     def may_help(self, other: "Caller") -> bool:
         """Whether this caller may have added its records for the other, which then has to report their failure."""
         if self.job is not None and self.job is not other.job:
             return False
-        return self.has_ended or self.kind != other.kind or (self.parent is not None and self.parent() is other)
+        return self.has_ended or self.kind != other.kind or self.get_parent() is other
 
     @property
     def is_main_program(self) -> bool:
@@ -86,7 +85,8 @@ class FailureLedger:
     """Decides which flush raises the failure of an added record. Only `note_add` may run outside the I/O thread.
 
     Invariant: nothing but a caller's own flush takes its failure away from it, and nothing but a flush within a job
-    takes a failure away from that job. A helper's failure reaches each caller for which it may have worked.
+    takes a failure away from that job. Once a flush has raised a failure, a later one raises it only if it is known
+    to be that caller's.
     """
 
     def __init__(self) -> None:
@@ -98,8 +98,6 @@ class FailureLedger:
         self._inheritable: weakref.WeakKeyDictionary[Caller, NaruError] = weakref.WeakKeyDictionary()
         # The failures that no flush has raised, each with the time of its caller's latest one.
         self._unreported: dict[Caller, tuple[NaruError, float]] = {}
-        # A helper's failure that one flush has raised, for each other thread and task that was running then.
-        self._owed: weakref.WeakKeyDictionary[Runner, NaruError] = weakref.WeakKeyDictionary()
         # Each flush that is waiting also learns of the failures that another flush takes meanwhile.
         self._flushes: dict[object, dict[Caller, tuple[NaruError, float]]] = {}
 
@@ -132,39 +130,26 @@ class FailureLedger:
         has_added = caller in self._adders
         self._adders.discard(caller)
         caller.ledger = None
-        if not has_added and caller.parent is not None and (parent := caller.parent()) is not None:
+        if not has_added and (parent := caller.get_parent()) is not None:
             errors.append(self._inheritable.pop(parent, None))
-        if caller.job is None and (runner := caller.runner()) is not None:
-            errors.append(self._owed.pop(runner, None))
-        taken: dict[object, tuple[Caller, NaruError]] = {}
         for other, (error, failed_at) in self._flushes.pop(flush).items():
             # Nobody else may be left to report the failure, as when a caller has shared its work with a pool.
-            is_helper = other is not caller and other in self._unreported and other.may_help(caller)
+            is_helper = other is not caller and other in self._own and other.may_help(caller)
             is_covered = not has_added or caller.is_main_program or is_helper
             if other is caller or (is_covered and _may_report(other, caller.job, failed_at)):
                 errors.append(error)
                 # Any of the running jobs may have started a thread that belongs to no job, so each must learn of it.
                 if caller.job is None or other.job is not None:
                     self._unreported.pop(other, None)
-                if is_helper and caller.job is None and other.job is None:
-                    taken.setdefault(other.loop, (other, error))
-        for helper, error in taken.values():
-            self._owe_to_others(error, helper, caller)
+                is_orphan = other.has_ended and other in self._own and other.job is None
+                # The parent of a finished helper must still learn of it, unless it has delegated this flush.
+                if is_orphan and (parent := other.get_parent()) and parent not in (caller, caller.get_parent()):
+                    self._own.setdefault(parent, error)
         if caller.job is not None:
             for ledger, other in list(caller.job.failures):
                 if ledger is self and (other is caller or not has_added or other.has_ended):
                     errors.append(caller.job.failures.pop((ledger, other)))
         return next(filter(None, errors), None)
-
-    def _owe_to_others(self, error: NaruError, helper: Caller, taker: Caller) -> None:
-        """Any thread or task that is running may be the one that has started the helper."""
-        runners: set[Runner] = set(threading.enumerate())
-        for reference in {helper.loop, taker.loop}:
-            if reference is not None and (loop := reference()) is not None:
-                runners |= asyncio.all_tasks(loop)
-        parent = None if taker.parent is None else taker.parent()
-        for runner in runners - {one.runner() for one in (helper, taker, parent) if one is not None}:
-            self._owed.setdefault(runner, error)
 
     def forget_job(self, job: JobWrites) -> None:
         """The worker has taken over the failures of this job."""
@@ -173,12 +158,10 @@ class FailureLedger:
 
     def close(self, caller: Caller) -> NaruError | None:
         """Like a flush, but also returns any failure that no flush has raised."""
-        self._owed.clear()
         self.begin_flush(flush := object())
         errors = [error for error, _ in self._unreported.values()]
         own = self.end_flush(flush, caller)
         self._unreported.clear()
-        self._owed.clear()
         return own or next(iter(errors), None)
 
 
