@@ -1,6 +1,7 @@
 """Callers that share a producer each learn the outcome of their own records. A compacted topic refuses keyless ones."""
 
 import asyncio
+import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -360,3 +361,14 @@ def test_a_caller_that_also_adds_learns_of_the_failures_of_a_pool_that_stays(sta
             run = (lambda n: asyncio.run(handle_async(n))) if caller == "task" else handle
             succeeded = [n for n in (0, 5) if start(run, n).exception(WAIT_S) is None]
     assert set(succeeded) <= set(GOOD)
+
+
+def test_a_failure_that_no_flush_raises_is_logged_although_it_closely_follows_another(stage, caplog):
+    stage.create_topic(cleanup="compact")
+    producer = stage.producer()
+    with pytest.raises(NaruError):
+        add_and_flush(producer, stage.topic, 0)
+    producer.add(stage.topic, 0)
+    producer.add(stage.topic, 5)
+    in_thread(add_and_flush, producer, stage.topic, 1).result(WAIT_S)
+    until(lambda: sum(map(int, re.findall(r"(\d+) records passed to add\(\) have failed", caplog.text))) == 3)

@@ -50,6 +50,8 @@ class RecordBuffer:
         self._abandoned_sends: set[asyncio.Future[object]] = set()
         self.ledger = FailureLedger()
         self._warned_at = -math.inf
+        # The number of failed records that no warning has counted yet, and the latest error.
+        self._unlogged: tuple[int, NaruError] | None = None
 
     @property
     def is_empty(self) -> bool:
@@ -127,6 +129,7 @@ class RecordBuffer:
 
     def end(self, caller: Caller) -> None:
         """Raises unless all added records are stored. The caller has waited for them as long as it can."""
+        self._log_failures()
         failure = self.ledger.close(caller)
         if self._queued_count:
             message = f"close() has timed out, and {self._queued_count} records passed to add() may be lost"
@@ -143,7 +146,9 @@ class RecordBuffer:
             if not done:
                 self._abandoned_sends = sends
                 message = f"The process is exiting, and {self._queued_count} records passed to add() may be lost"
-                return warn("close-incomplete", message)
+                warn("close-incomplete", message)
+                break
+        self._log_failures()
 
     def _settle(self, records: list[EncodedRecord], error: NaruError | None) -> None:
         self._queued_bytes -= _size_of(records)
@@ -152,12 +157,22 @@ class RecordBuffer:
             return
         for caller in _callers_of(records):
             self.ledger.note_failure(caller, error)
-        # The next flush may never come.
-        if monotonic() - self._warned_at >= LOSS_WARNING_INTERVAL_S:
-            self._warned_at = monotonic()
-            warn(
-                error.code, f"{len(records)} records passed to add() have failed, and flush() raises the error. {error}"
-            )
+        # The caller may never flush, so every failure is logged.
+        count, is_due = len(records), self._unlogged is not None
+        self._unlogged = count + (self._unlogged[0] if self._unlogged else 0), error
+        if (delay_s := self._warned_at + LOSS_WARNING_INTERVAL_S - monotonic()) <= 0:
+            self._log_failures()
+        # If a log handler adds records, the failure of one warning must not cause the next.
+        elif all(caller.thread_id == get_runtime().logs.thread.ident for caller in _callers_of(records)):
+            self._unlogged = self._unlogged if is_due else None
+        elif not is_due:
+            get_runtime().loop.call_later(delay_s, self._log_failures)
+
+    def _log_failures(self) -> None:
+        if self._unlogged is not None:
+            (count, error), self._unlogged, self._warned_at = self._unlogged, None, monotonic()
+            advice = "To handle that, call flush() in the thread, task or job that adds them"
+            warn(error.code, f"{count} records passed to add() have failed. {advice}. {error}")
 
 
 def _callers_of(records: list[EncodedRecord]) -> list[Caller]:
@@ -202,6 +217,6 @@ def _flush_at_exit() -> None:
     for buffer in list(_buffers.get(os.getpid(), ())):
         # The I/O thread may be gone, or may be the one that exits.
         with contextlib.suppress(NaruError, RuntimeError):
-            if not buffer.is_empty:
+            if not buffer.is_empty or buffer._unlogged:
                 call(buffer.flush_at_exit())
             get_runtime().logs.flush(EXIT_TIMEOUT_S)
