@@ -29,7 +29,8 @@ def run(stage, program, ending, options="", silence_s=WAIT_S):
         ending = ending.replace("time.sleep", "await asyncio.sleep")
     child = stage.spawn(f"""
         import naru_client._record_buffer as buffer
-        buffer.LINGER_S, buffer.EXIT_SILENCE_S = 999, {silence_s}
+        buffer.LINGER_S = 999
+        buffer.EXIT_SILENCE_S = buffer.TERMINATION_SILENCE_S = {silence_s}
         {PROGRAMS[program].format(options=options, ending=ending)}
     """)
     errors = child.communicate(timeout=WAIT_S)[1]
@@ -48,6 +49,36 @@ def test_an_ending_stores_the_added_records_and_keeps_its_exit_status(stage, pro
 def test_an_ending_during_an_outage_logs_the_loss(stage, closed_url, ending):
     _, errors = run(stage, "global", ENDINGS[ending][0], f"brokers='{closed_url}'", silence_s=0.1)
     assert "1 records passed to add() may be lost" in errors
+
+
+def test_sigterm_stores_a_record_that_a_thread_has_added_after_a_flush(stage):
+    stage.create_topic()
+    adding = "thread = threading.Thread(target=producer.add, args=(topic, 2)); thread.start(); thread.join()"
+    status, _ = run(stage, "global", f"producer.flush(); {adding}; {ENDINGS['SIGTERM'][0]}")
+    assert (status, stage.stored()) == (-signal.SIGTERM, [1, 2])
+
+
+def test_sigterm_during_an_outage_does_not_wait_as_long_as_an_exit(stage, closed_url):
+    child = stage.spawn(f"""
+        import naru_client._record_buffer as buffer
+        buffer.EXIT_SILENCE_S, buffer.TERMINATION_SILENCE_S = 999, 0.1
+        Producer(brokers="{closed_url}").add(topic, 1)
+        {ENDINGS["SIGTERM"][0]}
+    """)
+    assert "1 records passed to add() may be lost" in child.communicate(timeout=WAIT_S)[1]
+
+
+@pytest.mark.parametrize("then", ["pass", "producer.flush()"])
+def test_a_daemonic_process_that_has_added_a_record_exits_with_143(stage, then):
+    stage.create_topic()
+    child = stage.spawn(f"""
+        import multiprocessing
+        def add():
+            producer = Producer(); producer.add(topic, 1); {then}; {ENDINGS["SIGTERM"][0]}
+        process = multiprocessing.get_context("fork").Process(target=add, daemon=True)
+        process.start(); process.join(); sys.exit(process.exitcode)
+    """)
+    assert (child.wait(WAIT_S), stage.stored()) == (143, [1])
 
 
 @pytest.mark.parametrize("program", ["with", "async with"])
@@ -95,6 +126,10 @@ LATER_HOSTS = {
     ),
     "closes the producer and holds the interpreter lock": (
         "producer.close(); os.system(f'(sleep 0.2; kill {{os.getpid()}}) &'); sum(range(10**13))",
+        -signal.SIGTERM,
+    ),
+    "flushes the producer and holds the interpreter lock": (
+        "producer.flush(); os.system(f'(sleep 0.2; kill {{os.getpid()}}) &'); sum(range(10**13))",
         -signal.SIGTERM,
     ),
     "terminates a child that it has just forked": (

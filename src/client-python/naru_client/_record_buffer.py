@@ -16,7 +16,7 @@ from ._errors import NaruError, warn
 from ._exits import before_host_exit
 from ._runtime import EXIT_TIMEOUT_S, call, get_runtime, submit
 from ._send_queue import RANDOM_ID_BYTES, EncodedRecord, SendQueue
-from ._termination import delay_termination, end_delay
+from ._termination import delay_termination, end_delay, is_daemonic
 
 # How long a record waits for others. The caller of `add` does not wait for it.
 LINGER_S = 0.005
@@ -25,6 +25,8 @@ RECORD_OVERHEAD_BYTES = 150
 LOSS_WARNING_INTERVAL_S = 1
 # An exiting process stops waiting when no buffered record has had an outcome for this long.
 EXIT_SILENCE_S = 10
+# The same after SIGTERM. It is short, because the program keeps running meanwhile.
+TERMINATION_SILENCE_S = 1
 
 # The buffers of each process. A forked child must neither repeat nor wait for the records of its parent.
 _buffers: dict[int, "weakref.WeakSet[RecordBuffer]"] = {}
@@ -78,6 +80,10 @@ class RecordBuffer:
     async def _collect_later(self) -> None:
         await asyncio.sleep(LINGER_S)
         self.collect()
+        end_delay(self, self._is_idle)
+
+    def _is_idle(self) -> bool:
+        return self.is_empty and not self._is_collection_due and self._unlogged is None
 
     def collect(self) -> None:
         """Moves the added records to the queues of their topics."""
@@ -138,11 +144,11 @@ class RecordBuffer:
         if failure is not None:
             raise failure
 
-    async def flush_at_exit(self) -> None:
+    async def flush_at_exit(self, silence_s: float) -> None:
         self.collect()
         sends = self._sends - self._abandoned_sends
         while sends:
-            done, sends = await asyncio.wait(sends, timeout=EXIT_SILENCE_S, return_when=asyncio.FIRST_COMPLETED)
+            done, sends = await asyncio.wait(sends, timeout=silence_s, return_when=asyncio.FIRST_COMPLETED)
             if not done:
                 self._abandoned_sends = sends
                 message = f"The process is exiting, and {self._queued_count} records passed to add() may be lost"
@@ -153,8 +159,11 @@ class RecordBuffer:
     def _settle(self, records: list[EncodedRecord], error: NaruError | None) -> None:
         self._queued_bytes -= _size_of(records)
         self._queued_count -= len(records)
-        if error is None:
-            return
+        if error is not None:
+            self._note_failure(records, error)
+        end_delay(self, self._is_idle)
+
+    def _note_failure(self, records: list[EncodedRecord], error: NaruError) -> None:
         for caller in _callers_of(records):
             self.ledger.note_failure(caller, error)
         # The caller may never flush, so every failure is logged.
@@ -173,6 +182,7 @@ class RecordBuffer:
             (count, error), self._unlogged, self._warned_at = self._unlogged, None, monotonic()
             advice = "To handle that, call flush() in the thread, task or job that adds them"
             warn(error.code, f"{count} records passed to add() have failed. {advice}. {error}")
+            end_delay(self, self._is_idle)
 
 
 def _callers_of(records: list[EncodedRecord]) -> list[Caller]:
@@ -195,19 +205,15 @@ def _register(buffer: RecordBuffer) -> None:
                 _exiting_processes.add(os.getpid())
     buffers.add(buffer)
     before_host_exit(_flush_at_exit)
-    delay_termination(_flush_at_termination)
-
-
-def release_sigterm() -> None:
-    """Call it after closing a producer. The next `add` delays the termination again."""
-    if all(buffer.is_empty and not buffer._is_collection_due for buffer in list(_buffers.get(os.getpid(), ()))):
-        end_delay()
+    if os.getpid() not in _exiting_processes:
+        delay_termination(buffer, _flush_at_termination)
 
 
 async def _flush_at_termination() -> None:
     """Code that is still running cannot delay the exit, because each of its later calls of `add` waits for itself."""
     _exiting_processes.add(os.getpid())
-    await asyncio.gather(*(buffer.flush_at_exit() for buffer in list(_buffers[os.getpid()])))
+    silence_s = EXIT_SILENCE_S if is_daemonic() else TERMINATION_SILENCE_S
+    await asyncio.gather(*(buffer.flush_at_exit(silence_s) for buffer in list(_buffers[os.getpid()])))
     get_runtime().logs.flush(EXIT_TIMEOUT_S)
 
 
@@ -218,5 +224,5 @@ def _flush_at_exit() -> None:
         # The I/O thread may be gone, or may be the one that exits.
         with contextlib.suppress(NaruError, RuntimeError):
             if not buffer.is_empty or buffer._unlogged:
-                call(buffer.flush_at_exit())
+                call(buffer.flush_at_exit(EXIT_SILENCE_S))
             get_runtime().logs.flush(EXIT_TIMEOUT_S)

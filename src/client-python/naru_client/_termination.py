@@ -1,4 +1,4 @@
-"""Delays the default action of SIGTERM, so that the process can first send its buffered records.
+"""Delays the default action of SIGTERM while records are buffered, so that the process can first send them.
 
 A library must not take a signal away from its host, and a host that finds a Python handler defers to it or chains to
 it. The signal is therefore caught by `faulthandler`, whose C handler writes a traceback to a pipe. The `signal` module
@@ -10,11 +10,14 @@ import atexit
 import contextlib
 import faulthandler
 import functools
+import operator
 import os
 import signal
+import sys
 import threading
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain, compress
+from typing import Any, NamedTuple
 
 from ._runtime import Operation, get_runtime, spawn
 
@@ -24,42 +27,75 @@ class _Pipe(NamedTuple):
     writer: int
 
 
-# It is read only at the exit, so it has data if the signal has arrived.
-_pipe: _Pipe | None = None
+# The pipe of each process. It is read only at the exit, so it has data if the signal has arrived.
+_pipes: dict[int, _Pipe] = {}
+# The signal is caught while this set has a member.
+_holders: set[object] = set()
 # The address of the C handler, once it has been installed.
 _own_handler: int | None = None
 _forking = threading.local()
+# Windows has no such function.
+_unregister = functools.partial(getattr(faulthandler, "unregister", bool), signal.SIGTERM)
 
 
-def delay_termination(finish: Callable[[], Operation[None]]) -> None:
+def delay_termination(holder: object, finish: Callable[[], Operation[None]]) -> None:
     """Makes SIGTERM run `finish` before it ends the process, unless the host handles or ignores that signal."""
-    global _pipe, _own_handler
-    if not _may_set_handler() or _get_handler() is not None:
+    global _own_handler
+    _holders.add(holder)
+    if os.name != "posix" or _get_handler() is not None:
         return
-    if _pipe is None:
-        _pipe = _Pipe(*os.pipe())
-        for end in _pipe:
-            os.set_blocking(end, False)
-        _watch(_pipe.reader, finish)
+    register = functools.partial(faulthandler.register, signal.SIGTERM, _open_pipe(finish).writer, all_threads=False)
     # `faulthandler` does not notice that a host has replaced its handler, and would not install it again.
-    faulthandler.unregister(signal.SIGTERM)
-    faulthandler.register(signal.SIGTERM, _pipe.writer, all_threads=False)
-    _own_handler = _get_handler()
+    steps = [_unregister, register, functools.partial(_load_getsig(), signal.SIGTERM)]
+    if results := _run_atomically(_is_handler(None), steps):
+        _own_handler = results[-1]
 
 
-def end_delay() -> None:
-    """Restores the default action, which also ends a process whose I/O thread cannot get the interpreter lock."""
-    if _may_set_handler() and _is_installed():
-        faulthandler.unregister(signal.SIGTERM)
+def end_delay(holder: object, is_idle: Callable[[], bool]) -> None:
+    """Restores the default action after the last holder. Only that can end C code that holds the interpreter lock."""
+    if holder not in _holders or not is_idle() or is_daemonic():
+        return
+    _holders.discard(holder)
+    if not is_idle():  # Another thread has added a record meanwhile.
+        _holders.add(holder)
+    elif _own_handler is not None:
+        is_unneeded = map(operator.and_, _is_handler(_own_handler), map(operator.not_, [_holders]))
+        _run_atomically(is_unneeded, [_unregister])
 
 
-def _may_set_handler() -> bool:
-    """Only on the main thread can a change not race with the host's `signal.signal`."""
-    return os.name == "posix" and threading.current_thread() is threading.main_thread()
+def is_daemonic() -> bool:
+    """SIGTERM is the normal end of a daemonic process, for example in a pool. After an `add`, it exits with 143."""
+    return (process := sys.modules.get("multiprocessing.process")) is not None and process.current_process().daemon
 
 
-def _is_installed() -> bool:
-    return _own_handler is not None and _get_handler() == _own_handler
+def _run_atomically(condition: Iterator[bool], steps: Sequence[Callable[[], Any]]) -> list[Any]:
+    """Evaluates a lazy condition, and runs the steps if it holds. All of them must be written in C.
+
+    No bytecode runs in between, so no other thread can add a record or install the host's handler meanwhile.
+    """
+    return list(map(operator.methodcaller("__call__"), chain.from_iterable(compress([steps], condition))))
+
+
+def _is_handler(address: int | None) -> Iterator[bool]:
+    return map(operator.eq, [address], map(_load_getsig(), [signal.SIGTERM]))
+
+
+def _unregister_if_installed() -> None:
+    if _own_handler is not None:
+        _run_atomically(_is_handler(_own_handler), [_unregister])
+
+
+def _open_pipe(finish: Callable[[], Operation[None]]) -> _Pipe:
+    if (pipe := _pipes.get(os.getpid())) is None:
+        created = _Pipe(*os.pipe())
+        for end in created:
+            os.set_blocking(end, False)
+        if (pipe := _pipes.setdefault(os.getpid(), created)) is created:
+            _watch(pipe.reader, finish)
+        else:
+            for end in created:
+                os.close(end)
+    return pipe
 
 
 @functools.cache
@@ -97,8 +133,9 @@ def _watch(reader: int, finish: Callable[[], Operation[None]]) -> None:
 def _terminate() -> None:
     """Ends the process by the signal, as its parent expects."""
     try:
-        faulthandler.unregister(signal.SIGTERM)
-        os.kill(os.getpid(), signal.SIGTERM)
+        if not is_daemonic():
+            _unregister()
+            os.kill(os.getpid(), signal.SIGTERM)
     finally:
         os._exit(128 + signal.SIGTERM)  # The first process of a container is immune to the default action.
 
@@ -106,15 +143,15 @@ def _terminate() -> None:
 @atexit.register
 def _terminate_if_signalled() -> None:
     """A program that reaches its end during the delay must not report success."""
-    end_delay()
+    _unregister_if_installed()
     with contextlib.suppress(OSError):
-        if _pipe is not None and os.read(_pipe.reader, 1):
+        if (pipe := _pipes.get(os.getpid())) is not None and os.read(pipe.reader, 1):
             _terminate()
 
 
 def _block_during_fork() -> None:
     """Until a child has removed the handler, a signal for it would be written to its parent's pipe."""
-    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM]) if _is_installed() else None
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM]) if _pipes else None
 
 
 def _unblock() -> None:
@@ -123,10 +160,9 @@ def _unblock() -> None:
 
 
 def _reset_in_child() -> None:
-    global _pipe
-    if _is_installed():
-        faulthandler.unregister(signal.SIGTERM)
-    _pipe = None
+    _unregister_if_installed()
+    _pipes.clear()
+    _holders.clear()
     _unblock()
 
 
