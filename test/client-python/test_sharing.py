@@ -150,7 +150,7 @@ def test_a_job_of_a_worker_does_not_depend_on_records_that_it_has_not_flushed(st
     until(lambda: len(work.values) + len(work.failures) == 3)
     assert work.values == [0, 1, 2]
     if fault == "refusal":
-        until(lambda: "flush()" in caplog.text)
+        until(lambda: re.search(rf"flush\(\).*{stage.output}", caplog.text))
     with pytest.raises(NaruError, match="key-required" if fault == "refusal" else "close-incomplete"):
         closing = producer.close(timeout_ms=None if fault == "refusal" else 0)
         asyncio.run(closing)
@@ -371,4 +371,5 @@ def test_a_failure_that_no_flush_raises_is_logged_although_it_closely_follows_an
     producer.add(stage.topic, 0)
     producer.add(stage.topic, 5)
     in_thread(add_and_flush, producer, stage.topic, 1).result(WAIT_S)
-    until(lambda: sum(map(int, re.findall(r"(\d+) records passed to add\(\) have failed", caplog.text))) == 3)
+    pattern = rf"(\d+) records passed to add\(\) have failed.*{stage.topic}"
+    until(lambda: sum(map(int, re.findall(pattern, caplog.text))) == 3)

@@ -136,7 +136,7 @@ class FailureLedger:
             # Nobody else may be left to report the failure, as when a caller has shared its work with a pool.
             is_helper = other is not caller and other in self._own and other.may_help(caller)
             is_covered = not has_added or caller.is_main_program or is_helper
-            if other is caller or (is_covered and _may_report(other, caller.job, failed_at)):
+            if other is caller or (is_covered and self._may_report(other, caller.job, failed_at)):
                 errors.append(error)
                 # Any of the running jobs may have started a thread that belongs to no job, so each must learn of it.
                 if caller.job is None or other.job is not None:
@@ -164,9 +164,10 @@ class FailureLedger:
         self._unreported.clear()
         return own or next(iter(errors), None)
 
-
-def _may_report(other: Caller, job: JobWrites | None, failed_at: float) -> bool:
-    """Whether a flush within `job`, or outside any job, may report the failure of `other`."""
-    if job is None or other.job is job:
-        return True
-    return failed_at >= job.started_at if other.job is None else other.job.has_ended
+    def _may_report(self, other: Caller, job: JobWrites | None, failed_at: float) -> bool:
+        """Whether a flush within `job`, or outside any job, may report the failure of `other`."""
+        if job is None or other.job is job:
+            return True
+        if other.job is None:
+            return failed_at >= job.started_at
+        return not job.buffers and other in self._unreported and other.job.has_ended

@@ -63,7 +63,7 @@ class RecordBuffer:
         """Returns True if the caller must now wait for `make_room`."""
         if caller.ledger is not self.ledger:
             self.ledger.note_add(caller)
-            if caller.job is not None and caller.job.includes_adds:
+            if caller.job is not None:
                 caller.job.buffers.add(self)
         self._added.append((path, record))
         self._added_bytes += len(record.text) + RECORD_OVERHEAD_BYTES
