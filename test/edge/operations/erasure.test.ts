@@ -418,9 +418,17 @@ test('erases the stored and delayed retries of a group', () => {
   retry('t', 2, { attemptsMax: 1 })
   retry('t', 3, { delayMs: 0 })
   retry('invoices', 0, { delayMs: 0 })
-  rig.erase('t', 'ann')
+  // The request itself cancels the delayed retry, so that it cannot be delivered while the erasure waits.
+  expect(rig.call('POST', 'topics/t/erasures', { keys: ['ann'] }).counts.delayed).toBe(1)
+  expect(rig.settled('t').state).toBe('complete')
   expect(rig.stored).toEqual(['<ann4>', '<bob1>'])
   expect(markersIn(rig.values('g.retry'))).toEqual(['<ann4>', '<bob1>'])
+})
+
+test('refuses an erasure in a topic that has never existed', () => {
+  const rig = start().add('t', 'ann1')
+  expect(rig.http('POST', 'topics/tt/erasures', { keys: ['ann'] }).code).toBe('unknown-topic')
+  expect(rig.broker.image.erasures.size).toBe(0)
 })
 
 test('erases the dead letters of a group that has no retry topic', () => {
