@@ -186,3 +186,50 @@ def test_a_requester_gets_the_state_of_its_job(stage, queue):
         assert requester.get("unknown") is None
         queue.purge()
         assert (requester.get(ids[0]).state, requester.get(ids[0]).reason) == ("removed", "purged")
+
+
+PENDING_CALLS = {
+    "configure": lambda queue: queue.configure(attempts_max=2),
+    "add": lambda queue: queue.add(1),
+    "add_batch": lambda queue: queue.add_batch([1], final=2),
+    "schedule": lambda queue: queue.schedule("hourly", every="1h", value=1),
+}
+
+
+@pytest.mark.parametrize("name", PENDING_CALLS)
+def test_close_waits_for_a_pending_call_and_refuses_a_later_one(stage, proxy, name):
+    queue = JobQueue(stage.topic, brokers=proxy.url)
+    arrived, resume = proxy.hold("/v1/queues/")
+    pending = in_thread(PENDING_CALLS[name], queue)
+    assert arrived.wait(WAIT_S)
+    closing = in_thread(queue.close)
+    until(lambda: queue._is_closed)
+    assert not closing.done()
+    resume.set()
+    closing.result(WAIT_S)
+    pending.result(WAIT_S)
+    with pytest.raises(NaruError, match="The queue is closed"):
+        PENDING_CALLS[name](queue)
+
+
+def test_close_ends_a_worker_that_is_starting_and_a_later_one(stage, proxy):
+    queue = JobQueue(stage.topic, brokers=proxy.url)
+    arrived, resume = proxy.hold("/queues/")
+    working = in_thread(queue.work, lambda job: None)
+    assert arrived.wait(WAIT_S)
+    queue.close()
+    assert working.result(WAIT_S) is None
+    resume.set()
+    assert in_thread(queue.work, lambda job: None).result(WAIT_S) is None
+
+
+def test_close_ends_a_wait_for_a_result(queue):
+    waiting = in_thread(queue.result, queue.add(1).id)
+    queue.counts()
+    queue.close()
+    with pytest.raises(NaruError, match="The queue is closed"):
+        waiting.result(WAIT_S)
+
+
+def test_a_repeated_batch_equals_the_first(queue):
+    assert queue.add_batch([1], final=2, id="batch:b") == queue.add_batch([1], final=2, id="batch:b")

@@ -253,3 +253,42 @@ test('applies the rules for ids to a batch, and names the methods that replace t
   expect((await failureOf(addBatch('batch:own'))).code).toBe('key-conflict')
   expect(() => (queue as Unchecked).addBulk([])).toThrow('Use addMany()')
 })
+
+const PENDING_CALLS: Record<string, (queue: JobQueue) => Promise<unknown>> = {
+  configure: (queue) => queue.configure({ attemptsMax: 2 }),
+  add: (queue) => queue.add(1),
+  addMany: (queue) => queue.addMany([{ value: 1 }]),
+  addBatch: (queue) => queue.addBatch([1], { final: 2 }),
+  schedule: (queue) => queue.schedule('hourly', { every: '1h', value: 1 }),
+}
+
+test.each(Object.keys(PENDING_CALLS))('close waits for a pending %s, and refuses a later one', async (name) => {
+  const queue = open(`closing-${name}`)
+  const ended: string[] = []
+  await Promise.all([
+    PENDING_CALLS[name](queue).then(() => ended.push(name)),
+    queue.close().then(() => ended.push('close')),
+  ])
+  expect(ended).toEqual([name, 'close'])
+  expect(await failureOf(PENDING_CALLS[name](queue))).toMatchObject({ code: 'closed', outcome: 'none' })
+})
+
+test.each(['starting', 'closing', 'closed'])('work resolves and runs no job if the queue is %s', async (moment) => {
+  const name = `work-${moment}`
+  await open(name).add(1)
+  const queue = open(name)
+  const ran: unknown[] = []
+  const work = () => queue.work(({ value }) => ran.push(value))
+  if (moment === 'starting') await Promise.all([work(), queue.close()])
+  else if (moment === 'closing') await Promise.all([queue.configure(), queue.close(), work()])
+  else await queue.close().then(work)
+  expect([ran, (await open(name).counts()).waiting]).toEqual([[], 1])
+})
+
+test('close ends a wait for a result', async () => {
+  const queue = open('closing-result')
+  const waiting = failureOf(queue.result((await queue.add(1)).id))
+  await queue.counts()
+  await queue.close()
+  expect(await waiting).toMatchObject({ code: 'closed' })
+})

@@ -106,7 +106,7 @@ const SENDERS: Record<string, Sender> = {
   'naru produce': {
     lacks: ['headers', 'finalTopic'],
     send: inCli((topic, { id, deadlineMs = 86_400_000 }) =>
-      `produce ${topic} --format json --queue ${topic} --batch-id ${id} --deadline ${deadlineMs}ms`.split(' '),
+      `produce ${topic} --format ndjson --queue ${topic} --batch-id ${id} --deadline ${deadlineMs}ms`.split(' '),
     ),
   },
   'naru job add': {
