@@ -233,3 +233,13 @@ def test_close_ends_a_wait_for_a_result(queue):
 
 def test_a_repeated_batch_equals_the_first(queue):
     assert queue.add_batch([1], final=2, id="batch:b") == queue.add_batch([1], final=2, id="batch:b")
+
+
+def test_a_decorator_and_an_async_handler_are_refused_with_the_call_that_works(queue):
+    async def handle(job):
+        pass
+
+    with pytest.raises(AttributeError, match=r"Use work\(\)"):
+        queue.task(handle)
+    with pytest.raises(TypeError, match="AsyncJobQueue"):
+        queue.work(handle)

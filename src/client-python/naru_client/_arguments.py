@@ -16,7 +16,8 @@ def check_handler(handler: object, may_be_async: bool) -> None:
     if not callable(handler) or inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
         raise TypeError("A handler must be a function, and cannot be a generator")
     if inspect.iscoroutinefunction(handler) and not may_be_async:
-        raise TypeError("A blocking class cannot run an async function. Use its twin for asyncio")
+        advice = "Use its twin for asyncio, such as AsyncJobQueue for JobQueue"
+        raise TypeError(f"A blocking class cannot run an async function. {advice}")
 
 
 def to_list(values: str | Sequence[str]) -> list[str]:

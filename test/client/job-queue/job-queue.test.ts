@@ -292,3 +292,9 @@ test('close ends a wait for a result', async () => {
   await queue.close()
   expect(await waiting).toMatchObject({ code: 'closed' })
 })
+
+test('names the options that replace the events of other libraries', async () => {
+  const queue = open('events')
+  for (const emitter of [queue, await queue.work(() => {})] as Unchecked[])
+    expect(() => emitter.on('completed', () => {})).toThrow('onCompleted')
+})
