@@ -64,6 +64,7 @@ const PHRASES: readonly (readonly [RegExp, string])[] = [
   [/^naru job (?:status|show|describe|info)$/, 'naru job get QUEUE ID'],
   [/^naru job (?:delete|rm|remove)$/, 'naru job cancel QUEUE ID'],
   [/^naru job retry --all$/, 'naru queue redrive QUEUE'],
+  [/^naru work --(?:once|burst)$/, 'naru queue receive QUEUE'],
   [/^naru schedule cancel$/, 'naru schedule delete or naru queue cancel'],
   [/^naru backup .*\//, 'naru backup create LOCATION'],
   [/^naru restore [^-]/, 'naru backup restore LOCATION'],
@@ -79,7 +80,10 @@ export function explainGuess(command: Command, message: string): string {
   if (match === null) return message
   const [complaint, word] = match
   const meanings = findMeanings(command, word)
-  return meanings.length === 0 ? message : complaint + formatMeanings(meanings)
+  if (meanings.length > 0) return complaint + formatMeanings(meanings)
+  // The word after the plural is probably a queue.
+  const isListing = command.parent?.args[0] === 'jobs' && command.name() === 'job' && message === complaint
+  return isListing ? complaint + formatMeanings(findPhraseMeanings(command, 'list')) : message
 }
 
 /** Returns a message if Commander has answered `args` with the help of a parent of the command that they name. */

@@ -45,6 +45,8 @@ test.each([
   ['topic consume orders', 'naru consume'],
   ['job retry mail --all', 'naru queue redrive QUEUE'],
   ['queue send mail', 'naru job add QUEUE VALUE'],
+  ['jobs mail', 'naru queue jobs QUEUE'],
+  ['work mail --once -- cat', 'naru queue receive QUEUE'],
   ['key delete a', 'naru key revoke'],
   ['consume orders --key a', '--record-key'],
   ['topic list --key=a', '--key-file'],
