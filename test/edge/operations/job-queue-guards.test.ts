@@ -2,6 +2,7 @@
 
 import { expect, spyOn, test } from 'bun:test'
 import { submitTopicChange } from '../../../src/edge/operations/changes/topic-changes.ts'
+import { ErasureRig } from './erasure-rig.ts'
 import { FrontEndRig } from './front-end-rig.ts'
 
 const add = (rig: FrontEndRig, query = '') => rig.http('POST', `queues/mail/jobs?id=a${query}`, { to: 'ann' })
@@ -11,6 +12,13 @@ const receive = (rig: FrontEndRig) => rig.http('POST', 'queues/mail/receive?wait
 function settle(rig: FrontEndRig, operation: string, fields = {}) {
   rig.http('POST', `queues/mail/${operation}`, { receipts: [receive(rig)[0].receipt], ...fields })
 }
+
+type Call = [string, string, object?]
+const readBy = (topic: string): Call => [
+  'PUT',
+  'groups/g/offsets',
+  { offsets: [{ topic, partition: 0, nextOffset: 0 }] },
+]
 
 const DUPLICATE = { duplicate: true }
 const CONFLICT = { code: 'key-conflict' }
@@ -59,18 +67,22 @@ test.each<[string, [string, string, object?][]]>([
   ['its topic has records', [['POST', 'topics/mail/records', { value: 1 }]]],
   ['its topic has another queue', [['PUT', 'topics/mail/queues/other']]],
   ['its topic of progress has no key index', [['PUT', 'topics/mail.progress']]],
-  [
-    'its topic of results has records',
+  ...['mail.results', 'mail.progress', 'mail.mail.dead'].map((topic): [string, Call[]] => [
+    `${topic} has records`,
     [
-      ['PUT', 'topics/mail.results', { config: { keyIndex: 'on' } }],
-      ['POST', 'topics/mail.results/records', { key: 'k', value: 1 }],
+      ['PUT', `topics/${topic}`, { config: { keyIndex: topic.endsWith('.dead') ? 'off' : 'on' } }],
+      ['POST', `topics/${topic}/records`, { key: 'k', value: 1 }],
     ],
-  ],
+  ]),
+  ...['results', 'progress'].map((setting): [string, Call[]] => [
+    `its topic stores the ${setting} of another queue`,
+    [['PUT', 'topics/t/queues/q', { [setting]: 'mail' }]],
+  ]),
 ])('a queue is not created if %s', (_, requests) => {
   const rig = new FrontEndRig().start()
   for (const request of requests) expect(rig.http(...request).ok).toBe(true)
   const before = topicsOf(rig)
-  expect([add(rig).code, rig.http('PUT', 'queues/mail').code]).toEqual(['queue-differs', 'queue-differs'])
+  expect([add(rig, '&key=k').code, rig.http('PUT', 'queues/mail').code]).toEqual(['queue-differs', 'queue-differs'])
   expect(topicsOf(rig)).toEqual(before)
 })
 
@@ -85,12 +97,87 @@ test.each<[string, [string, string, object?][], string[]]>([
   ['it no longer stores results', [['PUT', 'queues/mail', { results: null }]], ['mail.results']],
   ['its results have a queue', [['PUT', 'topics/mail.results/queues/audit']], ['mail.results']],
   ['another queue shares its results', [['PUT', 'topics/t/queues/q', { results: 'mail.results' }]], ['mail.results']],
+  ['a group reads its results', [readBy('mail.results')], ['mail.results']],
 ])('deleting a queue with its topics keeps some if %s', (_, requests, kept) => {
   const rig = new FrontEndRig().start()
   add(rig)
   for (const request of requests) expect(rig.http(...request).ok).toBe(true)
   rig.http('DELETE', 'queues/mail?topics=true')
   expect(topicsOf(rig).filter((name) => name.startsWith('mail') && !name.endsWith('.dead'))).toEqual(kept)
+})
+
+test.each<[string, Call[]]>([
+  ['a group reads', [['PUT', 'topics/mail'], readBy('mail')]],
+  ...['results', 'progress', 'deadLetter'].map((setting): [string, Call[]] => [
+    `another queue has as its ${setting}`,
+    [['PUT', 'topics/t/queues/q', { [setting]: 'mail' }]],
+  ]),
+])('a queue is not deleted with a topic that %s', (_, requests) => {
+  const rig = new FrontEndRig().start()
+  for (const request of requests) expect(rig.http(...request).ok).toBe(true)
+  expect(rig.http('PUT', 'queues/mail', { from: 'latest' }).ok).toBe(true)
+  const before = topicsOf(rig)
+  expect(rig.http('DELETE', 'queues/mail?topics=true')).toMatchObject({ code: 'queue-differs', outcome: 'none' })
+  expect(topicsOf(rig)).toEqual(before)
+  expect(rig.http('DELETE', 'queues/mail').ok).toBe(true)
+})
+
+test('the dry run of a deletion counts the records of each topic', () => {
+  const rig = new FrontEndRig().start()
+  add(rig)
+  settle(rig, 'ack')
+  const { effects } = rig.http('DELETE', 'queues/mail?topics=true&dryRun=true')
+  expect(effects.filter(({ code }) => code === 'records').map(({ message }) => message)).toEqual([
+    'Topic "mail": Records are deleted (up to 1).',
+    'Topic "mail.results": Records are deleted (up to 1).',
+  ])
+})
+
+for (const delay of ['', '&delay=1h']) {
+  test.each<[string, object | null, string, unknown]>([
+    ['key-required', { cleanup: 'compact' }, '', 1],
+    ['unsupported', { cleanup: 'compact' }, '&key=k&ttl=1d', 1],
+    ['record-too-large', { recordBytesMax: 1_024 }, '', 'x'.repeat(2_000)],
+    ['record-too-large', null, '', 'x'.repeat(2_000_000)],
+    ['unsupported', null, '&priority=1', 1],
+  ])(
+    `a first job${delay} that is refused as %s creates and changes nothing (topic: %j)`,
+    (code, config, query, value) => {
+      const rig = new FrontEndRig().start()
+      if (config !== null) rig.http('PUT', 'topics/mail', { config })
+      const state = () => [topicsOf(rig), rig.http('GET', 'topics/mail').config, rig.http('GET', 'queues/mail').ok]
+      const before = state()
+      expect(rig.http('POST', `queues/mail/jobs?id=a${query}${delay}`, value)).toMatchObject({ code, outcome: 'none' })
+      expect(state()).toEqual(before)
+    },
+  )
+}
+
+for (const results of ['mail.results', null]) {
+  test.each(['', '&delay=1d'])(
+    `an erased job%s ends its waits, and its id is refused (results: ${results})`,
+    (query) => {
+      const rig = new ErasureRig().start()
+      rig.http('PUT', 'queues/mail', { results })
+      add(rig, `&key=ann${query}`)
+      rig.erase('mail', 'ann')
+      expect(add(rig)).toMatchObject(CONFLICT)
+      if (results !== null)
+        expect(rig.http('GET', 'queues/mail/result?id=a&wait=5s')).toMatchObject({
+          status: 'failed',
+          reason: 'cancelled',
+        })
+    },
+  )
+}
+
+test('the id of a completed job stays a duplicate after its record is deleted', () => {
+  const rig = new ErasureRig().start()
+  rig.http('PUT', 'queues/mail', { results: null })
+  add(rig)
+  settle(rig, 'ack')
+  rig.trim('mail')
+  expect(add(rig)).toMatchObject(DUPLICATE)
 })
 
 test('a dry run deletes no topic', () => {

@@ -195,3 +195,15 @@ test('a deletion that one topic refuses says that it has changed nothing', () =>
   rig.http('PATCH', 'topics/mail.progress', { config: { protected: 'on' } })
   expect(rig.http('DELETE', 'queues/mail?topics=true')).toMatchObject({ code: 'topic-protected', outcome: 'none' })
 })
+
+test('a body in the form of another library gets a warning, unless the request states its format', () => {
+  const rig = new FrontEndRig().start()
+  const warn = (path: string, body: unknown): string => rig.http('POST', `queues/${path}`, body).warnings?.join() ?? ''
+  const bull = { name: 'n', data: {}, opts: { delay: 5 } }
+  expect(warn('mail/jobs', [{}, {}])).toContain('split=array')
+  expect(warn('mail/jobs', bull)).toContain('?delay=')
+  const honest = [[{}, {}], { data: 1 }, { opts: {} }, { ...bull, to: 'ann' }, { ...bull, opts: {} }, 'opts']
+  expect([...honest.map((body) => warn('mail/jobs', body)), warn('mail/jobs?format=value', bull)].join('')).toBe('')
+  for (const path of ['a/jobs?split=array', 'b/jobs?format=value']) expect(warn(path, [1, 2])).not.toContain('array')
+  expect(rig.values('a')).toEqual(['1', '2'])
+})
