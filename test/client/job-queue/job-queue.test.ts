@@ -212,7 +212,8 @@ test('refuses the habits of other libraries, and names the call that works', asy
     [() => queue.result({ id: 'a' }), 'add() has returned'],
   ] as const)
     expect((await failureOf(call())).message).toContain(advice)
-  expect(await world.stored('habits')).toEqual([])
+  await expect(world.stored('habits')).rejects.toThrow('unknown-topic')
+  await queue.configure()
   warnings = []
   const before = warnings.length
   for (const id of ['x', 'y']) await queue.add(`${id}.png`, { id })

@@ -88,7 +88,7 @@ test('a recreated queue runs a reused id, and never answers with the earlier res
   await brokers.call('DELETE', '/v1/queues/again')
   await expect(adder.add('new', { id: 'x' })).rejects.toMatchObject({ code: 'queue-differs' })
   await brokers.call('DELETE', '/v1/topics/again')
-  await expect(adder.configure()).rejects.toThrow('results of an earlier queue')
+  await expect(adder.configure()).rejects.toThrow('records of topic "again.results"')
   await brokers.call('DELETE', '/v1/topics/again.results')
   await second.configure()
   await brokers.call('DELETE', '/v1/queues/again?topics=true')
