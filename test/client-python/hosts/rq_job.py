@@ -7,6 +7,17 @@ from redis import ConnectionError as RedisConnectionError
 from redis import Redis
 from rq import Queue, Worker
 
+
+class UncommandedWorker(Worker):
+    """RQ 3.1 often hangs while it stops the thread that listens for commands, also in a program without Naru."""
+
+    def subscribe(self):
+        pass
+
+    def unsubscribe(self):
+        pass
+
+
 with subprocess.Popen(
     ["redis-server", "--port", "0", "--unixsocket", "redis.sock"], stdout=subprocess.DEVNULL
 ) as server:
@@ -20,6 +31,6 @@ with subprocess.Popen(
                 time.sleep(0.05)
         queue = Queue(connection=redis)
         queue.enqueue("adding.act", "add")
-        Worker([queue], connection=redis).work(burst=True)
+        UncommandedWorker([queue], connection=redis).work(burst=True)
     finally:
         server.terminate()
