@@ -231,3 +231,12 @@ test.each(['', '&delay=1h'])(
     expect(topicsOf(rig)).not.toContain('mail')
   },
 )
+
+test.each(['mail', 'mail.mail.dead'])('a queue is not created while the uses of topic %s are unknown', (topic) => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', `topics/${topic}`)
+  const unknown = { uses: [], isComplete: false, hasKafkaListener: false }
+  using _ = spyOn(rig.broker.changes.survey, 'collect').mockResolvedValue(unknown)
+  expect(add(rig)).toMatchObject({ code: 'loading', outcome: 'none' })
+  expect(topicsOf(rig)).toEqual([topic])
+})
