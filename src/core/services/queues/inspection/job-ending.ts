@@ -8,6 +8,7 @@ import { endingsOf, findEndingRange, mayBeDiscarded } from '../machine/decisions
 import { jobStateOf, skipReasonOf } from '../machine/state/job-state.ts'
 import { isErasureTombstone } from '../erasure-tombstones.ts'
 import type { JobEnding, JobFate } from '../explanations.ts'
+import type { RecordLocation } from '../requests.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 
 interface StoredJob {
@@ -52,6 +53,15 @@ export function classifyJob(codec: Codec, queue: QueueState, job: StoredJob, isC
   if (!isTracked && !isSelected(codec, queue, job)) return { state: 'finished', ending: { cause: 'filtered' } }
   const isDropped = job.isExpired && !queue.record!.settings.deadLetterExpired
   return isDropped ? { state: 'finished', ending: { cause: 'expired' }, outcome: 'expired' } : { state }
+}
+
+/** Returns how a job has ended whose record is gone. The caller must know that the record was a job of the queue. */
+export function recallEnding(queue: QueueState, position: RecordLocation): JobEnding['cause'] {
+  const [, , cause] = findEndingRange(queue, position.partition, position.offset) ?? []
+  const isCancelled = queue.partitions.get(position.partition)?.cancelled.has(position.offset) === true
+  if (isCancelled && !JOB_ONLY_CAUSES.has(cause)) return 'cancelled'
+  if (cause === undefined) return jobStateOf(queue, position, null) === 'finished' ? 'completed' : 'unknown'
+  return cause === 'purged-waiting' ? 'purged' : isExactCause(cause) ? cause : 'unknown'
 }
 
 function findEnding(codec: Codec, queue: QueueState, job: StoredJob): JobEnding {
