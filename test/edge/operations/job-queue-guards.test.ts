@@ -171,13 +171,39 @@ for (const results of ['mail.results', null]) {
   )
 }
 
-test('the id of a completed job stays a duplicate after its record is deleted', () => {
+const REMOVALS: [string, (rig: ErasureRig) => unknown][] = [
+  ['trimmed', (rig) => rig.trim('mail')],
+  ['erased', (rig) => rig.erase('mail', 'ann')],
+  ['erased and trimmed', (rig) => [rig.erase('mail', 'ann'), rig.trim('mail')]],
+]
+
+for (const results of ['mail.results', null])
+  for (const [removal, remove] of REMOVALS)
+    test.each(FATES.filter(([, query]) => query === ''))(
+      `once the record of a job that is %s is ${removal}, only a completed one is a duplicate (results: ${results})`,
+      (fate, _, act) => {
+        const rig = new ErasureRig().start()
+        rig.http('PUT', 'topics/mail', { partitions: 1 })
+        rig.http('PUT', 'queues/mail', { results })
+        add(rig, '&key=ann')
+        act(rig)
+        rig.http('POST', 'queues/mail/jobs?id=b&key=bob', 1)
+        remove(rig)
+        rig.pass(1_000)
+        expect(add(rig)).toMatchObject(fate === 'completed' ? { ...DUPLICATE, finished: true } : CONFLICT)
+      },
+    )
+
+test('a wait finds a purge after the record is gone, and the outcome of a job whose result is gone', () => {
   const rig = new ErasureRig().start()
-  rig.http('PUT', 'queues/mail', { results: null })
   add(rig)
   settle(rig, 'ack')
+  rig.trim('mail.results')
+  expect(rig.http('GET', 'queues/mail/result?id=a').job).toMatchObject({ state: 'finished', outcome: 'completed' })
+  rig.http('POST', 'queues/mail/jobs?id=b', 1)
+  rig.http('POST', 'queues/mail/purge')
   rig.trim('mail')
-  expect(add(rig)).toMatchObject(DUPLICATE)
+  expect(rig.http('GET', 'queues/mail/result?id=b')).toMatchObject({ status: 'failed', reason: 'purged' })
 })
 
 test('a dry run deletes no topic', () => {
@@ -192,6 +218,14 @@ test.each<[string, [string, string, object?][], number]>([
   ['nothing else', [], 3],
   ['a producer', [['POST', 'topics/mail/records', { value: 1 }]], 0],
   ['a group', [['PUT', 'groups/g/offsets', { offsets: [{ topic: 'mail', partition: 0, nextOffset: 1 }] }]], 0],
+  [
+    'a deleted queue',
+    [
+      ['PUT', 'queues/mail', { results: null }],
+      ['DELETE', 'queues/mail'],
+    ],
+    0,
+  ],
 ])('the records of an earlier schedule become jobs unless the topic has other uses: %s', (_, requests, count) => {
   const rig = new FrontEndRig().start()
   rig.http('PUT', 'schedules/nightly', { topic: 'mail', cron: '0 0 * * *', record: { value: 'tick' } })
@@ -204,13 +238,13 @@ test.each<[string, [string, string, object?][], number]>([
 })
 
 test.each(FATES.filter(([fate]) => !fate.startsWith('delayed')))(
-  'a retry is no duplicate of its own first try, which is %s',
-  (_, query, act, expected) => {
+  'a retry is no duplicate of its own first try, which is %s, and fails if that will never run',
+  (fate, query, act, expected) => {
     const rig = new FrontEndRig().start()
     const send = (key: string) => rig.http('POST', `queues/mail/jobs?id=a${query}`, 1, { 'idempotency-key': key })
     send('first')
     act(rig)
-    expect(send('first')).toMatchObject({ duplicate: false })
+    expect(send('first')).toMatchObject(['cancelled', 'purged'].includes(fate) ? CONFLICT : { duplicate: false })
     expect(send('second')).toMatchObject(expected)
     rig.pass(3_000)
     expect(rig.values('mail')).toHaveLength(1)
