@@ -11,7 +11,7 @@ const HEADER = new RegExp(`(${STRING}):(${STRING})`, 'gs')
 const LAST_FIELD = new RegExp(`^((?:${STRING}:${STRING},?)*)\\}(?:${STRING}|[^"}])*\\}$`, 's')
 /** The headers that brokers add, starting with the least useful in a copy. */
 const REMOVABLE = [
-  /^naru-(cancelled-in|scheduled-at|due-at|schedule)$/,
+  /^naru-(added-by|cancelled-in|scheduled-at|due-at|schedule)$/,
   /^naru-(dead-|retry-|copy-trail$|writer$)/,
   /^trace(parent|state)$/,
 ]
