@@ -223,6 +223,25 @@ def test_close_ends_a_worker_that_is_starting_and_a_later_one(stage, proxy):
     assert in_thread(queue.work, lambda job: None).result(WAIT_S) is None
 
 
+def test_a_close_from_a_handler_lets_the_other_running_jobs_use_the_queue(queue):
+    has_started, has_closed = threading.Event(), threading.Event()
+
+    def handle(job):
+        if job.value == "slow":
+            has_started.set()
+            assert has_closed.wait(WAIT_S)
+            return queue.add("next").duplicate
+        assert has_started.wait(WAIT_S)
+        queue.close()
+        return has_closed.set()
+
+    slow = queue.add("slow", attempts_max=1)
+    queue.add("stop")
+    queue.work(handle, concurrency=2)
+    until(lambda: queue._is_closed)
+    assert JobQueue(queue.name).result(slow.id) is False
+
+
 def test_close_ends_a_wait_for_a_result(queue):
     waiting = in_thread(queue.result, queue.add(1).id)
     queue.counts()
