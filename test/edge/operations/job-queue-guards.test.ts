@@ -206,6 +206,30 @@ test('a wait finds a purge after the record is gone, and the outcome of a job wh
   expect(rig.http('GET', 'queues/mail/result?id=b')).toMatchObject({ status: 'failed', reason: 'purged' })
 })
 
+test('the replacement of a deleted queue takes over its results, progress and dead letters', () => {
+  const rig = new FrontEndRig().start()
+  add(rig)
+  const receipts = [receive(rig)[0].receipt]
+  rig.http('POST', 'queues/mail/extend', { receipts, progress: [1] })
+  rig.http('POST', 'queues/mail/nack', { receipts, dead: true })
+  rig.pass(3_000)
+  for (const side of ['results', 'progress', 'mail.dead']) expect(rig.values(`mail.${side}`)).not.toEqual([])
+  rig.http('DELETE', 'queues/mail')
+  expect(rig.http('PUT', 'queues/mail', {}).detail).toContain('"from"')
+  expect(rig.http('PUT', 'queues/mail', { from: 'earliest' }).ok).toBe(true)
+  rig.http('DELETE', 'topics/mail')
+  rig.pass(10)
+  rig.http('PUT', 'topics/mail')
+  expect(rig.http('PUT', 'queues/mail', { from: 'earliest' }).detail).toContain('would take over')
+})
+
+test('a deletion names the topic that it keeps', () => {
+  const rig = new FrontEndRig().start()
+  add(rig)
+  rig.http(...readBy('mail.results'))
+  expect(JSON.stringify(rig.http('DELETE', 'queues/mail?topics=true'))).toContain('mail.results\\" stays')
+})
+
 test('a dry run deletes no topic', () => {
   const rig = new FrontEndRig().start()
   add(rig)
