@@ -124,6 +124,13 @@ test('applies nothing if a queue would run the history of an event topic', async
   expect((await apply({ queues: { events: { from: 'latest' } } })).code).toBe(0)
 })
 
+test('applies nothing if the declared results topic of a new queue has no key index', async () => {
+  const manifestOf = (config: object) => ({ queues: { kept: {} }, topics: { 'kept.results': { config } } })
+  expect((await apply(manifestOf({ retentionMs: '30d' }))).err).toContain('kept.results needs keyIndex')
+  expect((await naru('topic list')).out).not.toContain('kept')
+  expect((await apply(manifestOf({ retentionMs: '30d', keyIndex: 'on' }))).code).toBe(0)
+})
+
 test('warns of a misspelled queue, a delay header and a first backup without a history', async () => {
   await broker.call('PUT', '/v1/topics/orders/queues/send', {})
   await broker.produce('orders', [{ value: 1 }])

@@ -1,6 +1,6 @@
 // Finds the declarations that contradict each other or the cluster, so that they are reported before the first change.
 
-import { isInternalName } from '../../../core/foundation/base/index.ts'
+import { isInternalName, jobQueueTopicsOf } from '../../../core/foundation/base/index.ts'
 import { groupOf, labelOf, type Resource, type Settings } from './resources.ts'
 import { isCompacted, isKeyed, refusedCopies } from '../../../core/cluster/metadata/index.ts'
 
@@ -19,7 +19,8 @@ export function findConflicts(declared: readonly Resource[], existing: ReadonlyM
     if (current !== undefined && configOf(current.topic) === null)
       messages.push(`the name is in use for topic ${current.topic}, which the file does not declare`)
     if (kind === 'topic') messages.push(...topicConflicts(settings, current?.settings))
-    if (kind === 'queue') messages.push(...queueConflicts(settings), ...targetConflicts(resource, configOf))
+    if (kind === 'queue')
+      messages.push(...queueConflicts(settings), ...targetConflicts(topic, targetsOf(resource, current), configOf))
     const record = groupOf(settings, 'record')
     if (
       record !== null &&
@@ -48,8 +49,16 @@ function* queueConflicts(settings: Settings): Generator<string> {
     yield 'inFlightPerKeyMax cannot be combined with order: key'
 }
 
+/** Adds the topics that the broker chooses when it creates a queue with one name. */
+function targetsOf({ topic, settings, given, hasOneName }: Resource, current: Resource | undefined): Settings {
+  if (hasOneName !== true || current !== undefined) return settings
+  const { results, progress } = jobQueueTopicsOf(topic)
+  return { ...settings, results, progress, ...given }
+}
+
 function* targetConflicts(
-  { topic, settings }: Resource,
+  topic: string,
+  settings: Settings,
   configOf: (topic: string) => Settings | null,
 ): Generator<string> {
   const { deadLetter, results, progress } = settings as Record<string, string | null>
