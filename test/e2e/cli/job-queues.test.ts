@@ -175,7 +175,7 @@ test('neither uses nor deletes the topics of somebody else', async () => {
   const exists = async (topic: string) => (await naru(`topic describe ${topic}`)).code === 0
   for (const side of ['results', 'progress']) {
     await naru(`produce ${side}-lab.${side}`, 'x')
-    expect((await naru(`job add ${side}-lab 1`)).err).toContain('Choose another name')
+    expect((await naru(`job add ${side}-lab 1`)).err).toMatch(/choose another name/i)
     expect(await exists(`${side}-lab`)).toBe(false)
   }
   await naru('produce clicks', 'x')

@@ -184,7 +184,8 @@ export const TYPESCRIPT_CALLS: Table = {
   ...JOB_QUEUE_CALLS,
   'JobQueue.configure': (id) => configuring(id, { args: [{ attemptsMax: 7 }] }),
   'JobQueue.addMany': (id) => adding({ args: [[{ value: { id }, id, tags: ['tag'] }]], result: [{ id }] }),
-  'JobQueue.addBatch': (id) => adding({ args: [[{ id }], { final: ['x'], id }], result: { id } }),
+  'JobQueue.addBatch': (id) =>
+    adding({ args: [[{ id }], { final: ['x'], id: `batch:${id}` }], result: { id: `batch:${id}` } }),
   'JobQueue.schedule': (id) => scheduling(id, { args: [id, { cron: SCHEDULE.cron, value: ['x'] }] }),
   'Admin.createTopic': plain('made', { config: { cleanup: 'delete' } }),
   'Admin.alterTopic': plain('t', { config: { retentionMs: 24 * HOUR_MS } }),
@@ -268,7 +269,8 @@ export const PYTHON_CALLS: Table = {
   ...JOB_QUEUE_CALLS,
   'JobQueue.configure': (id) => configuring(id, { args: [], kwargs: { attempts_max: 7 } }),
   'JobQueue.add_many': TYPESCRIPT_CALLS['JobQueue.addMany'],
-  'JobQueue.add_batch': (id) => adding({ args: [[{ id }]], kwargs: { final: ['x'], id }, result: { id } }),
+  'JobQueue.add_batch': (id) =>
+    adding({ args: [[{ id }]], kwargs: { final: ['x'], id: `batch:${id}` }, result: { id: `batch:${id}` } }),
   'JobQueue.schedule': (id) => scheduling(id, { args: [id], kwargs: { cron: SCHEDULE.cron, value: ['x'] } }),
   'Admin.request that adds one job': (id) => ({
     ...once('POST', `/v1/queues/jobs/jobs?id=${id}`, { id })(),
