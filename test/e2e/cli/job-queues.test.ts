@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buildProgram } from '../../../src/edge/cli/program.ts'
-import { binaryPath, BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
+import { binaryPath, BrokerProcess, createScratchFolder, runCli, waitUntil } from '../../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('job-queues')
 let broker: BrokerProcess
@@ -129,6 +129,11 @@ test('applies nothing if the declared results topic of a new queue has no key in
   expect((await apply(manifestOf({ retentionMs: '30d' }))).err).toContain('kept.results needs keyIndex')
   expect((await naru('topic list')).out).not.toContain('kept')
   expect((await apply(manifestOf({ retentionMs: '30d', keyIndex: 'on' }))).code).toBe(0)
+  await broker.call('POST', '/v1/queues/kept/jobs?id=a', {})
+  await broker.call('POST', '/v1/queues/kept/cancel', { id: 'a' })
+  await waitUntil(async () => (await broker.readValues('kept.results')).length === 1)
+  await broker.call('DELETE', '/v1/queues/kept')
+  expect((await naru('queue create kept --from latest')).code).toBe(0)
 })
 
 test('warns of a misspelled queue, a delay header and a first backup without a history', async () => {

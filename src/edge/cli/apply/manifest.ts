@@ -79,7 +79,8 @@ function formatErrors({ numbers, detail }: Problem, entry: readonly string[], te
 
 function listResources({ topics = {}, queues = {} }: Manifest): Resource[] {
   const jobQueues = Object.entries(queues).flatMap(([name, entry]) => listJobQueueResources(name, entry))
-  const resources = [...listTopicResources(topics), ...jobQueues]
+  // A replacement of such a queue takes over only the results that are younger than its topic.
+  const resources = [...jobQueues, ...listTopicResources(topics)]
   return RESOURCE_KINDS.flatMap((kind) => resources.filter((resource) => resource.kind === kind))
 }
 
