@@ -3,7 +3,7 @@
 import { tagsOf } from '../../redelivery/index.ts'
 import { appendedAtOf, RecordReader, ttlMsOf } from '../../../storage/record/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
-import { isExactCause, type RangeCause } from '../machine/stored/ending-ranges.ts'
+import { isExactCause, JOB_ONLY_CAUSES, type RangeCause } from '../machine/stored/ending-ranges.ts'
 import { endingsOf, findEndingRange, mayBeDiscarded } from '../machine/decisions/endings.ts'
 import { jobStateOf, skipReasonOf } from '../machine/state/job-state.ts'
 import { isErasureTombstone } from '../erasure-tombstones.ts'
@@ -21,15 +21,6 @@ interface StoredJob {
   readonly isCancelled: boolean
 }
 
-/** The ranges of these causes contain only jobs. The others also span the records that the tags have excluded. */
-const JOB_ONLY_CAUSES: ReadonlySet<RangeCause | undefined> = new Set([
-  'erased',
-  'discarded',
-  'dead-lettered',
-  'moved',
-  'merged',
-  'cancelled',
-] as const)
 const OUTCOMES: Partial<Record<JobEnding['cause'], JobFate['outcome']>> = {
   completed: 'completed',
   merged: 'completed',

@@ -12,6 +12,7 @@ import {
   cutRanges,
   type EndingRange,
   isExactCause,
+  JOB_ONLY_CAUSES,
   limitRanges,
   overlayRanges,
   type RangeCause,
@@ -93,7 +94,9 @@ export function withEndings(queue: QueueState, decision: QueueDecision, now: num
   const changes = collectChanges(queue, decision, now)
   if (changes === null || !queue.storesEndings) return decision
   const lists = new Map<number, PartitionEndings>()
-  for (const [partition, change] of changes) lists.set(partition, applyChange(endingsOf(queue, partition), change))
+  const hasTags = (queue.record?.settings.tags.length ?? 0) > 0
+  for (const [partition, change] of changes)
+    lists.set(partition, applyChange(endingsOf(queue, partition), change, hasTags))
   const { storesEndingPages } = queue
   // A decision that cuts or drops pages must not also write them.
   const mayPage = storesEndingPages && !decision.records.some(({ kind }) => kind === 'ended')
@@ -152,8 +155,14 @@ function collectChanges(
 function applyChange(
   before: PartitionEndings,
   { top, bottom, retaggedUntil, rewoundTo }: PartitionChange,
+  hasTags: boolean,
 ): PartitionEndings {
-  const ranges = overlayRanges(overlayRanges(toRangeList(bottom), before.ranges), toRangeList(top))
+  const added = toRangeList(top)
+  // The tags with which the queue has read these ranges are unknown. Only an ending that needs no tags may replace them.
+  const untraced = hasTags ? before.ranges.filter(([, , cause]) => cause === 'upgrade' || cause === 'data-loss') : []
+  const certain =
+    untraced.length === 0 ? [] : added.filter(([, , cause]) => cause === 'skipped' || JOB_ONLY_CAUSES.has(cause))
+  const ranges = [before.ranges, added, untraced, certain].reduce(overlayRanges, toRangeList(bottom))
   return {
     ranges: rewoundTo === Infinity ? ranges : cutRanges(ranges, rewoundTo),
     retaggedUntil: Math.min(rewoundTo, Math.max(before.retaggedUntil, retaggedUntil)),

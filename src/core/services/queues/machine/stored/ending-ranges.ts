@@ -26,6 +26,16 @@ const STORED_EXACT_CAUSES = [...EXACT_CAUSES, 'purged-waiting', 'cancelled'] as 
 type ExactCause = (typeof STORED_EXACT_CAUSES)[number]
 export type RangeCause = ExactCause | (typeof VAGUE_CAUSES)[number]
 
+/** The ranges of these causes contain only jobs. The others also span the records that the tags have excluded. */
+export const JOB_ONLY_CAUSES: ReadonlySet<RangeCause | undefined> = new Set([
+  'erased',
+  'discarded',
+  'dead-lettered',
+  'moved',
+  'merged',
+  'cancelled',
+] as const)
+
 /** `at` is the wall-clock time of the ending, or 0 if it is not kept. A list is ascending, and has no overlaps. */
 export type EndingRange = readonly [from: number, until: number, cause: RangeCause, at: number]
 
