@@ -5,6 +5,7 @@ import type { PartitionImage, TopicImage } from '../../../src/core/cluster/metad
 import type { Partition } from '../../../src/core/storage/partition/index.ts'
 import { decodeBatchRecords } from '../../support/broker-rig.ts'
 import type { ClusterSimulation } from './cluster.ts'
+import { TOPIC as DELETE_DONE_TOPIC } from './delete-done-clients.ts'
 import { ClusterInvariantError, formatPartitionImage } from './replication-checker.ts'
 
 const REPLICATION_TIMEOUT_MS = 5_000
@@ -155,7 +156,8 @@ export class ConvergenceChecker {
         const start = Math.max(...lives.map(({ startOffset }) => startOffset))
         // The producer state of deleted records exists only in a snapshot, for which a full disk may have no room.
         const mayForget = start > 0 && this.#cluster.unsavedProducerStates.has(`${topic.id}/${one.partition}`)
-        const contents = this.#readAtSameEnd(lives, start).map(formatterOf(topic))
+        const batches = this.#readAtSameEnd(lives, start)
+        const contents = topic.name === DELETE_DONE_TOPIC ? formatUnremoved(batches) : batches.map(formatterOf(topic))
         for (const [i, live] of lives.entries()) {
           const place = `${topic.name}/${one.partition}: replicas ${one.replicas[0]} and ${one.replicas[i]}`
           if (contents[i] !== contents[0]) throw new ClusterInvariantError(`P3: ${place} differ`)
@@ -172,6 +174,16 @@ function formatterOf({ config }: TopicImage): (content: readonly Uint8Array[]) =
   // Replicas remove finished jobs and compact independently. `KeptJobClients` compares their jobs.
   if (config.keep !== undefined) return () => ''
   return config.cleanup === 'compact' ? formatLatestByKey : hexOf
+}
+
+/** With `deleteDone`, replicas also remove finished jobs independently. Once one has, only the other jobs are compared. */
+function formatUnremoved(contents: readonly (readonly Uint8Array[])[]): string[] {
+  const lists = contents.map((content) => content.flatMap((bytes) => decodeBatchRecords(bytes)))
+  const common = lists
+    .map((records) => new Set(records.map(({ offset }) => offset)))
+    .reduce((a, b) => a.intersection(b))
+  if (lists.every(({ length }) => length === common.size)) return contents.map(hexOf)
+  return lists.map((records) => JSON.stringify(records.filter(({ offset }) => common.has(offset))))
 }
 
 function hexOf(content: readonly Uint8Array[]): string {

@@ -2,7 +2,7 @@
 // producer stops early, so that the last progress of the queues meets the faults. It checks these invariants:
 //
 //   D1  A job is deleted from the topic only after each queue has delivered it.
-//   D2  Once no queue needs any job, the topic becomes empty without further requests.
+//   D2  Once no queue needs any job, every replica becomes empty without further requests.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { ProduceSession } from '../../../src/core/data/produce/index.ts'
@@ -15,7 +15,7 @@ import type { SimRandom } from '../random.ts'
 import type { ClusterSimulation } from './cluster.ts'
 import { readTopic } from './job-result-clients.ts'
 
-const TOPIC = 'chores'
+export const TOPIC = 'chores'
 const DEAD_LETTERS = 'chores.dead'
 const SETTINGS = { deleteDone: true, leaseMs: 500, attemptsMax: 2, backoffMs: [0], deadLetter: DEAD_LETTERS }
 const QUEUES = ['a', 'b'] as const
@@ -25,6 +25,14 @@ const DRAIN_TIMEOUT_MS = 120_000
 /** Covers two rechecks of a topic whose trimming was blocked. */
 const TRIM_TIMEOUT_MS = 70_000
 const encoder = new TextEncoder()
+
+function hasEmptyReplicas(broker: Broker): boolean {
+  const { id, partitions } = broker.image.topicNamed(TOPIC)!
+  return partitions.every(({ partition }) => {
+    const replica = broker.route(id)?.replica(partition)
+    return !replica || replica.startOffset === replica.endOffset
+  })
+}
 
 export class DeleteDoneClients {
   readonly clients: readonly SimBrokerClient[]
@@ -114,6 +122,7 @@ export class DeleteDoneClients {
       )
     }
     this.#waitUntil('the topic is empty', TRIM_TIMEOUT_MS, () => readJobs()?.length === 0)
+    this.#waitUntil('every replica is empty', TRIM_TIMEOUT_MS, () => brokers().every(hasEmptyReplicas))
   }
 
   /** Works on a queue once. Resolves to true if the queue needs no job afterwards. */
