@@ -95,7 +95,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
     '--world cluster --queues --schedules --push --relays --key-index',
     [799281547, 906784517],
   ),
-  simulation('maintenance', 'maintenance_sim', 3, '--world maintenance'),
+  simulation('maintenance', 'maintenance_sim', 3, '--world maintenance', [906784479]),
   simulation('maintenance_large', 'maintenance_sim', 2, '--world maintenance --large-records', [1, 2]),
   simulation('kafka', 'kafka_sim', 2, '--world cluster --kafka-only'),
   simulation('ledger', 'keep', 1, '--world ledger', [1017657422]),

@@ -303,16 +303,16 @@ function numberOf(value: string): number {
 /** A client's WebSocket without a network. */
 export class SimSocket {
   isDraining = false
+  isClosed = false
   readonly closed: Promise<void>
   readonly send: (message: object) => void
   readonly close: () => void
 
   constructor({ subscriptions, gate }: ReturnType<ServedCluster['pick']>, onMessage: (message: Json) => void) {
     const { promise, resolve } = Promise.withResolvers<void>()
-    let isOpen = true
     this.close = () => {
-      if (!isOpen) return
-      isOpen = false
+      if (this.isClosed) return
+      this.isClosed = true
       void subscriptions.websocket.close!(raw, 1012, '')
       resolve()
     }

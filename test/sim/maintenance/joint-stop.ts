@@ -27,6 +27,7 @@ export interface JointStopOptions {
   readonly print?: ((line: string) => void) | undefined
 }
 
+const ACK_RETRY_MS = 100
 const STOP_MS_MAX = 3_000
 const JSON_HEADERS = { 'content-type': 'application/json' }
 const TOPICS = {
@@ -141,9 +142,14 @@ function startClients(cluster: ServedCluster, nodeId: number, outcomes: string[]
       const response = await send(...write(value))
       outcomes[value] = response.ok ? 'stored' : (await response.json()).outcome
     })
-  const socket = new SimSocket(front, ({ records = [] }) => {
+  // A stop rightly waits for a worker that still holds a job, so an acknowledgement is retried if its error says so.
+  const acks: object[] = []
+  const socket = new SimSocket(front, ({ id, problem, records = [] }) => {
     const receipts = records.map(({ receipt }) => receipt)
-    if (receipts.length > 0) socket.send({ op: 'ack', id: 'a', sub: 'r', receipts })
+    if (receipts.length > 0) socket.send(acks[acks.push({ op: 'ack', id: `${acks.length}`, sub: 'r', receipts }) - 1])
+    const failed = problem?.retryable === true ? acks[Number(id)] : undefined
+    if (failed !== undefined)
+      void cluster.sim.sleep(ACK_RETRY_MS).then(() => isEnded || socket.isClosed || socket.send(failed))
   })
   socket.send({ op: 'receive', id: 'r', topic: 'events', queue: 'q', credit: 10 })
   return () => void (isEnded = true)
