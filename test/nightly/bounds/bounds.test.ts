@@ -62,7 +62,14 @@ async function prepare(broker: BrokerProcess, { id, route, example }: BoundedOpe
       Array.from({ length: 50 }, (_, value) => ({ key: 'order-1001', value })),
     )
   }
-  if (route.includes('{queue}')) await broker.setUp('PUT', `${topic}/queues/q`, { from: 'earliest' })
+  if (route.startsWith('/v1/queues/{queue}')) {
+    changes['path.queue'] = id
+    await broker.setUp('PUT', `/v1/queues/${id}`, { from: 'earliest' })
+  } else if (route.includes('{queue}')) await broker.setUp('PUT', `${topic}/queues/q`, { from: 'earliest' })
+  if (id === 'getJobResult') {
+    await broker.setUp('POST', `/v1/queues/${id}/jobs?id=${example.query!.id}`, {})
+    await broker.setUp('POST', `/v1/queues/${id}/cancel`, { id: example.query!.id })
+  }
   if (route.includes('{webhook}')) await broker.setUp('PUT', `${topic}/webhooks/bounces`, {})
   if (route.includes('{scheduled}'))
     await broker.setUp('POST', `${topic}/records?delay=1d&scheduleId=${example.path!.scheduled}`, { value: 1 })
