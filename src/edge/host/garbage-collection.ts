@@ -31,6 +31,9 @@ const SMALL_HEAP_BYTES = 192 * MIB
 const ANY_HEAP_SHARE = 0.75
 /** Resident memory must have grown by this share of the usual memory since its lowest value after the last one. */
 const GROWTH_SHARE = 0.1
+/** While the heap is small, growth by this share of the room below the limit is enough, down to `GROWTH_SHARE_MIN`. */
+const ROOM_SHARE = 1 / 8
+const GROWTH_SHARE_MIN = 0.02
 
 export interface CollectedRuntime {
   collect(): void
@@ -67,9 +70,12 @@ export function createCollectionCheck(memoryBytes: number, runtime = BUN_RUNTIME
   const usualBytes = Math.min(memoryBytes, USUAL_MEMORY_BYTES)
   let lowestRss = 0
   const collectNearLimit = (rss: number, heapTotal: number): void => {
-    const rssMax = heapTotal <= SMALL_HEAP_BYTES ? SMALL_HEAP_SHARE * usualBytes : ANY_HEAP_SHARE * memoryBytes
+    const isSmall = heapTotal <= SMALL_HEAP_BYTES
+    const rssMax = isSmall ? SMALL_HEAP_SHARE * usualBytes : ANY_HEAP_SHARE * memoryBytes
     lowestRss = Math.min(lowestRss, rss)
-    if (rss > Math.max(rssMax, lowestRss + GROWTH_SHARE * usualBytes)) {
+    const roomShare = isSmall ? (ROOM_SHARE * (memoryBytes - lowestRss)) / usualBytes : Infinity
+    const growthShare = Math.min(GROWTH_SHARE, Math.max(GROWTH_SHARE_MIN, roomShare))
+    if (rss > Math.max(rssMax, lowestRss + growthShare * usualBytes)) {
       runtime.collectFully()
       lowestRss = rss
     }

@@ -54,10 +54,10 @@ test('no collection is requested while the runtime collects by itself', async ()
 })
 
 test.each([
-  ['a small heap in 1 GiB', 1024, 100, [520, 630]],
-  ['a small heap without a limit', Infinity, 100, [520, 630]],
-  ['a large heap in 1 GiB', 1024, 400, []],
-  ['a large heap in 800 MiB', 800, 400, [630]],
+  ['a small heap in 1 GiB', 1024, 100, [520, 630, 900, 930]],
+  ['a small heap without a limit', Infinity, 100, [520, 630, 900]],
+  ['a large heap in 1 GiB', 1024, 400, [900]],
+  ['a large heap in 800 MiB', 800, 400, [630, 900]],
 ])('growing resident memory causes full collections for %s', (_, limitMib, heapMib, expected) => {
   const collectedAt = []
   let rssMib = 0
@@ -67,7 +67,7 @@ test.each([
     cpuMs: () => 0,
     memory: () => ({ rss: rssMib * 2 ** 20, heapTotal: heapMib * 2 ** 20 }),
   })
-  for (rssMib of [300, 500, 520, 560, 630, 630]) check(0)
+  for (rssMib of [300, 500, 520, 560, 630, 630, 900, 915, 930]) check(0)
   expect(collectedAt).toEqual(expected)
 })
 
