@@ -25,7 +25,7 @@ const CONFLICT = { code: 'key-conflict' }
 const FATES: [string, string, (rig: FrontEndRig) => unknown, object][] = [
   ['waiting', '', () => {}, DUPLICATE],
   ['running', '', receive, DUPLICATE],
-  ['completed', '', (rig) => settle(rig, 'ack'), DUPLICATE],
+  ['completed', '', (rig) => settle(rig, 'ack'), { ...DUPLICATE, finished: true }],
   ['dead', '', (rig) => settle(rig, 'nack', { dead: true }), CONFLICT],
   ['cancelled', '', (rig) => rig.http('POST', 'queues/mail/cancel', { id: 'a' }), CONFLICT],
   ['purged', '', (rig) => rig.http('POST', 'queues/mail/purge'), CONFLICT],
@@ -228,6 +228,15 @@ test('a deletion names the topic that it keeps', () => {
   add(rig)
   rig.http(...readBy('mail.results'))
   expect(JSON.stringify(rig.http('DELETE', 'queues/mail?topics=true'))).toContain('mail.results\\" stays')
+})
+
+test('an add fails while the result of its id cannot be read, and is not called a duplicate', () => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', 'queues/mail', {})
+  const read = spyOn(rig.broker.keys, 'read').mockResolvedValue({ kind: 'loading' })
+  expect(add(rig)).toMatchObject({ code: 'loading', outcome: 'none' })
+  read.mockRestore()
+  expect(add(rig)).toMatchObject({ duplicate: false })
 })
 
 test('a dry run deletes no topic', () => {
