@@ -169,6 +169,16 @@ test('the console browses a topic from either end, from an offset, by tag and by
   await page.getByRole('complementary').getByText('102', { exact: true }).waitFor()
 })
 
+test('a filter that is entered directly after a click on a link applies to the view of that link', async () => {
+  await open('topics/orders?from=earliest')
+  await page.getByLabel('Tags').fill('round')
+  // The browser reports a new fragment in a later task, which input can overtake.
+  await page.evaluate(`
+    document.querySelector('[aria-label="Start position"] a').click()
+    document.querySelector('input[placeholder="vip, eu"]').dispatchEvent(new Event('change'))`)
+  expect(await page.evaluate('location.hash')).toBe('#/topics/orders?tags=round')
+})
+
 test('the record list scrolls to its end and renders only the visible rows', async () => {
   await open('topics/orders?from=earliest')
   await rows().first().waitFor()

@@ -10,7 +10,9 @@ export interface ConsoleRoute {
 }
 
 const hash = signal(location.hash)
-addEventListener('hashchange', () => (hash.value = location.hash))
+// `hashchange` arrives in a later task, which input can overtake, so that its handler would change the previous view.
+// `popstate` arrives at once.
+for (const event of ['popstate', 'hashchange']) addEventListener(event, () => (hash.value = location.hash))
 
 export const currentRoute = computed((): ConsoleRoute => {
   const [names, query] = hash.value.replace(/^#\/?/, '').split('?')
