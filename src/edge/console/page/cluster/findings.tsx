@@ -8,6 +8,7 @@ import type { Finding, HealthCause, HealthNotice, HealthReport } from '../../../
 import { brokerUnreachableSince } from '../api/request.ts'
 import { liveNow } from '../parts/clock.ts'
 import { formatDuration } from '../parts/format.ts'
+import { MessageText } from '../parts/message-text.tsx'
 import { buildRouteLink } from '../router.ts'
 import { FINDING_KINDS, findingTarget } from './finding-targets.ts'
 
@@ -121,7 +122,7 @@ function Remedies({ causes }: { causes: readonly (HealthCause | HealthNotice)[] 
       {causes.map(({ what, doNext }, at) => (
         <p key={at}>
           {causes.length > 1 && <strong>{what}. </strong>}
-          {doNext.split('`').map((part, i) => (i % 2 === 0 ? part : <code key={i}>{part}</code>))}
+          <MessageText text={doNext} />
         </p>
       ))}
     </details>

@@ -11,6 +11,7 @@ import { CodeSnippet } from '../parts/code-line.tsx'
 import { Dialog } from '../parts/dialog.tsx'
 import { DialogForm } from '../parts/form-dialog.tsx'
 import { formatCount, formatCountWithNoun, timeZoneLabel } from '../parts/format.ts'
+import { MessageText } from '../parts/message-text.tsx'
 import { ErrorNotice } from '../parts/notice.tsx'
 import { type TableColumn, DataTable } from '../parts/table.tsx'
 
@@ -114,7 +115,7 @@ export function ResetOffsetsDialog({ group, onClose, onDone }: ResetOffsetsDialo
             </p>
             {shown.warnings?.map((text) => (
               <p key={text} class="notice warn">
-                {text}
+                <MessageText text={text} />
               </p>
             ))}
             <DataTable

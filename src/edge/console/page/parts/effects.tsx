@@ -3,6 +3,7 @@
 import { useEffect, useState } from 'preact/hooks'
 import type { Effect } from '../../../../../openapi/client/types.gen.ts'
 import { ApiError, sendJson } from '../api/request.ts'
+import { MessageText } from './message-text.tsx'
 
 export type ChangeRequest = Parameters<typeof sendJson>
 
@@ -20,7 +21,9 @@ export async function findHarmfulEffects([method, path, body]: ChangeRequest): P
 export function EffectList({ effects }: { effects: readonly Effect[] }) {
   return [...new Map(effects.map((effect) => [effect.message, effect])).values()].map(({ kind, message }) => (
     <div key={message} class={`notice ${kind === 'deletes' ? 'bad' : 'warn'}`} role="alert">
-      <p>{message.split('`').map((part, i) => (i % 2 === 0 ? part : <code key={i}>{part}</code>))}</p>
+      <p>
+        <MessageText text={message} />
+      </p>
     </div>
   ))
 }

@@ -9,6 +9,7 @@ import { apiPath, withQueryParams } from '../api/urls.ts'
 import { Dialog } from '../parts/dialog.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField, NAME_HINT, NAME_PATTERN } from '../parts/form-field.tsx'
+import { MessageText } from '../parts/message-text.tsx'
 import { navigateTo } from '../router.ts'
 import { linkToQueue, type QueueName, queuePath } from './queue-paths.ts'
 import { QUEUE_FIELDS } from './setting-fields.ts'
@@ -50,7 +51,7 @@ export function CreateQueueDialog({ topic, onClose }: { topic: string | null; on
       <Dialog title="Queue created with warnings" onClose={openQueue}>
         {warnings.map((warning) => (
           <p key={warning} class="notice warn">
-            {warning}
+            <MessageText text={warning} />
           </p>
         ))}
       </Dialog>

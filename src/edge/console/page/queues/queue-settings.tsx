@@ -9,6 +9,7 @@ import { ConfirmDialog } from '../parts/confirm.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField } from '../parts/form-field.tsx'
 import { formatCountWithNoun } from '../parts/format.ts'
+import { MessageText } from '../parts/message-text.tsx'
 import { SettingList } from '../parts/setting-list.tsx'
 import { buildRouteLink, navigateTo } from '../router.ts'
 import { DeletionEffects, PurgeEffects } from '../parts/effects.tsx'
@@ -29,7 +30,7 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
     <div>
       {warnings.map((warning) => (
         <p key={warning} class="notice warn" role="alert">
-          {warning}
+          <MessageText text={warning} />
         </p>
       ))}
       <SettingList

@@ -12,6 +12,7 @@ import { ConfirmDialog } from '../parts/confirm.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField } from '../parts/form-field.tsx'
 import { escapeBidiControls, formatBytes, formatCount, formatCountWithNoun } from '../parts/format.ts'
+import { MessageText } from '../parts/message-text.tsx'
 import { EmptyState, ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
 import { DataTable, type TableColumn } from '../parts/table.tsx'
 import { RelativeTime } from '../parts/time.tsx'
@@ -104,7 +105,9 @@ function Notes({ title, notes }: { title: string; notes: readonly string[] }) {
       <h3>{title}</h3>
       <ul>
         {notes.map((note) => (
-          <li key={note}>{note.split('`').map((part, at) => (at % 2 === 0 ? part : <code key={at}>{part}</code>))}</li>
+          <li key={note}>
+            <MessageText text={note} />
+          </li>
         ))}
       </ul>
     </>

@@ -13,6 +13,7 @@ import { ConfirmDialog } from '../parts/confirm.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField } from '../parts/form-field.tsx'
 import { formatBytes, formatCountWithNoun, formatExactDuration } from '../parts/format.ts'
+import { MessageText } from '../parts/message-text.tsx'
 import { SettingList } from '../parts/setting-list.tsx'
 import { navigateTo, buildRouteLink } from '../router.ts'
 import { DeletionEffects } from '../parts/effects.tsx'
@@ -50,7 +51,7 @@ export function TopicSettingsTab({ topic, onChange }: { topic: Topic; onChange: 
     <div>
       {warnings.map((warning) => (
         <p key={warning} class="notice warn" role="alert">
-          {warning}
+          <MessageText text={warning} />
         </p>
       ))}
       <TopicUseList topic={topic.topic} />
