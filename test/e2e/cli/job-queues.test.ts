@@ -136,6 +136,20 @@ test('applies nothing if the declared results topic of a new queue has no key in
   expect((await naru('queue create kept --from latest')).code).toBe(0)
 })
 
+test.each(['', ' --dry-run'])('apply%s suggests compaction only for topics that no queue writes', async (flags) => {
+  const name = flags === '' ? 'real' : 'dry'
+  const indexed = { config: { keyIndex: 'on' } }
+  const topics = {
+    [`${name}.results`]: indexed,
+    [`${name}.progress`]: indexed,
+    [`${name}.jobs`]: { queues: { run: { results: `${name}.answers` } } },
+    [`${name}.answers`]: indexed,
+    [`${name}.users`]: indexed,
+  }
+  const { err } = await apply({ queues: { [name]: {} }, topics }, flags)
+  expect(err.match(/topic \S+(?=: A key of)/g)).toEqual([`topic ${name}.users`])
+})
+
 test('warns of a misspelled queue, a delay header and a first backup without a history', async () => {
   await broker.call('PUT', '/v1/topics/orders/queues/send', {})
   await broker.produce('orders', [{ value: 1 }])

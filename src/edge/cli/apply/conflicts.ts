@@ -1,6 +1,7 @@
 // Finds the declarations that contradict each other or the cluster, so that they are reported before the first change.
 
-import { isInternalName, jobQueueTopicsOf } from '../../../core/foundation/base/index.ts'
+import { isInternalName } from '../../../core/foundation/base/index.ts'
+import { targetsOf } from './job-queues.ts'
 import { groupOf, labelOf, type Resource, type Settings } from './resources.ts'
 import { isCompacted, isKeyed, refusedCopies } from '../../../core/cluster/metadata/index.ts'
 
@@ -20,7 +21,10 @@ export function findConflicts(declared: readonly Resource[], existing: ReadonlyM
       messages.push(`the name is in use for topic ${current.topic}, which the file does not declare`)
     if (kind === 'topic') messages.push(...topicConflicts(settings, current?.settings))
     if (kind === 'queue')
-      messages.push(...queueConflicts(settings), ...targetConflicts(topic, targetsOf(resource, current), configOf))
+      messages.push(
+        ...queueConflicts(settings),
+        ...targetConflicts(topic, targetsOf(resource, current === undefined), configOf),
+      )
     const record = groupOf(settings, 'record')
     if (
       record !== null &&
@@ -47,13 +51,6 @@ function* queueConflicts(settings: Settings): Generator<string> {
     if (settings[limit] !== null && settings['fair'] !== true) yield `${limit} requires fair: true`
   if (settings['inFlightPerKeyMax'] !== null && settings['order'] === 'key')
     yield 'inFlightPerKeyMax cannot be combined with order: key'
-}
-
-/** Adds the topics that the broker chooses when it creates a queue with one name. */
-function targetsOf({ topic, settings, given, hasOneName }: Resource, current: Resource | undefined): Settings {
-  if (hasOneName !== true || current !== undefined) return settings
-  const { results, progress } = jobQueueTopicsOf(topic)
-  return { ...settings, results, progress, ...given }
 }
 
 function* targetConflicts(

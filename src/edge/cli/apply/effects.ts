@@ -15,6 +15,7 @@ import { DEFAULT_QUEUE_SETTINGS, type QueueSettings } from '../../../core/servic
 import type { PlanView } from '../../wire/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { callWithRetries } from './cluster-resources.ts'
+import { targetsOf } from './job-queues.ts'
 import type { Step } from './plan.ts'
 import { apiPathOf, groupOf, growsInPlace, HIDDEN, labelOf, type Resource, type Settings } from './resources.ts'
 
@@ -53,6 +54,16 @@ export async function addEffects(
 /** An explicit `tags: []` confirms that a push queue is meant to receive every record. */
 function isConfirmed({ code }: Effect, { resource }: Step): boolean {
   return code === 'push-unfiltered' && Array.isArray(resource.given?.['tags'])
+}
+
+/** The keys of results and progress are meant to expire. The broker cannot know that before their queue exists. */
+export function isIntendedExpiry({ code }: Pick<Effect, 'code'>, topic: string, steps: readonly Step[]): boolean {
+  if (code !== 'keys-expire') return false
+  return steps.some(({ action, resource, current }) => {
+    if (resource.kind !== 'queue' || action === 'delete') return false
+    const { results, progress } = targetsOf(resource, current === null)
+    return results === topic || progress === topic
+  })
 }
 
 function usesAfter({ action, resource: { kind, name, settings } }: Step, uses: Usage['uses']): Usage['uses'] {

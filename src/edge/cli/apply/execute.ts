@@ -6,6 +6,7 @@ import { createFolderForOwner } from '../../host/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { CommandError } from '../output.ts'
 import { callWithRetries } from './cluster-resources.ts'
+import { isIntendedExpiry } from './effects.ts'
 import { jobQueueCreationOf } from './job-queues.ts'
 import { hasSecrets, INITIAL_QUEUE_SETTINGS, type Step } from './plan.ts'
 import {
@@ -52,9 +53,12 @@ export async function executePlan(api: ApiClient, steps: readonly Step[], option
         const reply = await callWithRetries<Reply>(api, ...request)
         if (request[0] === 'PUT' && generatesSecret(step)) saveSecret(step, reply.url ?? reply.push?.secret, options)
         // The plan has checked the queues that existed before. Those that this run has created are no sign of a mistake.
-        const expected = reply.effects?.find(({ code }) => code === 'push-unfiltered')?.message
+        const expected = (reply.effects ?? []).filter(
+          (effect) => effect.code === 'push-unfiltered' || isIntendedExpiry(effect, step.resource.topic, steps),
+        )
         for (const warning of reply.warnings ?? [])
-          if (warning !== expected) onWarning(`${label}: ${typeof warning === 'string' ? warning : warning.detail}`)
+          if (!expected.some(({ message }) => message === warning))
+            onWarning(`${label}: ${typeof warning === 'string' ? warning : warning.detail}`)
       }
     } catch (error) {
       if (

@@ -1,6 +1,7 @@
 // The queues with one name in a manifest. Each becomes a topic, a queue and its schedules. The broker creates such a
 // queue, so its defaults and refusals are the same as everywhere else.
 
+import { jobQueueTopicsOf } from '../../../core/foundation/base/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { CommandError } from '../output.ts'
 import { callWithRetries } from './cluster-resources.ts'
@@ -51,6 +52,13 @@ export function withJobQueueSettings(declared: Resource, existing: ReadonlyMap<s
       queue !== undefined && { mergeKeepsLast: !queue['merge'] || queue['mergeKeepsLast'] }),
   }
   return { ...declared, settings: { ...settings, ...filterSettings(implied, (_, name) => !(name in given)) } }
+}
+
+/** Adds the topics that the broker chooses when it creates a queue with one name. */
+export function targetsOf({ topic, settings, given, hasOneName }: Resource, isNew: boolean): Settings {
+  if (hasOneName !== true || !isNew) return settings
+  const { results, progress } = jobQueueTopicsOf(topic)
+  return { ...settings, results, progress, ...given }
 }
 
 /** `changed` has the settings that differ from the defaults of a queue with two names. */
