@@ -155,6 +155,11 @@ test.each<[Given, object, string | null, number?]>([
     { departures: departuresOf('0-1:skipped 1-2:purged 2-3:purged-waiting 3-4:discarded') },
     '0-1:skipped@5000 1-2:purged@5000 2-3:purged-waiting@5000 3-4:discarded@5000 4-5:upgrade',
   ],
+  ...['upgrade', 'data-loss'].map((cause): [Given, object, string] => [
+    { ranges: `0-5:${cause} 5-6:overflow`, tags: ['a'] },
+    { departures: departuresOf('0-1:skipped 1-3:purged 3-4:discarded 5-7:purged') },
+    `0-1:skipped@5000 1-3:${cause} 3-4:discarded@5000 4-5:${cause} 5-7:purged@5000`,
+  ]),
 ])('given %j, the decision %j stores %p', (given, decision, ranges, retaggedUntil = 0) => {
   const expected = ranges === null ? [] : [{ ranges: parse(ranges), retaggedUntil, stateLossEpoch: 0 }]
   expect(storedBy(queueWith(given), decision)).toEqual(expected)
