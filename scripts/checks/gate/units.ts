@@ -84,7 +84,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
   wholeSuite('single_sign_on', 3, 'test/nightly/cloud/single-sign-on.test.ts', 'docs'),
 
   simulation('raft', 'sim', 1, '--world raft'),
-  simulation('quorum', 'sim', 1, '--world quorum'),
+  simulation('quorum', 'sim', 1, '--world quorum', [1019583995]),
   simulation('group', 'sim', 1, '--world group'),
   simulation('queue', 'sim', 1, '--world queue'),
   simulation('cluster', 'sim', 3, '--world cluster'),

@@ -37,6 +37,10 @@ test('the quorum simulation passes for the seed in which a full disk truncates t
   expect(runQuorumSim(31_382).failure).toBeNull()
 })
 
+test('the quorum simulation passes for the seed in which a disk fills up while a follower installs a snapshot', () => {
+  expect(runQuorumSim(1_019_583_995).failure).toBeNull()
+})
+
 test('the quorum simulation produces the same trace and result for the same seed', () => {
   let told = 0
   for (const seed of [3, 5, 9, 12]) {

@@ -5,12 +5,13 @@
 
 import { assert, TimeSlicer, yieldToEventLoop } from '../../foundation/base/index.ts'
 import type { LogContext } from '../../storage/log/index.ts'
-import type {
-  StateLog,
-  StateLogAppendResult,
-  StateLogListener,
-  StateLogRefusal,
-  StoredRecord,
+import {
+  RecordsReplacedError,
+  type StateLog,
+  type StateLogAppendResult,
+  type StateLogListener,
+  type StateLogRefusal,
+  type StoredRecord,
 } from '../../foundation/machine/index.ts'
 import { NO_PEER_NETWORK, type PeerNetwork, type Random } from '../../foundation/ports/index.ts'
 import {
@@ -204,6 +205,7 @@ export class RaftStateLog implements StateLog, RaftDriverListener {
     const slices = new TimeSlicer(clock)
     while (from < upTo) {
       const entries = await this.driver.entries(from, upTo - 1, READ_BYTES)
+      if (entries === null) throw new RecordsReplacedError(`a snapshot has replaced the entry at ${from}`)
       assert(entries.length > 0, 'committed entries are never cut in two')
       for (const { body } of entries) {
         if (body.kind !== 'records') continue

@@ -262,15 +262,18 @@ export class RaftDriver implements RaftStoreListener {
   }
 
   /**
-   * Reads complete entries starting at `from`, up to about `bytesMax`. While the store recovers from a full disk, waits
-   * for the new state machine. Rejects if the entries have been trimmed.
+   * Reads complete entries starting at `from`, up to about `bytesMax`. Waits while the store recovers from a full disk
+   * or installs a snapshot. Resolves to null if a stored snapshot has replaced the entry at `from`.
    */
-  async entries(from: number, upTo: number, bytesMax: number): Promise<readonly RaftEntry[]> {
+  async entries(from: number, upTo: number, bytesMax: number): Promise<readonly RaftEntry[] | null> {
+    const { store } = this.#dependencies
     for (;;) {
+      if (this.#isClosed) throw new Error('the log is closed')
       const raft = this.#raft
-      if (this.#isClosed || (raft !== null && from < raft.firstIndex))
-        throw new Error(`the entry at ${from} is no longer in the log`)
-      const entries = raft?.entries(from, upTo, bytesMax) ?? null
+      const isReplaced = raft !== null && from < raft.firstIndex
+      if (isReplaced && from <= (store.snapshot()?.index ?? 0)) return null
+      if (isReplaced && from < store.firstIndex()) throw new Error(`the entry at ${from} is no longer in the log`)
+      const entries = isReplaced ? null : (raft?.entries(from, upTo, bytesMax) ?? null)
       if (entries !== null) return entries
       await new Promise<void>((resolve) => this.#entryWaiters.push(resolve))
     }
@@ -499,6 +502,7 @@ export class RaftDriver implements RaftStoreListener {
       raft.applied(ready.restore.index)
       this.#committedEnd = Math.max(this.#committedEnd, ready.restore.index + 1)
       listener.onRestored(ready.restore)
+      this.#wakeEntryWaiters()
     }
     const last = ready.committed.at(-1)
     if (last !== undefined) {

@@ -1,5 +1,5 @@
 export type { StateLog, StateLogAppendResult, StateLogListener, StateLogRefusal } from './state-log.ts'
-export { SnapshotDiscardedError } from './state-log.ts'
+export { RecordsReplacedError, SnapshotDiscardedError } from './state-log.ts'
 export {
   type StateMachineDecision,
   InapplicableRecordError,

@@ -14,7 +14,13 @@
 
 import { assert, Deque } from '../base/index.ts'
 import type { Clock } from '../ports/index.ts'
-import { SnapshotDiscardedError, type StateLog, type StateLogListener, type StateLogRefusal } from './state-log.ts'
+import {
+  RecordsReplacedError,
+  SnapshotDiscardedError,
+  type StateLog,
+  type StateLogListener,
+  type StateLogRefusal,
+} from './state-log.ts'
 import { totalRecordBytes, isDecisionWithinLimits, StateLogWriter } from './state-log-writer.ts'
 import { MachineTimers } from './machine-timers.ts'
 import {
@@ -291,8 +297,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
       this.#writer.writtenBytes = 0
       await this.#applyThrough(load)
     } catch (error) {
-      if (error instanceof SnapshotDiscardedError && load === this.#loadGeneration) return this.#loadState()
-      this.#fail(load, error)
+      return this.#onLoadError(load, error)
     }
     // A standalone broker commits its log by syncing it. Wait for that, so that the view is available when `open`
     // resolves.
@@ -305,7 +310,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     this.#isCatchingUp = true
     const load = this.#loadGeneration
     this.#applyThrough(load)
-      .catch((error: unknown) => this.#fail(load, error))
+      .catch((error: unknown) => this.#onLoadError(load, error))
       .finally(() => {
         this.#isCatchingUp = false
         if (this.#phase === 'following' && this.#appliedEnd < this.#readableEnd) this.#catchUp()
@@ -346,8 +351,10 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     void this.#replyWhenCommitted(null, this.#machine.view())
   }
 
-  #fail(load: number, error: unknown): void {
-    if (load !== this.#loadGeneration) return
+  /** Starts again if another snapshot has become the one to load. Any other error of the current load is final. */
+  #onLoadError(load: number, error: unknown): Promise<void> | undefined {
+    if (load !== this.#loadGeneration) return undefined
+    if (error instanceof SnapshotDiscardedError || error instanceof RecordsReplacedError) return this.#loadState()
     this.#phase = 'failed'
     this.#timers.close()
     throw error

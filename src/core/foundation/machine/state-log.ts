@@ -65,3 +65,6 @@ export interface StateLogListener {
 
 /** Thrown by `readSnapshot` after it has deleted a snapshot that failed to load. The load must start again. */
 export class SnapshotDiscardedError extends Error {}
+
+/** Thrown by `read` if a snapshot has replaced the records. The reader must load that snapshot. */
+export class RecordsReplacedError extends Error {}
