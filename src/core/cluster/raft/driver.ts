@@ -315,7 +315,10 @@ export class RaftDriver implements RaftStoreListener {
     store.settled().then(
       () => {
         if (this.#isClosed) return
+        const reportedEnd = this.#committedEnd
         this.#boot()
+        // The store may have finished installing a snapshot, which no state machine was there to report.
+        if (this.#committedEnd > reportedEnd) this.#listener!.onCommitted(this.#committedEnd)
         clock.wakeAt(clock.monotonic() + DISK_FULL_RETRY_MS, () => this.#retry())
         this.#pump()
       },
