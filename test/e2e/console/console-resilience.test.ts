@@ -81,6 +81,7 @@ test('the live view reports an unreachable broker and resumes without duplicates
 test.each(['connection', 'proxy'])('the overview shows one banner while the %s fails', async (failing) => {
   await broker.call('PUT', '/v1/topics/lasting', {})
   await using own = await page.context().browser()!.newPage()
+  own.setDefaultTimeout(WAIT_TIMEOUT_MS)
   await own.goto(`${broker.url}/#/`)
   await own.getByText('The cluster is healthy').waitFor()
   await own.locator('td', { hasText: 'lasting' }).first().waitFor()
@@ -95,6 +96,7 @@ test('the console counts internal partitions apart, caps minInSyncReplicas and s
   await broker.call('PUT', '/v1/topics/lasting', {})
   await broker.call('PUT', '/v1/topics/lasting/queues/q', {})
   await using own = await page.context().browser()!.newPage()
+  own.setDefaultTimeout(WAIT_TIMEOUT_MS)
   const { topics } = await broker.call('GET', '/v1/topics')
   await own.goto(`${broker.url}/#/cluster`)
   const ownPartitions = topics.reduce((sum, { partitions }) => sum + partitions, 0)

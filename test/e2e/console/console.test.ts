@@ -471,6 +471,7 @@ test('the live view reads a topic with tickets=filtered over an EventSource, whi
   const grants = [{ actions: ['read'], topics: ['private'] }]
   const { key } = await broker.call<{ key: string }>('POST', '/v1/keys', { name: 'support', grants })
   await using blocked = await browser.newContext()
+  blocked.setDefaultTimeout(WAIT_TIMEOUT_MS)
   await blocked.addInitScript(`sessionStorage.setItem('naru.key ${broker.url}/', '${key}')`)
   await blocked.addInitScript(BLOCKED_WEBSOCKET)
   const tab = await blocked.newPage()

@@ -12,6 +12,7 @@ test('an earlier response without topics is not shown while the list loads', asy
   const [broker, browser] = await Promise.all([BrokerProcess.start({ data: data.folder }), startChromium()])
   try {
     const page = await browser.newPage()
+    page.setDefaultTimeout(90_000)
     const claim = page.getByRole('heading', { name: 'No topics yet' })
     const open = (route: string) => page.goto(`${broker.url}/#/${route}`)
     /** Counts the claims while the response for the list is withheld. */

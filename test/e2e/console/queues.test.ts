@@ -106,7 +106,10 @@ test('a user creates a queue with its topic, changes a setting, and pauses and r
   await page.keyboard.press('Escape')
   await page.getByText('The queue is paused.').waitFor()
   expect(await call('GET', QUEUE)).toMatchObject({ paused: true, attemptsMax: 3 })
+  const resumed = page.waitForResponse(/\/resume$/)
   await click('Resume')
+  // A poll can relabel the button before this response, until which it ignores clicks.
+  await (await resumed).finished()
   await click('Pause')
   await page.getByText('until you resume it').waitFor()
   await warning.waitFor()
@@ -159,6 +162,7 @@ test('a user finds a failed job through search, reads its reason and payload, an
   expect(await call('POST', `${QUEUE}/receive?limit=10`)).toMatchObject({ records: [{ value: { to: 'bob' } }] })
 
   await rows().filter({ hasText: 'eve' }).click()
+  await job.getByRole('heading', { name: 'Attempts', exact: true }).waitFor()
   await click('Discard this job…')
   await click('Discard')
   await job.getByText('The job was discarded.').waitFor()
