@@ -1,5 +1,6 @@
 import { expect, spyOn, test } from 'bun:test'
 import { baseOffsetOf, batchBytesOf } from '../../../../src/core/storage/record/index.ts'
+import { SimClock } from '../../../sim/clock.ts'
 import { TEST_LOG_CONFIG, LogRig, decodeBatchValues } from './log-rig.ts'
 
 test('appended records are acknowledged after a sync and can be read back', () => {
@@ -356,6 +357,26 @@ test('an uncached read that races with a trim or truncation returns batches or a
       else expect(read.kind).toBe(change === 'trim' ? 'below-start' : 'beyond-end')
       expect(rig.log.damage).toBeNull()
     }
+  }
+})
+
+test.each([
+  ['trim', (log) => log.trim(58), 'below-start'],
+  ['truncation', (log) => log.truncateTo(20), 'beyond-end'],
+  ['reset', (log) => log.resetTo(100), 'below-start'],
+])('a read or search that begins at any step of a %s reports no corruption in a removed segment', (_, change, kind) => {
+  const made = LogRig.fresh()
+  for (let i = 0; i < 60; i++) made.append('x'.repeat(300))
+  made.clock.run(made.log.close())
+  for (let steps = 0, isDone = false; !isDone; steps++) {
+    const rig = made.next(made.disk.kill().snapshot(new SimClock())).open()
+    const changing = change(rig.log).then(() => (isDone = true))
+    rig.clock.pass(steps * 0.05)
+    const wasDone = isDone
+    const [read] = rig.clock.run(Promise.all([rig.log.read(40, 60, 1000), rig.log.offsetAtTime(Infinity), changing]))
+    expect(['batches', kind]).toContain(read.kind)
+    expect(rig.log.damage).toBeNull()
+    isDone = wasDone
   }
 })
 

@@ -31,6 +31,8 @@ export interface ReadableLogState {
   readonly endOffset: number
   /** The offset after the last batch that was written to a file. */
   readonly writtenEnd: number
+  /** Set while a truncation has removed segments that `segments` still lists. It resolves when that has ended. */
+  readonly pendingRemoval: Promise<void> | null
   noteDamage(damage: LogCorruption): void
 }
 
