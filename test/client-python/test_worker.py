@@ -21,6 +21,7 @@ from naru_client import (
     StopWorkerError,
     Worker,
 )
+from naru_client._queue_session import CONFIRM_LATE_S
 from stage import WAIT_S, in_thread, until
 
 HOUR_MS = 3_600_000
@@ -506,10 +507,81 @@ def test_jobs_continue_after_provisional_acknowledgements_and_are_reported_once_
     assert [result["value"] for result in stage.stored(stage.output)].count(None) == 1
 
 
+def test_a_worker_asks_for_no_provisional_acknowledgements_by_default(stage, proxy):
+    stage.create_queue(3)
+    worker = stage.work(brokers=proxy.url)
+    until(lambda: len(worker.values) == 3)
+    worker.close()
+    assert proxy.count("confirm=") == 0
+
+
+def test_a_late_confirmation_extends_its_lease_and_pauses_provisional_acknowledgements(stage, proxy):
+    create_provisional_queue(stage)
+    bodies, gates = {"ack": [], "extend": []}, {3: threading.Event(), 6: threading.Event()}
+    proxy.on_body = lambda path, body: bodies.get(path.split("/")[-1], []).append(body)
+    arrived, resume = proxy.hold("/ack")
+    worker = stage.work(
+        lambda job: job.value in gates and gates[job.value].wait(WAIT_S),
+        brokers=proxy.url,
+        provisional_acks=True,
+        extend_interval_ms=100,
+    )
+    assert arrived.wait(WAIT_S)
+    late_at = time.monotonic() + CONFIRM_LATE_S
+    (receipt,) = json.loads(bodies["ack"][0])["receipts"]
+    until(lambda: time.monotonic() > late_at and any(receipt.encode() in body for body in bodies["extend"]))
+    gates[3].set()
+    until(lambda: 5 in worker.values)
+    assert (worker.values, proxy.count("confirm=later")) == ([3, 4, 5], 1)
+    resume.set()
+    until(lambda: 2 in worker.values)
+    gates[6].set()
+    until(lambda: proxy.count("confirm=later") > 1)
+    worker.close()
+
+
+@pytest.mark.parametrize("options", [{}, {"on_completed": None}])
+def test_a_provisional_acknowledgement_is_reported_as_failed_if_its_confirmation_fails(stage, proxy, options):
+    create_provisional_queue(stage)
+    reported = threading.Event()
+    # The worker's key has no access to that other queue.
+    proxy.rewrite = lambda path: path if reported.is_set() else path.replace("/ack", "-other/ack")
+    worker = stage.work(
+        lambda job: job.value > 2 and reported.wait(WAIT_S), brokers=proxy.url, provisional_acks=True, **options
+    )
+    until(lambda: worker.failures or worker.values)
+    reported.set()
+    worker.close()
+    assert (len(worker.failures), 2 in worker.values) == (1, False)
+
+
+def test_a_stopping_worker_warns_of_a_provisional_acknowledgement_that_it_cannot_confirm(stage, proxy, monkeypatch):
+    create_provisional_queue(stage, count=3)
+    monkeypatch.setattr("naru_client._worker.FINAL_SETTLE_S", 0)
+    arrived, resume = proxy.hold("/ack")
+    stage.cleanup.callback(resume.set)
+    worker = stage.work(brokers=proxy.url, provisional_acks=True)
+    assert arrived.wait(WAIT_S)
+    worker.close(timeout_ms=0)
+    assert worker.values == []
+    assert any("could not settle 1 " in message for message in stage.warnings("close-incomplete"))
+
+
+def create_provisional_queue(stage, count=30):
+    """Creates a queue whose first available job has the value 2."""
+    stage.create_queue(count)
+    if "provisional" not in acknowledge_provisionally(stage):
+        pytest.skip("a cluster has no provisional acknowledgements")
+
+
 def acknowledge_provisionally(stage):
     """Takes the first two jobs, and returns the response to the acknowledgement of the first."""
     (record,) = stage.admin.request("POST", f"{stage.queue_path}/receive?wait=30s")["records"]
-    return stage.admin.request("POST", f"{stage.queue_path}/receive?confirm=later", {"receipts": [record["receipt"]]})
+    body = {"receipts": [record["receipt"]]}
+    response = stage.admin.request("POST", f"{stage.queue_path}/receive?confirm=later", body)
+    if "provisional" in response:  # On a slow disk, it would otherwise keep the next one from being provisional.
+        stage.admin.request("POST", f"{stage.queue_path}/ack", body)
+    return response
 
 
 def test_a_worker_leaves_out_its_newer_parameters_if_a_proxy_replaces_their_refusal(stage, proxy):

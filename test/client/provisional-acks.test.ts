@@ -6,7 +6,7 @@ import { limits } from '../../src/core/foundation/base/index.ts'
 import { BrokerHost } from '../support/broker-host.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, waitUntil } from '../support/broker-process.ts'
 import { suiteRequiring } from '../support/requirements.ts'
-import { FaultyProxy } from './faulty-proxy.ts'
+import { FaultyProxy, type ProxyFault } from './faulty-proxy.ts'
 
 const { afterAll, beforeAll, test } = suiteRequiring('C compiler')
 
@@ -73,6 +73,20 @@ async function acknowledgeFirst(path: string, query = '?confirm=later', value: u
   return { body, response: await broker.call<{ provisional?: true }>('POST', `${path}/receive${query}`, body) }
 }
 
+/** Responds in place of the broker, with a body that is built from the receipts of the request. */
+function respond(request: Request, status: number, build: (receipts: string[]) => unknown): ProxyFault {
+  const body = new ReadableStream({
+    async start(controller) {
+      // A closing worker can abort the request.
+      const { receipts } = (await request.json().catch(() => ({ receipts: [] }))) as { receipts: string[] }
+      controller.enqueue(Buffer.from(JSON.stringify(await build(receipts))))
+      controller.close()
+    },
+  })
+  const headers = { 'content-type': status === 200 ? 'application/json' : 'application/problem+json' }
+  return { kind: 'refuse', response: new Response(body, { status, headers }) }
+}
+
 test('jobs continue within the bound on a hung disk, none is reported, and a crash loses no result', async () => {
   const { started, completed, work, results } = await createQueue()
   await using _ = work(() => started.length === 1 && host.set({ isDiskHung: true }))
@@ -111,6 +125,89 @@ test('lost responses repeat no job, whether they carry jobs or confirmations', a
   await worker.close()
   await proxy.end()
   expect([started.toSorted((a, b) => a - b), await results(), failures]).toEqual([ALL, ALL, []])
+})
+
+test('a worker waits for the disk while a confirmation is late, and stops waiting after it has arrived', async () => {
+  const { started, completed, work } = await createQueue({ leaseMs: 300_000 })
+  const proxy = new FaultyProxy(() => broker.url)
+  const [held, resumed] = [Promise.withResolvers<number>(), Promise.withResolvers<void>()]
+  const confirmed = Promise.withResolvers<void>()
+  let [isHeld, lateJobCount, lateAskCount] = [false, 0, 0]
+  proxy.fault = ({ url }) => {
+    if (lateJobCount > 0 && url.includes('confirm=later')) lateAskCount++
+    if (isHeld || !url.endsWith('/ack')) return null
+    isHeld = true
+    held.resolve(performance.now())
+    return { kind: 'hold-request', until: resumed.promise }
+  }
+  const handle = async (): Promise<void> => {
+    if (started.length === 1) return
+    const lateAtMs = (await held.promise) + 2 * limits.PROVISIONAL_ACKS_SPAN_MS
+    // This pace leaves most of the jobs for the time when the confirmation is late.
+    if (lateJobCount === 0) await Bun.sleep(10)
+    if (performance.now() > lateAtMs && ++lateJobCount === 3) await confirmed.promise
+  }
+  const worker = work(handle, { brokers: proxy.url })
+  await waitUntil(() => lateJobCount === 3)
+  expect([lateAskCount, completed.includes(0)]).toEqual([0, false])
+  resumed.resolve()
+  await waitUntil(() => completed.length === started.length - 1)
+  confirmed.resolve()
+  await waitUntil(() => lateJobCount > 3)
+  await worker.close()
+  await proxy.end()
+  expect(lateAskCount).toBeGreaterThan(0)
+})
+
+test('a worker extends the lease of a finished job while its confirmation is late', async () => {
+  const { work } = await createQueue()
+  const proxy = new FaultyProxy(() => broker.url)
+  const resumed = Promise.withResolvers<void>()
+  const [acknowledged, extended]: string[][] = [[], []]
+  // The broker grants a long lease and sees no extension, so that a busy machine cannot make the lease expire.
+  proxy.rewrite = (search) => search.replace('lease=1000ms', 'lease=1h')
+  proxy.fault = (request) => {
+    if (request.url.endsWith('/extend'))
+      return respond(request, 200, (receipts) => {
+        extended.push(...receipts)
+        return { count: receipts.length }
+      })
+    if (!request.url.endsWith('/ack')) return null
+    return respond(request, 200, async (receipts) => {
+      acknowledged.push(...receipts)
+      await resumed.promise
+      return { count: receipts.length }
+    })
+  }
+  let jobCount = 0
+  const worker = work(() => ++jobCount > 1 && resumed.promise, { brokers: proxy.url, leaseMs: 1_000 })
+  await waitUntil(() => extended.includes(acknowledged[0]))
+  resumed.resolve()
+  await worker.close()
+  await proxy.end()
+  expect(extended).toContain(acknowledged[0])
+})
+
+test.each([
+  ['lease-lost', 409, 'the broker lost the acknowledgement'],
+  ['forbidden', 403, 'not confirmed'],
+])('a job is reported as failed if its confirmation returns %s', async (code, status, message) => {
+  const { started, completed, failures, work } = await createQueue({ leaseMs: 300_000 })
+  const proxy = new FaultyProxy(() => broker.url)
+  const reported = Promise.withResolvers<void>()
+  proxy.fault = (request) => {
+    if (!request.url.endsWith('/ack')) return null
+    proxy.fault = () => null
+    const problem = { code, status, detail: 'not confirmed', outcome: 'none', retryable: false }
+    return respond(request, status, (lost) => ({ ...problem, lost }))
+  }
+  const worker = work(() => started.length > 1 && reported.promise, { brokers: proxy.url })
+  await waitUntil(() => completed.length + failures.length > 0)
+  reported.resolve()
+  await worker.close()
+  await proxy.end()
+  expect(completed).not.toContain(0)
+  expect(failures.map(String)).toEqual([expect.stringContaining(message)])
 })
 
 test('a worker asks for provisional acknowledgements only with the option, and not after a refusal', async () => {
