@@ -353,7 +353,9 @@ export class JobFeatureClients {
     for (const id of new Set([...read(QUEUE.topic).map(({ value }) => value), ...this.history.listExpiring()])) {
       const found = this.#insist(`looking up ${id}`, async ({ queues }) => {
         const search = await queues.jobs.find({ ...QUEUE, id })
-        return !('kind' in search) && search.job?.ending?.why !== 'unavailable' && search
+        // Both answers say that a partition could not be read, as when its leader moves.
+        if ('kind' in search || (search.job === null && !search.isComplete)) return false
+        return search.job?.ending?.why !== 'unavailable' && search
       })
       this.history.checkFate(this.history.jobs.get(id)!, found)
     }
