@@ -9,6 +9,7 @@ import { initializeAccessMode } from '../../src/edge/node/access.ts'
 
 const ADMIN_KEY = parseApiKey(generateApiKey((bytes) => bytes.fill(1)))
 const ALL_INTERFACES_FLAGS = { host: '0.0.0.0' }
+const JWT_FLAGS = { jwtFile: 'issuers.json' }
 const JOIN_FLAGS = { join: 'other:7070', clusterSecretFile: 'x' }
 
 interface Case {
@@ -24,12 +25,45 @@ interface Case {
 const cases: readonly (Case & { what: string })[] = [
   { what: 'a broker on loopback starts without authentication', becomes: null },
   { what: 'a new cluster with a key file requires keys', hasKey: true, becomes: 'required' },
+  { what: 'a cluster with topics stays open without a key file', topics: 1, becomes: null },
   {
-    what: 'a cluster with topics stays open despite a key file',
+    what: 'an open cluster with topics does not start with only a key file',
     hasKey: true,
     topics: 1,
+    becomes: /^--admin-key-file is set, but authentication is off.*--access required.*--access open/,
+  },
+  {
+    what: 'an open cluster with topics does not start with only a JWT file',
+    topics: 1,
+    flags: JWT_FLAGS,
+    becomes: /^--jwt-file is set, but authentication is off.*--admin-key-file.*--access required.*--access open/,
+  },
+  {
+    what: 'a new cluster does not start with a JWT file and no admin key',
+    flags: JWT_FLAGS,
+    becomes: /^--jwt-file is set.*pass --admin-key-file \(generate the key with naru key new\)\. To allow/,
+  },
+  { what: 'a new cluster with both files requires keys', hasKey: true, flags: JWT_FLAGS, becomes: 'required' },
+  {
+    what: '--access open keeps a cluster with topics open despite both files',
+    hasKey: true,
+    topics: 1,
+    flags: { ...JWT_FLAGS, access: 'open' },
+    becomes: 'open',
+  },
+  {
+    what: 'a cluster that was declared open stays open despite a key file, with a warning',
+    known: 'open',
+    hasKey: true,
     becomes: null,
     warns: 'access-still-open',
+  },
+  { what: 'a cluster that was declared open starts without a flag', known: 'open', becomes: null },
+  {
+    what: 'a cluster that requires keys starts with only a JWT file',
+    known: 'required',
+    flags: JWT_FLAGS,
+    becomes: null,
   },
   {
     what: 'an open cluster with topics does not start on all interfaces with only a key file',
@@ -47,11 +81,10 @@ const cases: readonly (Case & { what: string })[] = [
     warns: 'keys-in-clear',
   },
   {
-    what: 'a joining broker does not set the access mode',
+    what: 'a broker with a key file cannot join a cluster that has no access mode',
     hasKey: true,
     flags: JOIN_FLAGS,
-    becomes: null,
-    warns: 'access-still-open',
+    becomes: /^--admin-key-file is set.*PUT \/v1\/access/,
   },
   {
     what: 'a broker with --access required cannot join an open cluster',

@@ -32,7 +32,7 @@ test('S3, JWKS and OTLP requests use the proxy, broker-to-broker traffic bypasse
   )
   const flags = [
     ...['--archive', 's3://records', '--archive-endpoint', `http://${host}`, '--archive-key-file', keyFile],
-    ...['--jwt-file', jwtFile, '--otlp-endpoint', `http://${host}`, '--trace-ratio', '1'],
+    ...['--access', 'open', '--jwt-file', jwtFile, '--otlp-endpoint', `http://${host}`, '--trace-ratio', '1'],
   ]
   const waitForRequest = async (pattern: RegExp): Promise<string> => {
     await pollUntilTrue(Date.now() + 30_000, async () => heads.some((head) => pattern.test(head)))

@@ -1,7 +1,8 @@
 // Tests API keys on the executable: the documented example, and the startup checks of the access flags and key files.
 
 import { afterAll, expect, test } from 'bun:test'
-import { readFileSync, statSync } from 'node:fs'
+import { generateKeyPairSync } from 'node:crypto'
+import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { BrokerProcess, binaryPath, createScratchFolder } from '../../support/broker-process.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
@@ -55,6 +56,26 @@ test('the documented API key example creates a key that can access only its gran
   const again = await start('first')
   expect((await fetch(`${again.url}/v1/topics`)).status).toBe(401)
   expect((await fetch(`${again.url}/v1/topics`, { headers: shop })).status).toBe(200)
+})
+
+test('a broker with topics that gains an admin key starts only with an explicit access mode', async () => {
+  await runShellScript('naru key new > added.key', scratch.folder, { PATH })
+  const flags = ['--admin-key-file', join(scratch.folder, 'added.key')]
+  const open = await start('used')
+  await open.call('PUT', '/v1/topics/orders', {})
+  expect(await open.stop()).toBe(0)
+  await expect(start('used', ...flags)).rejects.toThrow('--admin-key-file is set, but authentication is off')
+  const closed = await start('used', ...flags, '--access', 'required')
+  expect((await fetch(`${closed.url}/v1/topics/orders`)).status).toBe(401)
+})
+
+test('a new broker does not start with --jwt-file and no admin key', async () => {
+  const file = join(scratch.folder, 'issuers.json')
+  const issuer = { issuer: 'https://id.example.org', audience: 'naru', jwks: 'jwks.json', roles: 'roles' }
+  const { publicKey } = generateKeyPairSync('ed25519')
+  writeFileSync(join(scratch.folder, 'jwks.json'), JSON.stringify({ keys: [publicKey.export({ format: 'jwk' })] }))
+  writeFileSync(file, JSON.stringify({ issuers: { corp: issuer }, roles: {} }))
+  await expect(start('tokens', '--jwt-file', file)).rejects.toThrow('--jwt-file is set, but authentication is off')
 })
 
 test('a broker fails to start with a world-readable, invalid or missing admin key file, or with a FIFO as the audit file', async () => {
