@@ -5805,6 +5805,10 @@ export type RestoreStep = {
      */
     featureLevel?: number;
     /**
+     * Whether the original cluster required API keys. If so, a cluster rejects the step unless it requires keys too, or was declared open with `--access open`. The same applies to the step with that `metadata`.
+     */
+    requiresKeys?: boolean;
+    /**
      * Topics to create. Each is an entry of `topics` from the response to `POST /v1/backup/cut`, with three more fields. `begins` lists the first offset of each partition. `defaults` and `nextEpoch` are copied from the `topicDefaults` and `nextEpoch` fields of that response. If any partition has `losses`, a fourth field, `losses`, lists them for each partition.
      */
     topics?: Array<{

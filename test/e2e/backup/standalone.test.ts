@@ -135,6 +135,26 @@ test('restored API keys work, and a key without the backup permission cannot tak
   expect(denied).toMatchObject({ code: 4, stderr: expect.stringContaining('does not have the backup permission') })
 })
 
+test('the backup of a broker that required keys is restored without keys only after --access open', async () => {
+  const [admin, backup] = [inScratch('closed.key'), inScratch('closed')]
+  writeFileSync(admin, Bun.spawnSync([binaryPath(), 'key', 'new']).stdout, { mode: 0o600 })
+  const original = await startBroker('closed', '--admin-key-file', admin)
+  const headers = { authorization: `Bearer ${readFileSync(admin, 'utf8').trim()}` }
+  await fetch(`${original.url}/v1/topics/orders/records`, { method: 'POST', headers, body: 'private' })
+  await backupJson('create', backup, '--server', original.url, '--key-file', admin)
+
+  const unstated = await startBroker('opened')
+  for (const flags of [['--dry-run'], []]) {
+    const refused = await runBackup('restore', backup, '--server', unstated.url, ...flags)
+    expect(refused).toMatchObject({ code: 1, stderr: expect.stringMatching(/--admin-key-file.*--access open/) })
+  }
+  expect((await fetch(`${unstated.url}/v1/topics/orders`)).status).toBe(404)
+  await unstated.stop()
+  const open = await startBroker('opened', '--access', 'open')
+  await backupJson('restore', backup, '--server', open.url)
+  expect(await readValues(open, 'orders')).toEqual(['private'])
+})
+
 test('a restored queue stays paused, and then pushes its remaining records with the original secret and headers', async () => {
   using endpoint = new PushEndpoint()
   const original = await startBroker('pushing')

@@ -8,10 +8,18 @@
  * - `restoring`: a restore into the cluster has not finished.
  * - `not-empty`: the cluster has data that is not from this backup.
  * - `not-restoring`: the topic is not being restored from this backup.
+ * - `keys-required`: the original cluster required API keys, and this one has no access mode.
  * - `invalid`: the request contains data that no backup contains.
  */
 export type BackupConflictReason =
-  'level-too-low' | 'cut-expired' | 'corrupt' | 'restoring' | 'not-empty' | 'not-restoring' | 'invalid'
+  | 'level-too-low'
+  | 'cut-expired'
+  | 'corrupt'
+  | 'restoring'
+  | 'not-empty'
+  | 'not-restoring'
+  | 'keys-required'
+  | 'invalid'
 
 export type BackupRefusal =
   | {

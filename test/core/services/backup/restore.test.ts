@@ -1,6 +1,7 @@
 // Runs the backup tool against single brokers in virtual time, and compares the restored broker with its source.
 
 import { expect, test } from 'bun:test'
+import { type AccessMode, ADMIN_PRINCIPAL } from '../../../../src/core/cluster/metadata/index.ts'
 import { BackupRun, openBackup, RestoreRun, verifyBackup } from '../../../../src/core/services/backup/index.ts'
 import { createGroupLogRepair } from '../../../../src/core/services/backup/group-log-repair.ts'
 import { BACKUP_MANIFEST_FILE_NAME, dataFileName } from '../../../../src/core/services/backup/tool/manifest.ts'
@@ -302,3 +303,37 @@ test('a restore previews a lower minInSyncReplicas with its effect, and leaves d
   expect(effects).toMatchObject([{ code: 'fewer-replicas' }])
   expect(target.describe().settings.deleteDone).toBe(true)
 })
+
+function setAccessMode(rig: BrokerRig, mode: AccessMode | null): BrokerRig {
+  if (mode !== null) rig.run(rig.broker.member.changeAccess({ kind: 'set-access', by: ADMIN_PRINCIPAL, mode }))
+  return rig
+}
+
+test.each([
+  { original: 'required', mode: null, isRefused: true },
+  { original: 'required', mode: 'open', isRefused: false },
+  { original: 'required', mode: 'required', isRefused: false },
+  { original: 'open', mode: null, isRefused: false },
+  { original: null, mode: null, isRefused: false },
+] as const)(
+  'restoring access mode $original into mode $mode is refused: $isRefused',
+  ({ original, mode, isRefused }) => {
+    const location = new Location()
+    location.backUp(setAccessMode(new BrokerRig().start().create('t', 1), original))
+    const target = setAccessMode(new BrokerRig({ seed: 2 }).start(), mode)
+    const context = location.context(target)
+    const manifest = target.run(openBackup(context))
+    const run = new RestoreRun(context, connect(target), manifest, false)
+    if (isRefused) {
+      expect(() => target.run(run.prepare())).toThrow('--access open')
+      // A program that calls the API may skip the first check.
+      const step = { backup: manifest.id, topics: [], metadata: manifest.metadata, finish: [] }
+      expect(target.run(target.broker.backups.restore(step))).toMatchObject({ why: 'keys-required' })
+    } else {
+      target.run(run.prepare())
+      target.run(run.restore())
+    }
+    expect(target.broker.image.names).toEqual(isRefused ? [] : ['t'])
+    expect(target.broker.image.access.mode).toBe(mode)
+  },
+)

@@ -3,7 +3,7 @@
 import { BackupError, openBackup, RestoreRun, verifyBackup } from '../../../../src/core/services/backup/index.ts'
 import { isInternalName } from '../../../../src/core/foundation/base/index.ts'
 import type { Broker } from '../../../../src/core/broker/index.ts'
-import type { TopicPartitionId } from '../../../../src/core/cluster/metadata/index.ts'
+import { ANONYMOUS_PRINCIPAL, type TopicPartitionId } from '../../../../src/core/cluster/metadata/index.ts'
 import { decodeBatchRecords, type DecodedTestRecord } from '../../../support/broker-rig.ts'
 import { SimArchive } from '../../archive.ts'
 import { assertGuarantee } from '../../broker/ledger.ts'
@@ -108,6 +108,9 @@ export class RestoredCluster {
   restoreAndCheck(isLatest: boolean): void {
     const { cluster } = this
     cluster.form()
+    const declareOpen = { kind: 'set-access', by: ANONYMOUS_PRINCIPAL, mode: 'open' } as const
+    while (this.#source.swarm.hasKeys && cluster.image!.access.mode === null)
+      cluster.finish(cluster.brokers[0].life!.broker!.member.changeAccess(declareOpen))
     // Without retention and compaction, the counts must be exact.
     const isCleanupPaused = this.#random.chance(0.7) && this.#source.keptJobs === null
     if (isCleanupPaused) for (const { life } of cluster.brokers) cluster.finish(life!.parts!.maintenance.close())
