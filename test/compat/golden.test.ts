@@ -13,7 +13,7 @@ import { testRequiring } from '../support/requirements.ts'
 import { expectBackupHistory } from './golden/backup-history.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
-import { expectLevel6ShortLivedState, expectLevel6WorkContinues } from './golden/level-6-contents.ts'
+import { expectLevel6ShortLivedState, expectLevel6Ticket, expectLevel6WorkContinues } from './golden/level-6-contents.ts'
 import {
   expectAttemptHistory,
   expectLevel7Contents,
@@ -35,6 +35,7 @@ import { expectLevel11Contents, expectDelayedRecordWithId } from './golden/level
 import { expectSendIdRecognized } from './golden/level-12-contents.ts'
 import { expectLevel13Contents, expectListedChanges } from './golden/level-13-contents.ts'
 import { expectLevel14Contents, expectLevel14WorkContinues, expectProgress } from './golden/level-14-contents.ts'
+import { expectLevel15Contents, expectLevel15ShortLivedState, expectLevel15WorkContinues } from './golden/level-15-contents.ts'
 import { repetitions } from '../support/repetitions.ts'
 
 const HOUR_MS = 3_600_000
@@ -77,6 +78,8 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
     if (manifest.level6 !== undefined) {
       await expectLevel6WorkContinues(brokers.at(-1)!, manifest.level6)
       if (isRecent) await expectLevel6ShortLivedState(brokers.at(-1)!, manifest.level6)
+      // Restoring a cluster that has revoked a ticket ends every ticket with a subject.
+      if (isRecent && !(isRestored && manifest.level15)) await expectLevel6Ticket(brokers.at(-1)!, manifest.level6)
     }
     if (release.featureLevel >= 7) {
       await Promise.all(brokers.map(expectLevel7Contents))
@@ -114,6 +117,11 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
       for (const broker of brokers) await expectLevel14Contents(broker, manifest.level14)
       if (isRecent) await expectProgress(brokers.at(-1)!)
       await expectLevel14WorkContinues(brokers.at(-1)!)
+    }
+    if (manifest.level15 !== undefined) {
+      await Promise.all(brokers.map(expectLevel15Contents))
+      if (isRecent) await expectLevel15ShortLivedState(brokers.at(-1)!, manifest.level15, isRestored)
+      await expectLevel15WorkContinues(brokers.at(-1)!, isRecent)
     }
   } finally {
     await Promise.all(brokers.map((broker) => broker.kill()))

@@ -22,6 +22,7 @@ export const RELEASES: readonly Release[] = [
   { version: '0.8.0', commit: '0b648e7a', featureLevel: 12 },
   { version: '0.9.0', commit: 'dda860c1', featureLevel: 13 },
   { version: '0.10.0', commit: 'c2ab5760', featureLevel: 14 },
+  { version: '0.11.0', commit: '62ea6ae6', featureLevel: 15 },
 ]
 
 /** The release that predates feature levels, replication and queues. */

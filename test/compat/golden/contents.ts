@@ -14,6 +14,7 @@ import { writeLevel11Contents } from './level-11-contents.ts'
 import { type Level12Manifest, writeLevel12Contents } from './level-12-contents.ts'
 import { type Level13Manifest, writeLevel13Contents } from './level-13-contents.ts'
 import { type Level14Manifest, writeLevel14Contents } from './level-14-contents.ts'
+import { type Level15Manifest, writeLevel15Contents } from './level-15-contents.ts'
 import { expectEventually, readValues, type Records, WITHIN_MS } from './reading.ts'
 
 /** Values that the broker chose while the contents were written. */
@@ -26,6 +27,7 @@ export interface Manifest {
   level12?: Level12Manifest | undefined
   level13?: Level13Manifest | undefined
   level14?: Level14Manifest | undefined
+  level15?: Level15Manifest | undefined
 }
 
 const ARCHIVED_RECORDS = 500
@@ -82,6 +84,7 @@ export async function writeContents(brokers: BrokerProcess[], featureLevel: numb
   const level12 = featureLevel >= 12 ? await writeLevel12Contents(broker) : undefined
   const level13 = featureLevel >= 13 ? await writeLevel13Contents(broker, featureLevel) : undefined
   const level14 = featureLevel >= 14 ? await writeLevel14Contents(broker) : undefined
+  const level15 = featureLevel >= 15 ? await writeLevel15Contents(broker) : undefined
 
   const { cursor } = await broker.call<{ cursor: string }>('GET', '/v1/topics/orders/records?limit=1')
   for (const end of ['commit', 'abort', 'open']) {
@@ -99,7 +102,7 @@ export async function writeContents(brokers: BrokerProcess[], featureLevel: numb
   await produce('ledger', ['behind the open transaction'])
   await broker.call('POST', `${queue}/receive?limit=1&lease=10s`)
   await produce('delayed', ['overdue'], '?delay=10s')
-  return { key: key.key, revokedKey: revoked.key, level6, level9, level12, level13, level14 }
+  return { key: key.key, revokedKey: revoked.key, level6, level9, level12, level13, level14, level15 }
 }
 
 /**

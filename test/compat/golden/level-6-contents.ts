@@ -100,9 +100,13 @@ export async function expectLevel6WorkContinues(broker: BrokerProcess, manifest:
   await expectEventually(() => readValues(broker, 'chat'), ['hello', 'numbered'])
 }
 
-/** Checks the ticket and the webhook's deduplication, which expire after an hour and a day. */
+/** Checks the webhook's deduplication, which expires after a day. */
 export async function expectLevel6ShortLivedState(broker: BrokerProcess, manifest: Level6Manifest): Promise<void> {
   await expectEventually(() => deliver(broker, manifest.webhookPath, 'first'), { offset: 0, duplicate: true })
+}
+
+/** Checks the ticket, which expires after an hour. */
+export async function expectLevel6Ticket(broker: BrokerProcess, manifest: Level6Manifest): Promise<void> {
   const produce = (key: string) =>
     post(broker, `/v1/topics/chat/records?ticket=${manifest.ticket}`, { key, value: key }, { 'idempotency-key': key })
   await expectEventually(() => produce('room'), {})
