@@ -5,14 +5,9 @@ import { S3Server } from '../../test/e2e/archive/s3-server.ts'
 import { isAvailable } from '../../test/support/host.ts'
 import { PYTHON } from '../../test/support/python.ts'
 import { releasedBinary } from '../../test/support/released.ts'
-import { RELEASES } from '../../test/support/releases.ts'
-
-async function buildReleases(): Promise<void> {
-  // Only the nightly suite `upgrades` runs the releases in between.
-  for (const { commit } of [...RELEASES.slice(0, 2), ...RELEASES.slice(-1)]) await releasedBinary(commit)
-}
+import { LATEST_RELEASE } from '../../test/support/releases.ts'
 
 const tasks: Promise<unknown>[] = []
-if (isAvailable('git history')) tasks.push(buildReleases())
+if (isAvailable('git history')) tasks.push(releasedBinary(LATEST_RELEASE.commit))
 if (isAvailable('python venv')) tasks.push(S3Server.install(), Bun.$`${PYTHON} --version`)
 await Promise.all(tasks)

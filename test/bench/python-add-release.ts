@@ -6,7 +6,7 @@ import { $ } from 'bun'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { PYTHON, PYTHON_CLIENT } from '../support/python.ts'
-import { RELEASES } from '../support/releases.ts'
+import { LATEST_RELEASE } from '../support/releases.ts'
 
 const ROUNDS = 5
 const PROGRAM = `
@@ -30,7 +30,7 @@ print(json.dumps(measure(blocking) + measure(lambda: asyncio.run(awaiting()))))`
 
 await using cleanup = new AsyncDisposableStack()
 const { folder } = cleanup.adopt(createScratchFolder('python-add'), ({ remove }) => remove())
-const { commit } = RELEASES.at(-1)!
+const { commit } = LATEST_RELEASE
 await $`git archive ${commit} src/client-python | tar -x -C ${folder}`.cwd(join(import.meta.dir, '../..'))
 const broker = cleanup.adopt(await BrokerProcess.start({ data: join(folder, 'data') }), (started) => started.kill())
 await broker.setUp('PUT', '/v1/topics/t', { partitions: 1 })

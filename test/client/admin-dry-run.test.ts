@@ -4,9 +4,6 @@
 import { expect, test } from 'bun:test'
 import { Admin } from '../../src/client/index.ts'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
-import { releasedBinary } from '../support/released.ts'
-import { RELEASES } from '../support/releases.ts'
-import { testRequiring } from '../support/requirements.ts'
 import { FaultyProxy } from './faulty-proxy.ts'
 
 const METHODS = Object.getOwnPropertyNames(Admin.prototype).filter((name) => !['constructor', 'close'].includes(name))
@@ -41,10 +38,11 @@ async function describeCluster(admin: Admin): Promise<unknown> {
   }
 }
 
-async function checkDryRuns(options: { binary?: string }, plan: object): Promise<void> {
+test('with dryRun, every method plans or rejects, and changes nothing', async () => {
+  const plan = { dryRun: true, effects: expect.any(Array) }
   await using cleanup = new AsyncDisposableStack()
   const { folder } = cleanup.adopt(createScratchFolder('dry-run'), ({ remove }) => remove())
-  const broker = cleanup.adopt(await BrokerProcess.start({ data: folder, ...options }), (one) => one.kill())
+  const broker = cleanup.adopt(await BrokerProcess.start({ data: folder }), (one) => one.kill())
   const proxy = cleanup.adopt(new FaultyProxy(() => broker.url), (one) => one.end())
   const admin = new Admin({ brokers: proxy.url })
   await admin.createTopic('t', { partitions: 1 })
@@ -73,12 +71,4 @@ async function checkDryRuns(options: { binary?: string }, plan: object): Promise
     'TypeError: cancelAllDelayed does not support the "dryRun" option. Nothing was changed.',
   )
   expect(await call(admin, 'cancelAllDelayed', ['t', { dryRun: false }])).toBe(1)
-}
-
-test('with dryRun, every method plans or rejects, and changes nothing', () =>
-  checkDryRuns({}, { dryRun: true, effects: expect.any(Array) }))
-
-testRequiring('git history')('with dryRun, no method changes a broker that is too old to plan', async () => {
-  const { commit } = RELEASES.find(({ version }) => version === '0.5.0')!
-  await checkDryRuns({ binary: await releasedBinary(commit) }, { code: 'unknown-parameter', outcome: 'none' })
 })

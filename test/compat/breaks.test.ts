@@ -2,10 +2,11 @@
 // reported.
 
 import { expect, test } from 'bun:test'
+import { LATEST_RELEASE } from '../support/releases.ts'
 import { findBreaks } from './surface/breaks.ts'
 import { readSnapshot, type Schema, type Surface } from './surface/surface.ts'
 
-const released = await readSnapshot('0bb7eb0c')
+const released = await readSnapshot(LATEST_RELEASE.commit)
 
 type Change = (surface: Surface) => unknown
 
@@ -14,6 +15,8 @@ const createTopic = ({ operations }: Surface) => operations['PUT /v1/topics/{top
 const fields = ({ schemas }: Surface, name: string) => schemas[name].properties!
 const clientType = (surface: Surface, name: string) => resolve(surface, surface.clientTypes[name])
 const resolve = ({ clientSchemas }: Surface, { $ref }: Schema) => clientSchemas[$ref!]
+const producerOptions = (surface: Surface) =>
+  resolve(surface, resolve(surface, surface.clientValues['Producer']).signatures![0].parameters[0].schema)
 const flush = (surface: Surface) =>
   resolve(surface, clientType(surface, 'Producer').properties!['flush']).signatures![0]
 
@@ -77,15 +80,15 @@ const BREAKS: readonly [expected: string, change: Change][] = [
   ['event listening: was removed', (s) => delete s.events['listening']],
   ['event listening: field port was removed', (s) => (s.events['listening'] = ['url'])],
   ['client export Worker: was removed', (s) => delete s.clientValues['Worker']],
-  ['client type LaterRecord: was removed', (s) => delete s.clientTypes['LaterRecord']],
+  ['client type DelayedRecord: was removed', (s) => delete s.clientTypes['DelayedRecord']],
   [
-    'ProducerMetrics.recordsKept: was removed',
-    (s) => delete clientType(s, 'ProducerMetrics').properties!['recordsKept'],
+    'ProducerMetrics.recordsAccepted: was removed',
+    (s) => delete clientType(s, 'ProducerMetrics').properties!['recordsAccepted'],
   ],
-  ['Producer(0).lingerMs: is now required', (s) => clientType(s, 'ProducerOptions').required!.push('lingerMs')],
+  ['Producer(0).lingerMs: is now required', (s) => producerOptions(s).required!.push('lingerMs')],
   [
     'Producer(0).brokers: type Array was removed',
-    (s) => (clientType(s, 'ProducerOptions').properties!['brokers'] = { type: 'string' }),
+    (s) => (producerOptions(s).properties!['brokers'] = { type: 'string' }),
   ],
   ['flush: has a new required parameter', (s) => flush(s).parameters.push({ required: true, schema: {} })],
   ['flush(): type Promise was removed', (s) => (flush(s).returns = { type: 'number' })],

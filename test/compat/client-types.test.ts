@@ -6,11 +6,10 @@ import { copyFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import ts from 'typescript'
 import { createScratchFolder } from '../support/broker-process.ts'
-import { RELEASES } from '../support/releases.ts'
+import { LATEST_RELEASE } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
 
 const ROOT = join(import.meta.dir, '../..')
-const LATEST = RELEASES.at(-1)!
 const scratch = createScratchFolder('client-types')
 const PROGRAM = join(scratch.folder, 'program.mts')
 copyFileSync(join(import.meta.dir, 'meaning/released-program.ts.txt'), PROGRAM)
@@ -37,8 +36,8 @@ function compile(entry: string): string[] {
   )
 }
 
-testRequiring('git history')(`the program compiles with the client of release ${LATEST.version}`, async () => {
-  await $`git -C ${ROOT} archive ${LATEST.commit} src/client src/core openapi/client | tar -x -C ${scratch.folder}`
+testRequiring('git history')(`the program compiles with the client of release ${LATEST_RELEASE.version}`, async () => {
+  await $`git -C ${ROOT} archive ${LATEST_RELEASE.commit} src/client src/core openapi/client | tar -x -C ${scratch.folder}`
   symlinkSync(join(ROOT, 'node_modules'), join(scratch.folder, 'node_modules'))
   expect(compile(join(scratch.folder, 'src/client/index.ts'))).toEqual([])
 })

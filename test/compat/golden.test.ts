@@ -8,12 +8,16 @@ import { runBackup } from '../e2e/backup/support.ts'
 import { createScratchFolder } from '../support/broker-process.ts'
 import { findFreePort } from '../support/free-port.ts'
 import { CAN_SET_CLOCK, fakeClockEnvironment } from '../support/fake-time.ts'
-import { CLUSTER_RELEASES, LATER_RELEASES, type Release } from '../support/releases.ts'
+import { LATER_RELEASES, LATEST_RELEASE, type Release } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
 import { expectBackupHistory } from './golden/backup-history.ts'
 import { SHAPES, spawnBrokers, tarballPath } from './golden/brokers.ts'
 import { expectContents, expectGroups, expectWorkContinues, type Manifest } from './golden/contents.ts'
-import { expectLevel6ShortLivedState, expectLevel6Ticket, expectLevel6WorkContinues } from './golden/level-6-contents.ts'
+import {
+  expectLevel6ShortLivedState,
+  expectLevel6Ticket,
+  expectLevel6WorkContinues,
+} from './golden/level-6-contents.ts'
 import {
   expectAttemptHistory,
   expectLevel7Contents,
@@ -35,13 +39,19 @@ import { expectLevel11Contents, expectDelayedRecordWithId } from './golden/level
 import { expectSendIdRecognized } from './golden/level-12-contents.ts'
 import { expectLevel13Contents, expectListedChanges } from './golden/level-13-contents.ts'
 import { expectLevel14Contents, expectLevel14WorkContinues, expectProgress } from './golden/level-14-contents.ts'
-import { expectLevel15Contents, expectLevel15ShortLivedState, expectLevel15WorkContinues } from './golden/level-15-contents.ts'
+import {
+  expectLevel15Contents,
+  expectLevel15ShortLivedState,
+  expectLevel15WorkContinues,
+} from './golden/level-15-contents.ts'
 import { repetitions } from '../support/repetitions.ts'
 
 const HOUR_MS = 3_600_000
 /** An age at which tickets and idempotency keys have not expired. */
 const RECENT_MS = HOUR_MS / 2
 const TWO_YEARS_MS = 2 * 365 * 24 * HOUR_MS
+/** The nightly suite `upgrades` also opens the three-broker folders of earlier releases. */
+const OPENS_EVERY_CLUSTER = process.env['NARU_RELEASES'] === 'all'
 
 interface Opening {
   size: string
@@ -130,10 +140,10 @@ async function openAndCheck(release: Release, { size, end, ageMs, isRestored = f
 }
 
 describe.each(LATER_RELEASES)('release $version', (release) => {
-  const sizes = CLUSTER_RELEASES.includes(release) ? ['one', 'three'] : ['one']
+  const isLatest = release === LATEST_RELEASE
+  const sizes = isLatest || OPENS_EVERY_CLUSTER ? ['one', 'three'] : ['one']
   // Opening the folder of a killed broker includes its recovery, so an earlier release's other shapes are repetitions.
   const shapes = SHAPES.filter(([size]) => sizes.includes(size)).toReversed()
-  const isLatest = release === LATER_RELEASES.at(-1)
   // These tests run concurrently, because each one mostly waits for the open transaction to time out.
   test.concurrent.each(repetitions(shapes, isLatest ? shapes.length : 1))(
     'opens the data folders with all contents intact (brokers: %s, shutdown: %s)',

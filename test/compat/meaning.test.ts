@@ -5,24 +5,24 @@ import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { releasedBinary } from '../support/released.ts'
-import { RELEASES } from '../support/releases.ts'
+import { LATEST_RELEASE } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
+import { readUnreleasedChanges } from './changelog.ts'
 import { CORPUS } from './meaning/corpus.ts'
 import { CORRECTIONS } from './meaning/corrections.ts'
 import { findDifference, type Outcome, replay, type Target } from './meaning/replay.ts'
 
-const LATEST = RELEASES.at(-1)!
 const CONCURRENT_CASES = 8
 
 testRequiring('git history')(
-  `the corpus means the same to release ${LATEST.version} and to this build`,
+  `the corpus means the same to release ${LATEST_RELEASE.version} and to this build`,
   async () => {
     const scratch = createScratchFolder('meaning')
     const targets: Target[] = []
     const differences: string[] = []
     let storingCount = 0
     try {
-      for (const binary of [await releasedBinary(LATEST.commit), binaryPath()]) {
+      for (const binary of [await releasedBinary(LATEST_RELEASE.commit), binaryPath()]) {
         const data = join(scratch.folder, String(targets.length))
         targets.push({ binary, broker: await BrokerProcess.start({ data, binary }) })
       }
@@ -55,10 +55,9 @@ testRequiring('git history')(
   480_000,
 )
 
-test('every correction has an entry in the upgrade notes of the next version', async () => {
-  const page = await Bun.file(join(import.meta.dir, '../../docs/operations/upgrading.md')).text()
-  expect(page).not.toContain(`## Upgrading to version ${LATEST.version}`)
-  expect(CORRECTIONS.filter(({ note }) => !page.includes(`\n| ${note}`))).toEqual([])
+test('every correction has an upgrade step in the changelog of the next version', async () => {
+  const changes = await readUnreleasedChanges()
+  expect(CORRECTIONS.filter(({ note }) => !changes.includes(note))).toEqual([])
 })
 
 test.each<[string, boolean, number, object, string]>([

@@ -6,10 +6,8 @@ import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../support/broker-process.ts'
 import { releasedBinary } from '../support/released.ts'
-import { RELEASES } from '../support/releases.ts'
+import { LATEST_RELEASE } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
-
-const LATEST = RELEASES.at(-1)!
 
 /** The commands in the order in which they run, each with its exit code. */
 const SCRIPT: readonly (readonly [command: string, code: number])[] = [
@@ -108,19 +106,23 @@ function findMissingLine(released: string, current: string): string | undefined 
   })
 }
 
-testRequiring('git history')(`commands keep the exit codes and piped output of release ${LATEST.version}`, async () => {
-  const { folder, remove } = createScratchFolder('piped')
-  const binaries = [await releasedBinary(LATEST.commit), binaryPath()]
-  const runs = binaries.map((binary, i) => runScript(binary, join(folder, String(i))))
-  const [released, current] = await Promise.all(runs).finally(remove)
-  for (const results of [released, current]) expect(results.map(({ code }, i) => [SCRIPT[i][0], code])).toEqual(SCRIPT)
-  const breaks = SCRIPT.map(([command], i) => ({
-    command,
-    missing: findMissingLine(released[i].out, current[i].out),
-    now: current[i].out,
-  }))
-  expect(breaks.filter(({ missing }) => missing !== undefined)).toEqual([])
-})
+testRequiring('git history')(
+  `commands keep the exit codes and piped output of release ${LATEST_RELEASE.version}`,
+  async () => {
+    const { folder, remove } = createScratchFolder('piped')
+    const binaries = [await releasedBinary(LATEST_RELEASE.commit), binaryPath()]
+    const runs = binaries.map((binary, i) => runScript(binary, join(folder, String(i))))
+    const [released, current] = await Promise.all(runs).finally(remove)
+    for (const results of [released, current])
+      expect(results.map(({ code }, i) => [SCRIPT[i][0], code])).toEqual(SCRIPT)
+    const breaks = SCRIPT.map(([command], i) => ({
+      command,
+      missing: findMissingLine(released[i].out, current[i].out),
+      now: current[i].out,
+    }))
+    expect(breaks.filter(({ missing }) => missing !== undefined)).toEqual([])
+  },
+)
 
 test.each([
   ['a last column', false, 'A  B  C\n1  2  3\n'],

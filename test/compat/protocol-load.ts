@@ -14,15 +14,13 @@ export class ProtocolLoad {
   /** The values in the order of their first delivery. */
   readonly #received = { sqs: new Set<string>(), kafka: new Set<string>() }
   readonly #repeats: string[] = []
-  readonly #forbidsRepeats: boolean
   readonly #sqs: SQS
   readonly #producer
   readonly #consumer
   #queueUrl = ''
   #isStopping = false
 
-  constructor(url: string, kafkaAddresses: () => string[], forbidsRepeats: boolean) {
-    this.#forbidsRepeats = forbidsRepeats
+  constructor(url: string, kafkaAddresses: () => string[]) {
     const credentials = { accessKeyId: 'any', secretAccessKey: 'any' }
     this.#sqs = new SQS({ endpoint: url, region: 'local', credentials })
     const kafka = new Kafka({
@@ -32,13 +30,13 @@ export class ProtocolLoad {
       retry: { initialRetryTime: RETRY_MS, maxRetryTime: 1_000 },
     })
     // Without a producer id, a retried write may be stored twice.
-    this.#producer = kafka.producer({ idempotent: forbidsRepeats, createPartitioner: Partitioners.DefaultPartitioner })
+    this.#producer = kafka.producer({ idempotent: true, createPartitioner: Partitioners.DefaultPartitioner })
     // KafkaJS restarts a consumer only after the errors that it considers temporary, so the test would see any other.
     this.#consumer = kafka.consumer({ groupId: 'kafka-reader', maxWaitTimeInMs: 200, sessionTimeout: 10_000 })
   }
 
   async run(): Promise<void> {
-    const Attributes = { FifoQueue: 'true', VisibilityTimeout: this.#forbidsRepeats ? '60' : '3' }
+    const Attributes = { FifoQueue: 'true', VisibilityTimeout: '60' }
     this.#queueUrl = (await retry(() => this.#sqs.createQueue({ QueueName: 'orders.fifo', Attributes }))).QueueUrl!
     await retry(() => this.#producer.connect())
     await retry(() => this.#consumer.subscribe({ topic: KAFKA_TOPIC, fromBeginning: true }))
@@ -83,7 +81,7 @@ export class ProtocolLoad {
     const sent = byPartition(Array(this.rounds).keys())
     for (const [protocol, values] of Object.entries(this.#received))
       expect({ [protocol]: byPartition(Array.from(values, Number)) }).toEqual({ [protocol]: sent })
-    if (this.#forbidsRepeats) expect(this.#repeats).toEqual([])
+    expect(this.#repeats).toEqual([])
   }
 
   async close(): Promise<void> {
@@ -100,10 +98,6 @@ export class ProtocolLoad {
     const QueueUrl = this.#queueUrl
     const { Messages = [] } = await retry(() => this.#sqs.receiveMessage({ QueueUrl, MaxNumberOfMessages: 10 }))
     for (const { Body } of Messages) this.#note('sqs', Body!)
-    for (const { ReceiptHandle } of Messages) {
-      const remove = () => this.#sqs.deleteMessage({ QueueUrl, ReceiptHandle })
-      // A short visibility timeout can pass while the broker restarts. The message then returns.
-      await (this.#forbidsRepeats ? retry(remove) : remove().catch(() => {}))
-    }
+    for (const { ReceiptHandle } of Messages) await retry(() => this.#sqs.deleteMessage({ QueueUrl, ReceiptHandle }))
   }
 }

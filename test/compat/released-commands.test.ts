@@ -4,17 +4,23 @@ import { expect } from 'bun:test'
 import { join } from 'node:path'
 import { BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { releasedBinary } from '../support/released.ts'
-import { RELEASES } from '../support/releases.ts'
+import { LATEST_RELEASE } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
 
 const test = testRequiring('git history')
 
-const LATEST = RELEASES.at(-1)!
 const QUEUE = '/v1/topics/jobs/queues/work'
-const RELEASED_SETTINGS = { order: 'key', merge: true, weights: [8, 4, 1], results: 'results', progress: 'progress' }
-const QUEUE_SETTINGS = { ...RELEASED_SETTINGS, stallsMax: 2, mergeKeepsLast: true }
+const QUEUE_SETTINGS = {
+  order: 'key',
+  merge: true,
+  mergeKeepsLast: true,
+  weights: [8, 4, 1],
+  results: 'results',
+  progress: 'progress',
+  stallsMax: 2,
+}
 
-/** Starts a broker that uses every setting that the latest release does not know. */
+/** Starts a broker with these settings. Give it every setting that the latest release does not know too. */
 async function startBroker(stack: AsyncDisposableStack) {
   const { folder, remove } = createScratchFolder('released-commands')
   stack.defer(remove)
@@ -25,7 +31,7 @@ async function startBroker(stack: AsyncDisposableStack) {
   await broker.setUp('PUT', QUEUE, QUEUE_SETTINGS)
   await broker.setUp('PUT', '/v1/topics/people', { config: { tickets: 'filtered' } })
   await broker.setUp('POST', '/v1/tickets/revoke', { subject: 'ann' })
-  const binary = await releasedBinary(LATEST.commit)
+  const binary = await releasedBinary(LATEST_RELEASE.commit)
   const runReleased = async (...args: string[]) => {
     const child = Bun.spawn([binary, ...args], { stdin: 'ignore', stdout: 'pipe', stderr: 'pipe' })
     const [out, err, code] = await Promise.all([child.stdout.text(), child.stderr.text(), child.exited])
@@ -39,7 +45,7 @@ async function settingsOf(broker: BrokerProcess, topic: string) {
   return Object.fromEntries(Object.entries(config).map(([name, { value }]) => [name, value]))
 }
 
-test(`release ${LATEST.version} makes and verifies two backups, which restore every newer setting`, async () => {
+test(`release ${LATEST_RELEASE.version} makes and verifies two backups, which restore every setting`, async () => {
   await using stack = new AsyncDisposableStack()
   const { folder, broker, start, runReleased } = await startBroker(stack)
   const location = join(folder, 'backup')
@@ -73,12 +79,12 @@ test(`release ${LATEST.version} makes and verifies two backups, which restore ev
   ])
 })
 
-test(`the apply of release ${LATEST.version} keeps the settings that it does not know`, async () => {
+test(`the apply of release ${LATEST_RELEASE.version} changes only the settings that differ`, async () => {
   await using stack = new AsyncDisposableStack()
   const { folder, broker, runReleased } = await startBroker(stack)
   const file = join(folder, 'naru.json')
   const topics = {
-    jobs: { queues: { work: { ...RELEASED_SETTINGS, attemptsMax: 9 } } },
+    jobs: { queues: { work: { ...QUEUE_SETTINGS, attemptsMax: 9 } } },
     people: { config: { retentionMs: 2_592_000_000 } },
   }
   await Bun.write(file, JSON.stringify({ topics }))

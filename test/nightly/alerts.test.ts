@@ -14,7 +14,7 @@ import { createScratchFolder, pollUntilTrue } from '../support/broker-process.ts
 import { FailoverCluster } from '../support/cluster.ts'
 import { TestCertificateAuthority } from '../e2e/http/certificate-authority.ts'
 import { buildBinaryWithVersion, releasedBinary } from '../support/released.ts'
-import { RELEASES } from '../support/releases.ts'
+import { LATEST_RELEASE } from '../support/releases.ts'
 import { fakeClockEnvironment, AdvanceableProcessClock } from '../support/fake-time.ts'
 import { encodeBatch } from '../support/kafka/batches.ts'
 import { kafkaPortOf, WireClient } from '../support/kafka/wire-client.ts'
@@ -483,7 +483,7 @@ test(
     await prometheus.end()
     await cluster.end()
     cluster = new FailoverCluster()
-    await cluster.startBroker(1, [], await releasedBinary(RELEASES.at(-1)!.commit))
+    await cluster.startBroker(1, [], await releasedBinary(LATEST_RELEASE.commit))
     for (const id of [2, 3]) await cluster.startBroker(id)
     await startScraping()
     await expectAlertsTriggered(['upgrade-unfinished'])

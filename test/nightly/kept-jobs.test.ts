@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import * as client from '../../src/client/index.ts'
 import { type BrokerProcess, pollUntilTrue } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
-import { RELEASES } from '../support/releases.ts'
+import { LATEST_RELEASE } from '../support/releases.ts'
 
 const JOBS = Number(process.env['NARU_KEPT_JOBS'] ?? 50_000)
 const QUEUE_PATH = '/v1/topics/jobs/queues/q'
@@ -83,22 +83,19 @@ test('every replica shrinks to the unfinished jobs, although the brokers are kil
   expect(await cluster.broker(1).cli('topic', 'verify', 'jobs')).toMatchObject({ code: 0 })
 })
 
-test.each(RELEASES.slice(1))(
-  'the client of $version reads the cleaned topic to its end',
-  async ({ commit }) => {
-    const folder = join(cluster.folder, commit)
-    await $`mkdir ${folder} && git -C ${join(import.meta.dir, '../..')} archive ${commit} src openapi/client | tar -x -C ${folder}`
-    const { Consumer } = (await import(join(folder, 'src/client/index.ts'))) as typeof client
-    const consumer = new Consumer({ brokers: cluster.urlOf(1), topics: 'jobs', from: 'earliest' })
-    const offsets: number[] = []
-    for await (const { offset } of consumer) {
-      offsets.push(offset)
-      if (offset === JOBS - 1) break
-    }
-    expect(offsets).toEqual(STRAGGLERS)
-  },
-  60_000,
-)
+test('the client of the latest release reads the cleaned topic to its end', async () => {
+  const { commit } = LATEST_RELEASE
+  const folder = join(cluster.folder, commit)
+  await $`mkdir ${folder} && git -C ${join(import.meta.dir, '../..')} archive ${commit} src openapi/client | tar -x -C ${folder}`
+  const { Consumer } = (await import(join(folder, 'src/client/index.ts'))) as typeof client
+  const consumer = new Consumer({ brokers: cluster.urlOf(1), topics: 'jobs', from: 'earliest' })
+  const offsets: number[] = []
+  for await (const { offset } of consumer) {
+    offsets.push(offset)
+    if (offset === JOBS - 1) break
+  }
+  expect(offsets).toEqual(STRAGGLERS)
+}, 60_000)
 
 test('a queue that nobody serves gets a notice, and then stops only its own producers', async () => {
   const config = { keep: 'unfinished', retentionMs: 40_000, overdueBytesMax: 65_536 } as const

@@ -6,16 +6,15 @@ import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, createScratchFolder } from '../support/broker-process.ts'
-import { RELEASES } from '../support/releases.ts'
+import { LATEST_RELEASE } from '../support/releases.ts'
 import { TEST_TIMEOUT_MS } from '../support/test-timeout.ts'
 import { EXPECTED_FAILURES } from './previous-release-failures.ts'
 
 const ROOT = join(import.meta.dir, '../..')
-const LATEST = RELEASES.at(-1)!
 const { folder, remove } = createScratchFolder('previous-release')
 
 beforeAll(async () => {
-  await $`git clone --shared --no-checkout ${ROOT} . && git checkout ${LATEST.commit}`.cwd(folder).quiet()
+  await $`git clone --shared --no-checkout ${ROOT} . && git checkout ${LATEST_RELEASE.commit}`.cwd(folder).quiet()
   // This file expects the defects of the release's own version of Bun.
   rmSync(join(folder, 'test/conformance/admin/bun-limits.test.ts'))
   await $`mkdir -p ${ROOT}/.tools`
@@ -27,7 +26,7 @@ beforeAll(async () => {
 afterAll(remove)
 
 test.each(['conformance', 'client', 'client-python'] as const)(
-  `the %s tests of release ${LATEST.version} pass`,
+  `the %s tests of release ${LATEST_RELEASE.version} pass`,
   async (suite) => {
     const command = [
       'bun',

@@ -8,12 +8,12 @@ import * as client from '../../src/client/index.ts'
 import { PROFILES, type HostConditions } from '../support/broker-host.ts'
 import { BrokerProcess, pollUntilTrue } from '../support/broker-process.ts'
 import { type ClusterProcesses, FailoverCluster } from '../support/cluster.ts'
+import { LATEST_RELEASE } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
 
 type Client = typeof client
 
 const ROOT = join(import.meta.dir, '../..')
-const RELEASE_0_3 = '9edb2536'
 const TOPIC = 'orders'
 const KEYS = 100
 const SEND_INTERVAL_MS = 5
@@ -153,13 +153,12 @@ testRequiring('C compiler')('without a fault, a resize pauses writes for less th
 })
 
 testRequiring('C compiler', 'git history')(
-  'the 0.3.0 client reads a resized topic whole, and reports each record that it does not store',
+  'the client of the latest release writes and reads a resized topic whole',
   async () => {
-    // That producer cannot keep up with this load over a slow connection, even without a resize.
     await using scenario = await Scenario.start({ ...PROFILES.cloud, clientRoundTripMs: 0 })
     const folder = join(scenario.cluster.folder, 'released')
     mkdirSync(folder)
-    await $`git -C ${ROOT} archive ${RELEASE_0_3} src/client src/core openapi/client | tar -x -C ${folder}`
+    await $`git -C ${ROOT} archive ${LATEST_RELEASE.commit} src/client src/core openapi/client | tar -x -C ${folder}`
     symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'))
     const released = (await import(join(folder, 'src/client/index.ts'))) as Client
     scenario.startReaders(released)
@@ -167,9 +166,7 @@ testRequiring('C compiler', 'git history')(
     await scenario.awaitPhase()
     for (const count of [8, 3]) await scenario.resize(count)
     await scenario.check()
-    console.log(
-      `${scenario.errors.length} sends failed: ${[...new Set(scenario.errors.map(({ code, outcome }) => `${code} (${outcome})`))].join(', ')}`,
-    )
+    expect(scenario.errors).toEqual([])
   },
 )
 

@@ -1,9 +1,9 @@
-// Lists the releases with which this build must stay compatible.
+// Lists the releases. This build opens the data of each, and is tested against the programs of the latest.
 
 export interface Release {
   /** The version number, or the abbreviated commit of the first release, which had no number of its own. */
   readonly version: string
-  /** The abbreviated commit, which names the release's snapshot and golden folders. */
+  /** The abbreviated commit, which names the release's golden folders. */
   readonly commit: string
   /** The highest feature level that the release supports. */
   readonly featureLevel: number
@@ -28,10 +28,5 @@ export const RELEASES: readonly Release[] = [
 /** The release that predates feature levels, replication and queues. */
 export const FIRST_RELEASE = RELEASES[0]
 export const LATER_RELEASES = RELEASES.slice(1)
-const SELECTIONS: Record<string, readonly Release[]> = {
-  latest: RELEASES.slice(-1),
-  'oldest-and-latest': [LATER_RELEASES[0], RELEASES.at(-1)!],
-  all: LATER_RELEASES,
-}
-/** The releases from which whole clusters are upgraded. The nightly suite `upgrades` selects earlier ones too. */
-export const CLUSTER_RELEASES = SELECTIONS[process.env['NARU_RELEASES'] ?? 'latest']
+/** The only release whose programs this build supports, and from which a running cluster is upgraded. */
+export const LATEST_RELEASE = RELEASES.at(-1)!

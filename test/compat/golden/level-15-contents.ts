@@ -57,7 +57,11 @@ async function writeHeldFinalJob(broker: BrokerProcess): Promise<void> {
 async function beginErasure(broker: BrokerProcess): Promise<void> {
   await broker.call('PUT', VISITS, { partitions: 1, config: FOR_EVER })
   await broker.call('POST', `${VISITS}/records`, { key: 'ann', value: 'visit' })
-  await broker.call('PUT', '/v1/schedules/visit', { cron: '0 3 29 2 *', topic: 'visits', record: { key: 'ann', value: 1 } })
+  await broker.call('PUT', '/v1/schedules/visit', {
+    cron: '0 3 29 2 *',
+    topic: 'visits',
+    record: { key: 'ann', value: 1 },
+  })
   await broker.call('POST', '/v1/schedules/visit/pause')
   await broker.call('POST', `${VISITS}/erasures`, { keys: ['ann'] })
 }
@@ -71,7 +75,13 @@ async function writeTickets(broker: BrokerProcess): Promise<Level15Manifest['tic
   const otherUser = await create({ subject: 'bob', tags: ['deck'] })
   await broker.call('POST', '/v1/tickets/revoke', { subject: 'ann' })
   const renewed = await create({ subject: 'ann', tags: ['galley'] })
-  return { revoked, otherUser, renewed, withoutFilter: await create({}), unfiltered: await create({ unfiltered: true }) }
+  return {
+    revoked,
+    otherUser,
+    renewed,
+    withoutFilter: await create({}),
+    unfiltered: await create({ unfiltered: true }),
+  }
 }
 
 export async function expectLevel15Contents(broker: BrokerProcess): Promise<void> {

@@ -149,7 +149,7 @@ const CONTROL_REQUESTS = [
     path: QUEUE,
     base: {},
     fields:
-      'leaseMs attemptsMax backoffMs tags deadLetter ratePerS from keepDead redeliverAlone fair ratePerKeyPerS merge weights',
+      'leaseMs attemptsMax backoffMs tags deadLetter ratePerS from keepDead redeliverAlone fair ratePerKeyPerS merge weights stallsMax mergeKeepsLast',
   },
   { method: 'PUT', path: MEMBER, base: { topics: ['TOPIC'] }, fields: 'from pollMs tags static takeOver' },
 ]
@@ -167,6 +167,7 @@ const CLI_SCRIPTS = [
   'consume TOPIC --group TOPIC --limit 2; consume TOPIC --group TOPIC',
   'queue create TOPIC q --attempts-max 3 --json',
   'produce TOPIC --attempts-max 1 --json < lines',
+  'job add TOPIC-mail hello --id a --json; job add TOPIC-mail hello --id a --json',
   'topic create TOPIC --partitions 2 --json; topic describe missing',
 ]
 
@@ -272,6 +273,13 @@ function* controlCases(): Iterable<Case> {
     const jobs = json('POST', RECORDS, [{ value: 1 }, { value: 2, ...options }])
     yield { name: `a job with ${JSON.stringify(options)}`, steps: [levels, json('PUT', QUEUE, {}), jobs] }
   }
+  const jobQueue = '/v1/queues/TOPIC-mail'
+  const add = json('POST', `${jobQueue}/jobs?id=a`, { to: 'ann' })
+  const reads = ['job?id=a', 'result?id=a'].map((path) => ({ method: 'GET', path: `${jobQueue}/${path}` }))
+  const cancelJob = json('POST', `${jobQueue}/cancel`, { id: 'a' })
+  yield { name: 'a queue with one name', steps: [add, add, ...reads, cancelJob, add] }
+  const filter = json('PATCH', TOPIC, { config: { tickets: 'filtered' } })
+  yield { name: 'filter and revoke tickets', steps: [filter, json('POST', '/v1/tickets/revoke', { subject: 'TOPIC' })] }
   const large = json('POST', RECORDS, { value: 'x'.repeat(2 ** 20) })
   const raise = json('PATCH', TOPIC, { config: { recordBytesMax: 2 ** 21 } })
   yield { name: 'raise the size limit of records', steps: [large, raise, large] }

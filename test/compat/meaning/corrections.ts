@@ -3,7 +3,7 @@
 export interface Correction {
   /** Matches the lines `CASE: DIFFERENCE` that the correction explains. It must match at least one. */
   readonly difference: RegExp
-  /** The start of the entry in the upgrade notes of the next version. */
+  /** The start of its upgrade step in the changelog. */
   readonly note: string
 }
 

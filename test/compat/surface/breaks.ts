@@ -3,16 +3,12 @@
 import { SchemaComparison, under } from './schema-comparison.ts'
 import type { Command, Metric, Operation, Schema, Setting, Surface } from './surface.ts'
 
-/**
- * Returns the breaking changes between `released` and `current`. With `namesOnly`, the API is checked for removed
- * fields and values, but not for constraints. That option is for a release whose API documents omitted constraints that
- * its broker enforced.
- */
-export function findBreaks(released: Surface, current: Surface, { namesOnly = false } = {}): string[] {
-  const http = new SchemaComparison(released.schemas, current.schemas, { namesOnly })
-  const messages = new SchemaComparison(released.messageSchemas, current.messageSchemas, { namesOnly })
+/** Returns the breaking changes between `released` and `current`. */
+export function findBreaks(released: Surface, current: Surface): string[] {
+  const http = new SchemaComparison(released.schemas, current.schemas)
+  const messages = new SchemaComparison(released.messageSchemas, current.messageSchemas)
   const instances = Object.keys(released.clientValues).flatMap((name) => released.clientTypes[name]?.$ref ?? [])
-  const client = new SchemaComparison(released.clientSchemas, current.clientSchemas, { instances })
+  const client = new SchemaComparison(released.clientSchemas, current.clientSchemas, instances)
   const breaks = [
     ...compareEntries('operation ', released.operations, current.operations, (a, b) => compareOperations(a, b, http)),
     ...compareEntries('schema ', released.schemas, current.schemas, (a, b) => http.compare(a, b, 'named')),

@@ -24,20 +24,14 @@ export class SchemaComparison {
    * recursion for cyclic schemas.
    */
   readonly #compared = new Map<string, string[]>()
-  readonly #namesOnly: boolean
   readonly #instances: readonly unknown[]
 
   /**
-   * Takes the named schemas that `$ref` refers to on each side. With `namesOnly`, every direction counts as `named`.
+   * Takes the named schemas that `$ref` refers to on each side.
    * `instances` names the schemas of class instances. A program never builds one itself, so they may gain members.
    */
-  constructor(
-    released: Record<string, Schema>,
-    current: Record<string, Schema>,
-    { namesOnly = false, instances = [] as unknown[] },
-  ) {
+  constructor(released: Record<string, Schema>, current: Record<string, Schema>, instances: readonly unknown[] = []) {
     this.#instances = instances
-    this.#namesOnly = namesOnly
     this.#released = released
     this.#current = current
   }
@@ -47,7 +41,6 @@ export class SchemaComparison {
    * the reason.
    */
   compare(released: Schema, current: Schema, direction: Direction): string[] {
-    if (this.#namesOnly && direction !== 'named') return this.compare(released, current, 'named')
     if (direction === 'input' && this.#instances.includes(released.$ref))
       return this.compare(released, current, 'output')
     if (released.$ref === undefined || current.$ref === undefined)
@@ -62,7 +55,7 @@ export class SchemaComparison {
 
   compareField(released: Field, current: Field, direction: Direction): string[] {
     const breaks = this.compare(released.schema, current.schema, direction)
-    return [...comparePresence(released.required, current.required, this.#namesOnly ? 'named' : direction), ...breaks]
+    return [...comparePresence(released.required, current.required, direction), ...breaks]
   }
 
   #compareUnions(released: Schema, current: Schema, direction: Direction): string[] {

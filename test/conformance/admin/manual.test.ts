@@ -3,12 +3,11 @@
 import { expect, test } from 'bun:test'
 import { basename, join } from 'node:path'
 import { DOCUMENTATION_PAGES } from '../../support/doc-examples.ts'
-import { RELEASES } from '../../support/releases.ts'
+import { LATEST_RELEASE } from '../../support/releases.ts'
 import { testRequiring } from '../../support/requirements.ts'
 import { forEachTarget } from '../target.ts'
 
 const REPOSITORY = join(import.meta.dir, '../../..')
-const LATEST = RELEASES.at(-1)!
 
 forEachTarget((target) => {
   test('every link in the manual and the runbooks resolves to an existing page and anchor', async () => {
@@ -40,7 +39,16 @@ forEachTarget((target) => {
   testRequiring('git history')(
     'every address under /docs that the latest release names in its source is still served',
     async () => {
-      const grep = ['git', 'grep', '-ohE', '/docs/(manual|runbooks)/[a-z-]+', LATEST.commit, '--', 'src', 'scripts']
+      const grep = [
+        'git',
+        'grep',
+        '-ohE',
+        '/docs/(manual|runbooks)/[a-z-]+',
+        LATEST_RELEASE.commit,
+        '--',
+        'src',
+        'scripts',
+      ]
       const paths = new Set(Bun.spawnSync(grep, { cwd: REPOSITORY }).stdout.toString().trim().split('\n'))
       expect(paths.size).toBeGreaterThan(50)
       for (const path of paths) expect([path, (await target().fetch(path)).status]).toEqual([path, 200])

@@ -6,9 +6,6 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { readDocExample } from '../../support/doc-examples.ts'
-import { releasedBinary } from '../../support/released.ts'
-import { RELEASES } from '../../support/releases.ts'
-import { testRequiring } from '../../support/requirements.ts'
 import { fillArchivedTopic, readRecordNumbers, waitUntilArchived } from '../archive/archived-topic.ts'
 import { STRICT_BUCKET, StrictS3 } from './strict-s3.ts'
 
@@ -17,8 +14,6 @@ const LOCATION = `s3://${STRICT_BUCKET}/naru`
 const REGION = 'eu-central-1'
 const RECORDS = 1_000
 const NUMBERS = [...Array(RECORDS).keys()]
-/** The last release that left `Content-MD5` unsigned. */
-const UNSIGNED_RELEASE = RELEASES.find(({ version }) => version === '0.7.0')!
 
 const { folder, remove } = createScratchFolder('amazon')
 const keyFile = join(folder, 'credentials')
@@ -30,18 +25,18 @@ afterAll(remove)
 class Stage extends AsyncDisposableStack {
   readonly s3 = this.use(new StrictS3({ region: REGION, prefix: 'naru/' }))
 
-  async start(name: string, flags: string[] = [], binary = binaryPath()): Promise<BrokerProcess> {
-    return this.adopt(await BrokerProcess.start({ data: join(folder, name), flags, binary }), (broker) => broker.kill())
+  async start(name: string, flags: string[] = []): Promise<BrokerProcess> {
+    return this.adopt(await BrokerProcess.start({ data: join(folder, name), flags }), (broker) => broker.kill())
   }
 
-  startArchiving(name: string, binary = binaryPath(), region = REGION): Promise<BrokerProcess> {
+  startArchiving(name: string, region = REGION): Promise<BrokerProcess> {
     const flags = ['--archive', LOCATION, '--archive-endpoint', this.s3.endpoint, '--archive-region', region]
-    return this.start(name, [...flags, '--archive-key-file', shellKeyFile], binary)
+    return this.start(name, [...flags, '--archive-key-file', shellKeyFile])
   }
 
-  async backUp(args: string[], { binary = binaryPath(), keys = keyFile, region = REGION } = {}) {
-    const flags = ['--s3-endpoint', this.s3.endpoint, '--s3-region', region, '--s3-key-file', keys]
-    const { exitCode, stderr } = await $`${binary} backup ${args} ${flags}`.nothrow().quiet()
+  async backUp(args: string[], { region = REGION } = {}) {
+    const flags = ['--s3-endpoint', this.s3.endpoint, '--s3-region', region, '--s3-key-file', keyFile]
+    const { exitCode, stderr } = await $`${binaryPath()} backup ${args} ${flags}`.nothrow().quiet()
     return { code: exitCode, stderr: stderr.toString() }
   }
 }
@@ -91,7 +86,7 @@ test('the error for a wrong region names the right one and the flag', async () =
   await using stage = new Stage()
   const { code, stderr } = await stage.backUp(['verify', LOCATION], { region: 'us-east-1' })
   expect({ code, stderr }).toEqual({ code: 1, stderr: expect.stringContaining(`--s3-region ${REGION}`) })
-  const broker = await stage.startArchiving('region', binaryPath(), 'us-east-1')
+  const broker = await stage.startArchiving('region', 'us-east-1')
   await fillArchivedTopic(broker, 't', 0, RECORDS)
   await waitForStatus(broker, `--archive-region ${REGION}`)
 })
@@ -99,23 +94,4 @@ test('the error for a wrong region names the right one and the flag', async () =
 test('the backup job of the Kubernetes guide names a region', () => {
   const { args } = YAML.parse(readDocExample('kubernetes-backup')).spec.jobTemplate.spec.template.spec.containers[0]
   expect(args).toContain(`--s3-region=${REGION}`)
-})
-
-testRequiring('git history')('version 0.7.0 is refused, and its archive catches up after the upgrade', async () => {
-  await using stage = new Stage()
-  const binary = await releasedBinary(UNSIGNED_RELEASE.commit)
-  const released = await stage.startArchiving('upgraded', binary)
-  await fillArchivedTopic(released, 't', 0, RECORDS)
-  await waitForStatus(released, 'were not signed')
-  const backup = await stage.backUp(['create', `${LOCATION}/backup`, '--server', released.url], {
-    binary,
-    keys: shellKeyFile,
-  })
-  expect(backup).toMatchObject({ code: 1, stderr: expect.stringContaining('were not signed') })
-  expect(stage.s3.objects.size).toBe(0)
-  await released.stop()
-
-  const upgraded = await stage.startArchiving('upgraded')
-  await waitUntilArchived(upgraded, 't', 750)
-  expect(await readRecordNumbers(upgraded, 't')).toEqual(NUMBERS)
 })

@@ -1,4 +1,4 @@
-// Runs the transactions of the Java client through late requests, an upgrade and an operator's termination.
+// Runs the transactions of the Java client through late requests and an operator's termination.
 
 import { expect, test } from 'bun:test'
 import { once } from 'node:events'
@@ -8,7 +8,6 @@ import { BrokerProcess, createScratchFolder } from '../../support/broker-process
 import { findFreePort } from '../../support/free-port.ts'
 import { startSecuredBroker } from '../../support/kafka/secured-broker.ts'
 import { kafkaPortOf, WireClient } from '../../support/kafka/wire-client.ts'
-import { releasedBinary } from '../../support/released.ts'
 import { ClientProcess } from './client-process.ts'
 import { JAVA } from './tools.ts'
 
@@ -58,34 +57,6 @@ test('batches, commits and aborts that arrive after their retries tear no transa
     if (end === 'commit') committed.push(...values)
   }
   expect([withheld.length >= 36, await broker.readValues('t')]).toEqual([true, committed])
-})
-
-test('a transaction that version 0.5.0 left open commits after the upgrade, and its producer adopts epochs', async () => {
-  await using cleanup = new AsyncDisposableStack()
-  const port = findFreePort()
-  const options = {
-    data: cleanup.adopt(createScratchFolder('upgrade'), ({ remove }) => remove()).folder,
-    flags: ['--kafka-port', String(port)],
-  }
-  const start = async (more = {}) =>
-    cleanup.adopt(await BrokerProcess.start({ ...options, ...more }), (one) => one.kill())
-  let broker = await start({ binary: await releasedBinary('d59f4b23') })
-  await broker.call('PUT', '/v1/topics/t', { partitions: 1 })
-  using producer = new ClientProcess(PRODUCER, { KAFKA_BROKERS: `127.0.0.1:${port}` })
-  await producer.send(['begin', 'a'])
-  await broker.kill()
-  broker = await start()
-  await producer.send(['b'])
-  expect(await broker.cli('cluster', 'upgrade')).toMatchObject({ code: 0 })
-  // A client learns of features when it connects.
-  await broker.kill()
-  broker = await start()
-  await producer.send(['c', 'commit', 'begin', 'x', 'abort', 'begin', 'd', 'commit'])
-  expect(await broker.readValues('t')).toEqual([...'abcd'])
-  using client = WireClient.connect(port)
-  expect(
-    (await client.send('DescribeTransactions', { transactionalIds: ['t'] })).transactionStates[0].producerEpoch,
-  ).toBeGreaterThan(1)
 })
 
 test('forceTerminateTransaction with the admin key aborts the transaction of another key', async () => {

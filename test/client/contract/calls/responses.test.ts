@@ -9,7 +9,7 @@ import { requiredFieldOf, routeOf } from '../../../../src/client/broker-response
 import * as client from '../../../../src/client/index.ts'
 import openapi from '../../../../openapi/openapi.json'
 import { readSnapshot } from '../../../compat/surface/surface.ts'
-import { RELEASES } from '../../../support/releases.ts'
+import { LATEST_RELEASE } from '../../../support/releases.ts'
 import { suiteRequiring } from '../../../support/requirements.ts'
 import { BrokerFixture } from '../../broker-fixture.ts'
 import { Actor, type Result, type Runtime, RUNTIMES } from './actors.ts'
@@ -187,26 +187,23 @@ hooks.test('every public call of the TypeScript client has a row', () => {
   expect(names.filter((name) => !(name in TYPESCRIPT_CALLS || name in CALLS_WITHOUT_ROWS))).toEqual([])
 })
 
-hooks.test.each(RELEASES)(
-  'the responses of release $version have every field that the clients require',
-  async ({ commit }) => {
-    const { operations, schemas } = await readSnapshot(commit)
-    const missing: string[] = []
-    for (const [name, { responses }] of Object.entries(operations)) {
-      const [method, url] = name.split(' ')
-      const field = requiredFieldOf(routeOf({ method, url }, ''))
-      for (const [status, { body }] of Object.entries(responses)) {
-        const schema = body['application/json']
-        const resolved = (schema?.$ref === undefined ? schema : schemas[schema.$ref]) ?? {}
-        const hasField = (resolved.anyOf ?? [resolved]).every(({ required = [] }) =>
-          field?.split('|').some((one) => required.includes(one)),
-        )
-        if (field !== undefined && status.startsWith('2') && !hasField) missing.push(`${name} ${field}`)
-      }
+hooks.test('the responses of the latest release have every field that the clients require', async () => {
+  const { operations, schemas } = await readSnapshot(LATEST_RELEASE.commit)
+  const missing: string[] = []
+  for (const [name, { responses }] of Object.entries(operations)) {
+    const [method, url] = name.split(' ')
+    const field = requiredFieldOf(routeOf({ method, url }, ''))
+    for (const [status, { body }] of Object.entries(responses)) {
+      const schema = body['application/json']
+      const resolved = (schema?.$ref === undefined ? schema : schemas[schema.$ref]) ?? {}
+      const hasField = (resolved.anyOf ?? [resolved]).every(({ required = [] }) =>
+        field?.split('|').some((one) => required.includes(one)),
+      )
+      if (field !== undefined && status.startsWith('2') && !hasField) missing.push(`${name} ${field}`)
     }
-    expect(missing).toEqual([])
-  },
-)
+  }
+  expect(missing).toEqual([])
+})
 
 hooks.test.each([
   ['JSON page', /without the JSON field "count"/],

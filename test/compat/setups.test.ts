@@ -1,4 +1,4 @@
-// Tests usage that worked with the first release and that a comparison of names and schemas cannot check.
+// Tests documented setups that a comparison of names and schemas cannot check.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { chmodSync, writeFileSync } from 'node:fs'
@@ -7,28 +7,23 @@ import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 import { releasedBinary } from '../support/released.ts'
-import { RELEASES } from '../support/releases.ts'
-import { isAvailable } from '../support/host.ts'
+import { LATEST_RELEASE } from '../support/releases.ts'
 import { testRequiring } from '../support/requirements.ts'
-import { sampleRepetitions } from '../support/repetitions.ts'
+import { repetitions } from '../support/repetitions.ts'
 
-const scratch = createScratchFolder('first-release')
-const releases: Record<string, string> = {}
+const scratch = createScratchFolder('setups')
 let open: BrokerProcess
 let closed: BrokerProcess
 let authorization: string
 
 beforeAll(async () => {
-  if (isAvailable('git history')) {
-    for (const { version, commit } of RELEASES.slice(0, 2)) releases[version] = await releasedBinary(commit)
-  }
   const key = (await Bun.$`${binaryPath()} key new`.text()).trim()
   const keyFile = join(scratch.folder, 'key')
   writeFileSync(keyFile, key, { mode: 0o600 })
   authorization = `Bearer ${key}`
   open = await BrokerProcess.start({ data: join(scratch.folder, 'open') })
   closed = await BrokerProcess.start({ data: join(scratch.folder, 'closed'), flags: ['--admin-key-file', keyFile] })
-}, 480_000)
+})
 
 afterAll(async () => {
   await Promise.all([open.kill(), closed.kill()])
@@ -52,25 +47,22 @@ test('starts with a world-readable cluster secret file and logs a warning', asyn
 })
 
 testRequiring('git history').each(
-  sampleRepetitions(
-    [
-      ['fcada91', 64, 64],
-      ['fcada91', 64, 76],
-      ['fcada91', 128, 64],
-      ['0.1.0', 64, 64],
-    ],
-    3,
-  ),
+  repetitions([
+    [64, 64],
+    [64, 76],
+    [128, 64],
+  ]),
 )(
-  'forms a cluster with brokers of release %s if the base64 secret has %d bytes and is wrapped at %d columns',
-  async (release, bytes, columns) => {
+  'forms a cluster with brokers of the latest release if the base64 secret has %d bytes and is wrapped at %d columns',
+  async (bytes, columns) => {
+    const released = await releasedBinary(LATEST_RELEASE.commit)
     const cluster = new ClusterProcesses()
     const text = crypto.getRandomValues(new Uint8Array(bytes)).toBase64()
     writeFileSync(join(cluster.folder, 'secret'), `${text.match(new RegExp(`.{1,${columns}}`, 'g'))!.join('\n')}\n`)
     try {
-      await cluster.startBroker(1, [], releases[release])
+      await cluster.startBroker(1, [], released)
       const current = await cluster.startBroker(2)
-      await cluster.startBroker(3, ['--join', `127.0.0.1:${current.port}`], releases[release])
+      await cluster.startBroker(3, ['--join', `127.0.0.1:${current.port}`], released)
       await cluster.settled(3)
       expect((await cluster.status(2)).voters).toHaveLength(3)
     } finally {
