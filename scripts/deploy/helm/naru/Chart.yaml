@@ -2,7 +2,7 @@ apiVersion: v2
 name: naru
 description: A distributed message queue and event log that speaks HTTP and WebSocket
 type: application
-version: 0.11.0
-appVersion: 0.11.0
+version: 0.12.0
+appVersion: 0.12.0
 # The rollout policy needs this version, and so does the preStop hook of images before 0.9.0.
 kubeVersion: '>=1.30.0-0'
