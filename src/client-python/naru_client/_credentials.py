@@ -1,9 +1,9 @@
 """Reads keys and certificates as the command line does, and keeps them out of error messages."""
 
 import asyncio
-import codecs
 import contextlib
 import functools
+import json
 import os
 import re
 import tempfile
@@ -57,8 +57,7 @@ def _clean_key(key: str) -> str:
 def _read_text(path: Path) -> str:
     """Editors and shells on Windows add a byte order mark, or write UTF-16."""
     content = path.read_bytes()
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return content.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+    return content.decode(json.detect_encoding(content), errors="replace")
 
 
 def _read_variable(setting: str, name: str) -> str | None:
