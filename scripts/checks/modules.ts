@@ -541,6 +541,7 @@ export const LAYERS: readonly Layer[] = [
       imports: ['core/foundation/base', 'core/foundation/ports'],
       packages: [
         '@aws-sdk/credential-provider-http',
+        '@exodus/bytes',
         '@smithy/credential-provider-imds',
         'bun',
         'croner',
@@ -570,7 +571,7 @@ export const LAYERS: readonly Layer[] = [
         'core/broker',
         'core/health',
       ],
-      packages: ['@hono/zod-openapi', 'node', 'papaparse'],
+      packages: ['@exodus/bytes', '@hono/zod-openapi', 'node', 'papaparse'],
     },
     client: {
       summary: 'The `naru-client` package: producer, consumer and queue worker',

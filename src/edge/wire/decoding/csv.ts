@@ -48,7 +48,6 @@ class CsvConverter {
   readonly #options: CsvOptions
   readonly #report: BodyReport
   readonly #transcoder: Utf8Transcoder
-  readonly #utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
   #endsWithCarriageReturn = false
   /** The text that has not been converted yet, and the line on which it starts. */
   #pending = ''
@@ -103,16 +102,14 @@ class CsvConverter {
 
   /** Decodes a chunk and converts its line breaks to LF, including those in quoted fields. */
   #decode(chunk: Uint8Array, isLast: boolean): string {
-    const bytes = this.#transcoder.convert(chunk, isLast)
-    if (bytes === null) throw this.#encodingError('', `the text is not valid ${this.#transcoder.encoding}`, 'utf-8')
-    let text: string
-    try {
-      text = this.#utf8.decode(bytes, { stream: !isLast })
-    } catch {
+    const text = this.#transcoder.decode(chunk, isLast)
+    if (text === null) {
+      const { encoding } = this.#transcoder
+      if (encoding !== 'utf-8') throw this.#encodingError('', `the text is not valid ${encoding}`, 'utf-8')
       // The chunk can start in the middle of a valid character. Ignore those leading bytes. They decode to U+FFFD and
       // would be mistaken for invalid bytes.
       const [valid] = new TextDecoder()
-        .decode(bytes)
+        .decode(chunk)
         .replace(/^\ufffd{1,3}/, '')
         .split('\ufffd', 1)
       throw this.#encodingError(valid, 'the text is not valid UTF-8', 'windows-1252')
