@@ -158,6 +158,9 @@ describe('text encodings and line ends', () => {
     ['UTF-16BE with a byte order mark', 'text/plain; charset=utf-16', utf16('\ufeffeins ä\nzwei').swap16()],
     ['UTF-16 that only the charset declares', 'text/plain; charset=utf-16', utf16('eins ä\nzwei\n')],
     ['UTF-8 with a byte order mark', 'text/plain', Buffer.from('\ufeffeins ä\nzwei\n')],
+    ['Windows-1252', 'text/plain; charset=windows-1252', Buffer.from('eins ä\r\nzwei\r\n', 'latin1')],
+    ['UTF-8 whose mark overrides the charset', 'text/plain; charset=windows-1252', Buffer.from('\ufeffeins ä\nzwei')],
+    ['UTF-8 under a charset that names no encoding', 'text/plain; charset=binary', Buffer.from('eins ä\nzwei')],
     ['CR line ends', 'text/plain', Buffer.from('eins ä\rzwei\r')],
   ])('split=lines reads %s, in one piece or byte by byte', async (_, type, bytes) => {
     for (const body of [bytes, createChunkedBody(Array.from(bytes, (byte) => Uint8Array.of(byte)))])

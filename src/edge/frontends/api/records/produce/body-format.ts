@@ -32,7 +32,7 @@ export interface BodyFormat {
   readonly lines: LineFormat
   /** The array that is split into records, or null. */
   readonly splitPointer: JsonPointerPath | null
-  /** The declared encoding of text lines if it is UTF-16. Lines in other encodings are stored as bytes. */
+  /** The declared encoding of the lines. If it is null, lines without a byte order mark are stored as they are. */
   readonly encoding: string | null
   /** Converts a CSV body to NDJSON. Null for other formats. */
   readonly csv: ChunkDecoder | null
@@ -126,8 +126,7 @@ function selectFormat(query: QueryParams, mediaKind: ProduceBodyKind, contentTyp
     if (format === undefined) return DEFAULT_BODY_FORMATS[mediaKind]
     return format === 'value' ? VALUE_FORMAT : DEFAULT_BODY_FORMATS[format === 'raw' ? 'raw' : 'json']
   }
-  const declared = mediaKind === 'typed' ? findEncoding(charsetOf(contentType) ?? '') : null
-  const encoding = declared?.startsWith('utf-16') === true ? declared : null
+  const encoding = mediaKind === 'typed' ? findEncoding(charsetOf(contentType) ?? '') : null
   if (format === 'record') return { ...createFormat('ndjson', 'records'), encoding }
   if (format === 'value' || isNdjson || (format === undefined && mediaKind === 'json'))
     return { ...createFormat('ndjson', 'values'), encoding }
