@@ -542,7 +542,9 @@ export const LAYERS: readonly Layer[] = [
       packages: [
         '@aws-sdk/credential-provider-http',
         '@exodus/bytes',
+        '@smithy/core',
         '@smithy/credential-provider-imds',
+        '@smithy/signature-v4',
         'bun',
         'croner',
         'node',

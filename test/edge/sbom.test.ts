@@ -8,9 +8,9 @@ test('the SBOM lists every runtime dependency with its hash and no development d
   for (const [name, version] of Object.entries(dependencies))
     expect([name, versions.get(name)]).toEqual([name, version])
   // Transitive dependencies, such as those of prom-client and Hono's OpenAPI package, are included. Development tools
-  // are not, apart from Amazon's signer, on which its credential provider depends too.
+  // are not.
   expect(versions.has('tdigest') && versions.has('openapi3-ts')).toBe(true)
-  expect(Object.keys(devDependencies).filter((name) => versions.has(name))).toEqual(['@smithy/signature-v4'])
+  expect(Object.keys(devDependencies).filter((name) => versions.has(name))).toEqual([])
   const all = [...libraries, ...listRuntimeComponents()]
   for (const { purl, hashes } of all) expect([purl, hashes[0].content.length]).toEqual([purl, 128])
   expect(new Set(all.map(({ purl }) => purl)).size).toBe(all.length)

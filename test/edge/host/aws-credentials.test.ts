@@ -137,7 +137,7 @@ test("request signatures equal those of Bun's S3 client", async () => {
   expect(requests.length).toBe(2)
   for (const { method, url, headers } of requests) {
     const time = headers.get('x-amz-date')!.replace(/(....)(..)(..T..)(..)/, '$1-$2-$3:$4:')
-    const signed = signS3Request(method, new URL(url), 'eu-west-1', credentials, Date.parse(time))
+    const signed = await signS3Request(method, new URL(url), 'eu-west-1', credentials, Date.parse(time))
     expect(signed['authorization']).toBe(headers.get('authorization')!)
   }
 })
