@@ -30,7 +30,7 @@ const cases: readonly (Case & { what: string })[] = [
     what: 'an open cluster with topics does not start with only a key file',
     hasKey: true,
     topics: 1,
-    becomes: /^--admin-key-file is set, but authentication is off.*--access required.*--access open/,
+    becomes: /^--admin-key-file is set, but authentication is off.*pass --access required.*--access open/,
   },
   {
     what: 'an open cluster with topics does not start with only a JWT file',
@@ -58,6 +58,21 @@ const cases: readonly (Case & { what: string })[] = [
     becomes: null,
     warns: 'access-still-open',
   },
+  {
+    what: 'a broker restarts with --access open and a key file without a warning',
+    known: 'open',
+    hasKey: true,
+    flags: { access: 'open' },
+    becomes: null,
+  },
+  {
+    what: 'a broker with a key file joins a cluster that requires keys',
+    known: 'required',
+    hasKey: true,
+    flags: JOIN_FLAGS,
+    becomes: null,
+  },
+  { what: 'a broker without a key file joins a cluster that has no access mode', flags: JOIN_FLAGS, becomes: null },
   { what: 'a cluster that was declared open starts without a flag', known: 'open', becomes: null },
   {
     what: 'a cluster that requires keys starts with only a JWT file',
