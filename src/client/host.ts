@@ -2,7 +2,7 @@
 
 import { NaruError } from './naru-error.ts'
 
-const REQUIRED_GLOBALS = ['fetch', 'Request', 'Response', 'Headers', 'TextEncoder', 'TextDecoder']
+const REQUIRED_GLOBALS = ['fetch', 'Request', 'Response', 'Headers']
 
 interface Process {
   getBuiltinModule(name: string): unknown

@@ -134,7 +134,8 @@ test('Jest with jsdom imports the client, is told which polyfills it lacks, and 
     'environment.cjs': `module.exports = class extends require('jest-environment-jsdom').TestEnvironment {
       constructor(...given) {
         super(...given)
-        this.global.polyfills = { fetch, Request, Response, Headers, AbortController, ReadableStream, TextEncoder, TextDecoder }
+        this.global.polyfills = { fetch, Request, Response, Headers, AbortController, ReadableStream }
+        Object.assign(this.global, { TextEncoder, TextDecoder })
       }
     }`,
     'client.test.cjs': `const { Admin, Consumer, KeyStore, Producer, send, Worker } = require('naru-client')
@@ -146,7 +147,7 @@ test('Jest with jsdom imports the client, is told which polyfills it lacks, and 
         () => new KeyStore({ brokers, topic: 't' }).get('k'),
         () => new Worker({ brokers, topic: 't', queue: 'q' }).run(() => {}),
         () => send({ brokers }, 't', { value: 1 }),
-      ])('names the polyfill %#', (call) => expect(call()).rejects.toThrow('TextEncoder'))
+      ])('names the polyfill %#', (call) => expect(call()).rejects.toThrow('lacks fetch'))
       test('works with polyfills', async () => {
         Object.assign(globalThis, polyfills)
         expect(await require('./application.cjs').tour(brokers, 'tour')).toEqual(${JSON.stringify(TOUR_RESULT)})

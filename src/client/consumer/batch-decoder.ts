@@ -2,7 +2,7 @@
 // produces the same records as the broker's JSON encoding.
 
 import type { Record as WireRecord } from '../../../openapi/client/index.ts'
-import { createTextDecoder, readVarint, varintEnd } from '../../core/foundation/base/index.ts'
+import { readVarint, varintEnd } from '../../core/foundation/base/index.ts'
 import {
   appendedAtOf,
   type BatchFrameSection,
@@ -44,7 +44,7 @@ const NATIVE_FILL_BYTES = 48
 const TEXT_RUN_BYTES_MAX = 16 * 1024
 /** The broker sends only uncompressed batches, so a compressed one is invalid. */
 const NO_DECOMPRESSOR = { inflate: (): null => null }
-const decoder = createTextDecoder({ ignoreBOM: true })
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 let checksums: { crc32: (bytes: Uint8Array) => number } | null = null
 
 /**

@@ -10,7 +10,6 @@ import {
   skipJsonValue,
 } from '../../core/storage/record/index.ts'
 import { rule } from '../option-rules.ts'
-import { createTextDecoder, createTextEncoder } from '../../core/foundation/base/index.ts'
 
 export type RecordValueParser = (json: string) => unknown
 
@@ -48,8 +47,8 @@ export function jsonTextToBytes(json: string): Uint8Array {
   return encoder.encode(json.startsWith('"') ? (JSON.parse(json) as string) : json)
 }
 
-const encoder = createTextEncoder()
-const decoder = createTextDecoder({ ignoreBOM: true })
+const encoder = new TextEncoder()
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const COMMA = 0x2c
 const OPEN_ARRAY = 0x5b
 const OPEN_OBJECT = 0x7b

@@ -2,10 +2,9 @@
 
 import { RecordAttribute, type RecordFieldSpans } from '../../core/storage/record/index.ts'
 import { type ProducerRecord, headersOf } from './record-encoder.ts'
-import { createTextDecoder } from '../../core/foundation/base/index.ts'
 import { generateRandomId } from '../random-name.ts'
 
-const decoder = createTextDecoder({ ignoreBOM: true })
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 /** Number of bytes converted to a string per call during base64 encoding. */
 const BASE64_CHUNK_BYTES = 8 * 1024
 

@@ -3,7 +3,7 @@
 // retried until its outcome is known and is applied only once.
 
 import { produce, produceTopics, type TopicsBody, type TransactionOffsets } from '../../../openapi/client/index.ts'
-import { createTextEncoder, stringifyRequest } from '../../core/foundation/base/index.ts'
+import { stringifyRequest } from '../../core/foundation/base/index.ts'
 import type { RecordFieldSpans } from '../../core/storage/record/index.ts'
 import { NaruError } from '../naru-error.ts'
 import { generateRandomId } from '../random-name.ts'
@@ -29,7 +29,7 @@ export interface TransactionContext extends RetriedRequestContext {
   readonly input: IgnoredInputCheck
 }
 
-const encoder = createTextEncoder()
+const encoder = new TextEncoder()
 
 /** Collects the records and offsets of one transaction. {@link Producer.transaction} passes it to your callback. */
 export class Transaction<T = unknown> {

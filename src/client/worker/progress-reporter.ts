@@ -1,6 +1,6 @@
 // Sends the progress that a queue's running jobs report. Progress is best effort, so no report can fail a job.
 
-import { createTextEncoder, limits } from '../../core/foundation/base/index.ts'
+import { limits } from '../../core/foundation/base/index.ts'
 import { sleep } from '../backoff.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
@@ -37,7 +37,7 @@ export class ProgressReporter {
     try {
       const json = jsonOf(value) ?? 'null'
       if (json === 'null') return
-      if (createTextEncoder().encode(json).length > limits.PROGRESS_BYTES_MAX)
+      if (new TextEncoder().encode(json).length > limits.PROGRESS_BYTES_MAX)
         throw new RangeError(`its JSON is larger than ${limits.PROGRESS_BYTES_MAX} bytes`)
       this.#unsent.set(lease, json)
     } catch (error) {

@@ -6,7 +6,6 @@
 
 import { isTopicId, isValidGroupName, isValidResourceName, type TopicId } from './ids.ts'
 import { TIMESTAMP_MS_MAX, TIMESTAMP_MS_MIN } from './limits.ts'
-import { createTextDecoder } from './text-codecs.ts'
 
 /** Returns true if a parsed JSON value is a valid `T`. An absent field is passed as undefined. */
 export type Validator<T = unknown> = (value: unknown) => value is T
@@ -144,7 +143,7 @@ export function findInvalidFieldByKind(
   return field === null ? null : `${field} of ${kind}`
 }
 
-const decoder = createTextDecoder({ fatal: true })
+const decoder = new TextDecoder('utf-8', { fatal: true })
 
 /** Parses UTF-8 bytes as JSON. Returns undefined if they are not valid UTF-8 or not valid JSON. */
 export function parseJson(bytes: Uint8Array): unknown {

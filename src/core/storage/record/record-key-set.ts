@@ -1,9 +1,8 @@
 // A small set of record keys, which are compared as UTF-8 bytes without decoding the record's key.
 
 import type { RecordFieldSpans } from './record/record.ts'
-import { createTextEncoder } from '../../foundation/base/index.ts'
 
-const encoder = createTextEncoder()
+const encoder = new TextEncoder()
 
 export class RecordKeySet {
   readonly keys: readonly Uint8Array[]

@@ -18,16 +18,7 @@
 // The delete horizon is written when compaction first processes the tombstones, by which time the records that they
 // delete are gone. A critical entry of unknown type was written by a newer version and must be rejected, never skipped.
 
-import {
-  createTextDecoder,
-  limits,
-  readI64,
-  readU16,
-  readU32,
-  readU64,
-  writeU32,
-  writeU64,
-} from '../../../foundation/base/index.ts'
+import { limits, readI64, readU16, readU32, readU64, writeU32, writeU64 } from '../../../foundation/base/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import { BATCH_HEADER_BYTES, batchBytesOf, metaBytesOf } from '../batch/batch.ts'
 import { type BatchValidationError, batchStructureError, batchVersionError } from '../batch/batch-error.ts'
@@ -69,7 +60,7 @@ export interface RecordKeysEntry {
   readonly digest: bigint
 }
 
-const decoder = createTextDecoder({ ignoreBOM: true })
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /** Returns the size of a meta section. Pass 0 as `ttlMs` if there is no TTL. For `headers`, see shared-headers.ts. */
 export function metaSectionBytes(

@@ -3,20 +3,13 @@
 //
 //   u8 count · { varint name length · name · varint value length · value }…
 
-import {
-  createTextEncoder,
-  limits,
-  readVarint,
-  varintBytes,
-  varintEnd,
-  writeVarint,
-} from '../../../foundation/base/index.ts'
+import { limits, readVarint, varintBytes, varintEnd, writeVarint } from '../../../foundation/base/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import type { RecordFieldSpans } from '../record/record.ts'
 
 export type HeaderNameValuePair = readonly [name: string, value: string]
 
-const encoder = createTextEncoder()
+const encoder = new TextEncoder()
 const NO_BYTES = new Uint8Array(0)
 
 /** Encodes shared headers. Together they must fit the header limits of one record. */

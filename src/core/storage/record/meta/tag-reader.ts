@@ -1,8 +1,6 @@
 // Reads a batch's tag dictionary and per-record tag masks without touching payloads.
 
-import { createTextDecoder } from '../../../foundation/base/index.ts'
-
-const decoder = createTextDecoder({ ignoreBOM: true })
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 /** A filter of up to this many ASCII tags is compared with the stored bytes, which is faster than decoding them. */
 const COMPARED_TAGS_MAX = 8
 const PRINTABLE_ASCII = /^[ -~]*$/

@@ -1,8 +1,8 @@
 // Collects the tag dictionary and per-record tag masks of a batch that is being built.
 
-import { createTextEncoder, assert, limits } from '../../../foundation/base/index.ts'
+import { assert, limits } from '../../../foundation/base/index.ts'
 
-const encoder = createTextEncoder()
+const encoder = new TextEncoder()
 
 export class TagTable {
   readonly #indexByTag = new Map<string, number>()

@@ -2,8 +2,6 @@
 // their length as a varint.
 
 import {
-  createTextDecoder,
-  createTextEncoder,
   readVarint,
   varintBytes,
   varintEnd,
@@ -19,8 +17,8 @@ export type RecordHeaderChanges = readonly (readonly [name: string, value: strin
 
 /** A text whose length fits in one byte of a varint, and which has one byte for each character. */
 const SHORT_ASCII = /^[ -~]{0,127}$/
-const encoder = createTextEncoder()
-const decoder = createTextDecoder()
+const encoder = new TextEncoder()
+const decoder = new TextDecoder()
 
 /** Returns the value of the first header with this ASCII name, or null if the record has no such header. */
 export function readRecordHeader(record: RecordFieldSpans, name: string): string | null {

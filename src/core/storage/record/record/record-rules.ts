@@ -1,7 +1,7 @@
 // Validation rules for record fields, shared by HTTP, WebSockets and the client library, which applies them before
 // batching. Each function returns an error message fragment, or null if the value is valid.
 
-import { createTextEncoder, limits } from '../../../foundation/base/index.ts'
+import { limits } from '../../../foundation/base/index.ts'
 
 /**
  * Timestamps in this range are probably in seconds (the years 1973 to 2286). As milliseconds they would fall in early
@@ -9,7 +9,7 @@ import { createTextEncoder, limits } from '../../../foundation/base/index.ts'
  */
 export const TIMESTAMP_IN_SECONDS_MIN = 100_000_000
 export const TIMESTAMP_IN_SECONDS_MAX = 10_000_000_000
-const encoder = createTextEncoder()
+const encoder = new TextEncoder()
 
 /** Rejects unpaired surrogates. UTF-8 encoding replaces them, so different strings would produce the same bytes. */
 export function validateSurrogatePairs(text: string): string | null {
