@@ -1,4 +1,5 @@
-// Decodes UTF-8 text from a byte range, and distinguishes it from binary data.
+// Decodes UTF-8 text from a byte range, and distinguishes it from binary data. A fatal `TextDecoder` alone throws for
+// each binary value, which is over ten times slower.
 
 import { findBuiltinModule } from '../host.ts'
 

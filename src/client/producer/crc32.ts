@@ -1,5 +1,5 @@
 // CRC-32 (IEEE 802.3). Uses the runtime's native implementation if available, and otherwise the slicing-by-16
-// algorithm.
+// algorithm. The package crc-32 is as fast as the latter, but a bundler cannot drop it from a page that does not use it.
 
 import { findBuiltinModule } from '../host.ts'
 

@@ -1,6 +1,7 @@
 // Exports spans to a collector as OTLP JSON over HTTP. Requests never wait for the export: spans are buffered in memory
 // up to a limit and sent in batches. Spans that exceed the buffer or that the collector does not accept in time are
-// dropped and counted. Retries and partial successes follow the OTLP specification.
+// dropped and counted. Retries and partial successes follow the OTLP specification. OpenTelemetry's own exporter
+// reports a partial success as a success, so the rejected spans could not be counted.
 
 import type { Counter, EventLogger, Meter } from '../../../core/foundation/ports/index.ts'
 import type { OtlpSettings } from './otlp-settings.ts'
