@@ -16,7 +16,7 @@ class FaultyProxy(ThreadingHTTPServer):
         self.broker = urlsplit(broker).netloc
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.paths = []
-        # Called with the path of each request. It may block, and returns "refuse", "lose", "html", "400", None, or
+        # Called with the path of each request. It may block, and returns "refuse", "lose", "html", None, or
         # a function that runs before the response is forwarded.
         self.fault = lambda path: None
         # The address that responses name in `Naru-Leader`.
@@ -51,8 +51,8 @@ class _Handler(BaseHTTPRequestHandler):
         with contextlib.suppress(OSError), contextlib.closing(connection):
             if len(body) > self.server.body_bytes_max:
                 return self.send_error(413)
-            if fault in ("html", "400"):
-                return self.send_error(200 if fault == "html" else 400)
+            if fault == "html":
+                return self.send_error(200)
             if fault != "refuse":
                 connection.request(self.command, self.server.rewrite(self.path), body, dict(self.headers))
                 response = connection.getresponse()

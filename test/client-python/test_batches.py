@@ -1,7 +1,7 @@
 """A large batch has one `sendId`, and must keep the promises that an idempotency key for each record keeps."""
 
 import pytest
-from naru_client import NaruError, Producer, ProducerRecord
+from naru_client import NaruError, ProducerRecord
 from stage import WAIT_S, in_thread, until
 
 COUNT = 600
@@ -13,13 +13,8 @@ def create_records(**fields):
 
 
 def start_producer(stage, proxy, partitions=3, **options):
-    """Returns a producer that has learned that the cluster accepts ids."""
     stage.create_topic(partitions=partitions)
-    stage.create_topic(topic=stage.output)
-    producer = stage.producer(brokers=proxy.url, **options)
-    producer.send_batch(stage.output, create_records())
-    proxy.paths.clear()
-    return producer
+    return stage.producer(brokers=proxy.url, **options)
 
 
 def assert_stored_once(stage, sent):
@@ -78,37 +73,16 @@ def test_concurrent_batches_share_a_request_without_an_id(stage, proxy):
     assert (len(proxy.paths), proxy.count("sendId"), len(stage.stored())) == (2, 0, 201)
 
 
-def reject_ids(proxy):
-    """An older broker rejects the parameter as unknown."""
-    proxy.rewrite = lambda path: path.replace("sendId", "unknownParameter")
-
-
-@pytest.mark.parametrize("is_new", [False, True])
-def test_a_cluster_that_rejects_ids_is_asked_once_and_gets_idempotency_keys(stage, proxy, is_new):
+def test_a_batch_that_may_be_stored_has_an_unknown_outcome_if_its_retry_is_refused(stage, proxy):
     producer = start_producer(stage, proxy)
-    producer = Producer(brokers=proxy.url) if is_new else producer
-    reject_ids(proxy)
-    assert_stored_once(stage, producer.send_batch(stage.topic, create_records()))
-    producer.send_batch(stage.output, create_records())
-    assert (len(proxy.paths), proxy.count("sendId")) == (3, 1)
 
+    def refuse_retries():
+        proxy.rewrite = lambda path: path.replace("sendId", "unknownParameter")
 
-def test_a_batch_that_may_be_stored_does_not_change_to_idempotency_keys(stage, proxy):
-    producer = start_producer(stage, proxy)
-    proxy.once("/records", lambda: proxy.once("/records", lambda: reject_ids(proxy)) or "lose")
+    proxy.once("/records", lambda: proxy.once("/records", refuse_retries) or "lose")
     with pytest.raises(NaruError) as raised:
         producer.send_batch(stage.topic, create_records())
     assert (raised.value.outcome, len(stage.stored())) == ("unknown", COUNT)
-
-
-def test_a_batch_that_got_idempotency_keys_keeps_them_and_the_next_one_asks_again(stage, proxy):
-    stage.create_topic()
-    producer = stage.producer(brokers=proxy.url)
-    faults = ["lose", "lose"]
-    proxy.fault = lambda _: faults.pop() if faults else None
-    assert_stored_once(stage, producer.send_batch(stage.topic, create_records()))
-    producer.send_batch(stage.topic, create_records() * 2)
-    assert ["sendId" in path for path in proxy.paths] == [True, False, False, True, True, True]
 
 
 def test_a_batch_keeps_its_id_when_a_send_behind_it_times_out(stage, proxy):

@@ -30,8 +30,6 @@ def test_added_records_keep_their_order_among_sends_and_use_one_id_for_each_requ
     with stage.producer(brokers=proxy.url) as producer:
         for value in range(2_500):
             producer.add(stage.topic, value, key="k")
-            if value == 0:
-                producer.flush()  # The lost response must not be the one that says whether the broker accepts ids.
             if value == 1_200:
                 proxy.once("/records", lambda: "lose")
         assert producer.send(stage.topic, 2_500).offset == 2_500

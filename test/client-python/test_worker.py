@@ -584,13 +584,6 @@ def acknowledge_provisionally(stage):
     return response
 
 
-def test_a_worker_leaves_out_its_newer_parameters_if_a_proxy_replaces_their_refusal(stage, proxy):
-    stage.create_queue(3)
-    proxy.fault = lambda path: "400" if "id=" in path or "confirm=" in path else None
-    worker = stage.work(brokers=proxy.url, provisional_acks=True)
-    until(lambda: len(worker.values) == 3)
-
-
 def test_a_response_that_never_arrives_is_reported_before_a_short_lease_would_have_expired(stage, proxy):
     stage.create_queue(1, attemptsMax=1)
     # The broker grants a long lease, so that a busy machine cannot make it expire.

@@ -173,7 +173,7 @@ class QueueSession:
         if acks and self._allows_provisional_acks and self._unconfirmed_s < CONFIRM_LATE_S:
             query["confirm"] = "later"
         self._receive_ids.name(query)
-        request.silence_s = lambda: self._receive_ids.begin_attempt(query, self._lease_ms)
+        request.silence_s = lambda: self._receive_ids.begin_attempt(self._lease_ms)
         request.amend = lambda error: self._receive_ids.note_failure(query, error)
         started_at = monotonic()
         try:
@@ -184,7 +184,7 @@ class QueueSession:
             if is_refill or error.retryable:
                 return []
             raise
-        self._receive_ids.note_success(query)
+        self._receive_ids.note_success()
         delivery = response.body
         for ack in acks:
             if "provisional" in delivery:

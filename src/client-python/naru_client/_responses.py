@@ -114,9 +114,7 @@ def error_of_response(url: str, method: str, path: str, response: Response, has_
     lacks = f" without {_describe_proof(_route_of(method, path))}" if response.status < 300 else ""
     status = f"{response.status}{lacks}"
     message = f"{url} returned status {status} from a server that is not a Naru broker, such as a proxy."
-    error = NaruError("unreachable", f"{message} {_excerpt_of(response.body)}".rstrip(), "unknown", retryable=True)
-    error._foreign_status = response.status
-    return error
+    return NaruError("unreachable", f"{message} {_excerpt_of(response.body)}".rstrip(), "unknown", retryable=True)
 
 
 def _excerpt_of(body: Any) -> str:
