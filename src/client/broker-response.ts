@@ -56,16 +56,6 @@ const NOT_MODIFIED = 304
 const TOO_LARGE = 413
 const EXCERPT_CHARS_MAX = 120
 
-/** A response that is not a broker's, such as the error page of a proxy. */
-export class ForeignResponseError extends Error {
-  readonly status: number
-
-  constructor(message: string, status: number) {
-    super(message)
-    this.status = status
-  }
-}
-
 /** Judges the response of the broker at `baseUrl`. `parse` reads a JSON body. */
 export function judgeResponse(
   { data, error, request, response }: Exchange,
@@ -102,10 +92,7 @@ export function judgeResponse(
   const received = `received status ${status}${lacks === null ? '' : ` without ${lacks}`}`
   return {
     kind: 'foreign',
-    cause: new ForeignResponseError(
-      `${received} from a server that is not a Naru broker${shown && `: ${shown}`}`,
-      status,
-    ),
+    cause: new Error(`${received} from a server that is not a Naru broker${shown && `: ${shown}`}`),
     isSuspect: lacks !== null,
   }
 }

@@ -7,11 +7,9 @@ export async function cancelJobById(
   all: boolean,
   send: (body: JobCancel) => Promise<JobCancellation>,
 ): Promise<JobCancellation> {
-  // Versions before 0.6.0 reject the field `all`.
-  const selection = all ? { id, all } : { id }
-  let { before, ...result } = await send(selection)
+  let { before, ...result } = await send({ id, all })
   while (before !== undefined) {
-    const { before: rest, ...next } = await send({ ...selection, before })
+    const { before: rest, ...next } = await send({ id, all, before })
     const count = (result.count ?? 0) + (next.count ?? 0)
     result = {
       ...(result.isCancelled || (next.job === null && !next.isCancelled) ? result : next),

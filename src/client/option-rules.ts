@@ -12,7 +12,7 @@ export interface OptionRule {
   /** Returns the value to use, or undefined if the given value is invalid. */
   readonly read: (value: unknown) => unknown
   readonly isRequired?: true
-  /** If true, an invalid value causes a warning and the default applies, because released versions ran with it. */
+  /** If true, an invalid value causes a warning and the default applies. */
   readonly isLenient?: true
   /** If true, the value is a function that is called with the user's options object as `this`. */
   readonly isMethod?: true

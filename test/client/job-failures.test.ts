@@ -51,11 +51,9 @@ test.concurrent('the errors of a second copy of the package have their effect', 
     override readonly name = 'Renamed'
   }
   const stop = new secondCopy.StopWorkerError('no database')
-  const ofEarlierVersion = Object.assign(new Error('later'), { name: 'PostponeError', delayMs: 60_000 })
   const ofAnotherLibrary = Object.assign(new Error('no'), { name: 'NonRetryableError' })
-  const errors = [new secondCopy.PostponeError(60_000), ofEarlierVersion, new Renamed('no'), ofAnotherLibrary, stop]
+  const errors = [new secondCopy.PostponeError(60_000), new Renamed('no'), ofAnotherLibrary, stop]
   expect(await Promise.all(errors.map(throwOnce))).toMatchObject([
-    { attempts: 0 },
     { attempts: 0 },
     { state: 'dead' },
     { state: 'retrying' },

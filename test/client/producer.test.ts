@@ -551,14 +551,6 @@ describe('flushing and closing a producer', () => {
       recordsFailed: 0,
       bufferedBytes: 0,
     })
-    // The deprecated names report the same values.
-    expect(metrics).toMatchObject({
-      recordsTaken: 101,
-      recordsKept: 101,
-      bytesKept: metrics.bytesAcknowledged,
-      batchesKept: metrics.batchesAcknowledged,
-      repeats: metrics.retries,
-    })
   })
 
   test('close times out if the broker does not respond, and pending sends fail with an unknown outcome', async () => {

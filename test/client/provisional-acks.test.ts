@@ -210,24 +210,20 @@ test.each([
   expect(failures.map(String)).toEqual([expect.stringContaining(message)])
 })
 
-test('a worker asks for provisional acknowledgements only with the option, and not after a refusal', async () => {
+test('a worker asks for provisional acknowledgements only with the option', async () => {
   const { completed, work } = await createQueue()
   const proxy = new FaultyProxy(() => broker.url)
   let askedCount = 0
   proxy.fault = ({ url }) => {
-    if (!url.includes('confirm=')) return null
-    askedCount++
-    return { kind: 'refuse', response: new Response('<h1>Bad request</h1>', { status: 400 }) }
+    if (url.includes('confirm=')) askedCount++
+    return null
   }
-  for (const [provisionalAcks, expected] of [
-    [undefined, 0],
-    [true, 1],
-  ] as const) {
+  for (const provisionalAcks of [undefined, true]) {
     const before = completed.length
     const worker = work(() => Bun.sleep(1), { brokers: proxy.url, provisionalAcks })
     await waitUntil(() => completed.length >= before + 10)
     await worker.close()
-    expect(askedCount).toBe(expected)
+    expect(askedCount > 0).toBe(provisionalAcks === true)
   }
   await proxy.end()
 })

@@ -11,7 +11,6 @@ import {
   StopWorkerError,
   Worker,
 } from '../../src/client/index.ts'
-import { Problem } from '../../src/edge/wire/index.ts'
 import { waitUntil } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { FaultyProxy, badGatewayResponse } from './faulty-proxy.ts'
@@ -376,28 +375,19 @@ test('a receive request acknowledges the receipts in its body and reports those 
   expect(await fetchQueueCounts(queue)).toMatchObject({ backlog: 0, leased: 1, dead: 1, completed: 1 })
 })
 
-test.each([
-  ['acknowledges in its receive requests', false, { ack: 1, combined: 4 }],
-  [
-    'sends separate acknowledgements if the broker rejects a receive request with a body',
-    true,
-    { ack: 5, combined: 1 },
-  ],
-])('a busy worker %s', async (_, isOldBroker, expected) => {
+test('a busy worker acknowledges in its receive requests', async () => {
   const queue = await createQueueWithJobs(5)
   const proxy = new FaultyProxy(() => fixture.url)
   const requests = { ack: 0, combined: 0 }
   proxy.fault = ({ url, headers }) => {
     if (url.endsWith('/ack')) requests.ack++
-    if (!url.includes('/receive') || !headers.has('content-type')) return null
-    requests.combined++
-    const response = new Problem('malformed', 'A receive request must not have a body.').response()
-    return isOldBroker ? { kind: 'refuse', response } : null
+    if (url.includes('/receive') && headers.has('content-type')) requests.combined++
+    return null
   }
   const worker = new Worker({ ...queue, brokers: proxy.url })
   let runs = 0
   await worker.run(() => void (++runs === 5 && worker.close()))
-  expect(requests).toEqual(expected)
+  expect(requests).toEqual({ ack: 1, combined: 4 })
   expect(await fetchQueueCounts(queue)).toMatchObject({ completed: 5, leased: 0 })
   await proxy.end()
 })

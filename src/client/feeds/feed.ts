@@ -21,8 +21,6 @@ export interface ConsumerTransportContext {
   readonly partition: number | null
   /** The start position, used until the prefetch buffer has a cursor. */
   readonly from: string
-  /** If true, `from` accompanies the cursor, so that the broker reports missed tombstones. */
-  followsState: boolean
   readonly tags: readonly string[] | null
   /** The record keys to receive, or null for all. */
   readonly keys: string[] | null
@@ -139,11 +137,12 @@ export function bufferOffsetResets(
 }
 
 /** Returns the resume position as the `cursor` or `from` parameter of a fetch or subscription. */
-export function resumePosition({ inbox, from, followsState }: ConsumerTransportContext): {
+export function resumePosition({ inbox, from }: ConsumerTransportContext): {
   cursor?: string
   from?: string
 } {
-  return inbox.cursor === null ? { from } : { cursor: inbox.cursor, ...(followsState && { from }) }
+  // With `from=state` beside the cursor, the broker reports missed tombstones.
+  return inbox.cursor === null ? { from } : { cursor: inbox.cursor, ...(from === 'state' && { from }) }
 }
 
 /** Returns the parameters that size a fetch or poll. */

@@ -1,4 +1,4 @@
-// Warns about input to `send`, `add` and `schedule` that has no effect. Earlier versions accepted it, so it is no error.
+// Warns about input to `send`, `add` and `schedule` that has no effect.
 
 import { NaruError } from '../naru-error.ts'
 import type { ClientWarnings } from '../warnings.ts'

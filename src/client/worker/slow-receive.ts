@@ -26,7 +26,7 @@ export async function checkSlowJobs(
   const { lost: expired = [] } = await calls.extend(receipts, leaseMs, shouldGiveUp).catch(() => ({ lost: [] }))
   const [skipped, unleased] = [new Set<string>(), new Set<string>()]
   if (expired.length === 0) return { expiredCount: 0, skipped, unleased }
-  // A queue with key order or at a limit leases no expired job again, and nor does an old broker.
+  // A queue with key order or at a limit leases no expired job again.
   const renewing = calls.settle('visibility', { receipts: expired, leaseMs }, shouldGiveUp)
   const { lost = [] } = await renewing.catch(() => ({ lost: expired }))
   for (const job of jobs) {

@@ -2,7 +2,7 @@
 
 import { expect } from 'bun:test'
 import { $ } from 'bun'
-import { Admin, KeyStore, Producer, Worker } from '../../../src/client/index.ts'
+import { Admin, KeyStore, Producer } from '../../../src/client/index.ts'
 import { LossyProxy, type ProxyFault } from '../../support/lossy-proxy.ts'
 import { PYTHON } from '../../support/python.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
@@ -49,30 +49,6 @@ test.each([...WORKER_KINDS])('%s survives one crash of a job with one attempt, b
     return completed === 1 && dead === 1
   })
   expect(stage.calls('run')).toHaveLength(4)
-})
-
-test('a worker gets jobs from an older broker whose refusal of the ids it cannot read', async () => {
-  await using stage = world.createStage()
-  await stage.createQueue()
-  await stage.send(['ok'])
-  await using proxy = Bun.serve({
-    hostname: '127.0.0.1',
-    port: 0,
-    async fetch(request) {
-      const { pathname, search, searchParams } = new URL(request.url)
-      if (searchParams.has('id')) return new Response('', { status: 502 })
-      const { method, headers } = request
-      const body = method === 'GET' ? null : await request.text()
-      const response = await fetch(stage.brokers.urls[0] + pathname + search, { method, headers, body })
-      return new Response((await response.text()).replace('"stallsMax"', '"other"'), response)
-    },
-  })
-  const queue = stage.queuePath.split('/').at(-1)!
-  const worker = new Worker({ ...stage.connection, brokers: proxy.url.origin, topic: stage.topic, queue })
-  const running = worker.run(() => {})
-  await stage.until(async () => (await stage.describeQueue()).completed === 1)
-  await worker.close()
-  await running
 })
 
 test('a receive refuses malformed ids', async () => {
