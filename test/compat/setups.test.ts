@@ -151,15 +151,3 @@ test('destructive CLI commands succeed without --yes if stdin is not a terminal'
   }
   expect([await status(open, '/v1/groups/g', {}), await status(open, '/v1/topics/old', {})]).toEqual([404, 404])
 })
-
-test.each(['text/plain', 'application/openmetrics-text'])(
-  'serves renamed metrics under their old and new names in the %s format',
-  async (accept) => {
-    const page = await (await fetch(`${open.url}/metrics`, { headers: { accept } })).text()
-    for (const name of ['naru_waiters', 'naru_fetch_waiting', 'naru_log_synced_files', 'naru_log_synced_files_total']) {
-      expect(page).toMatch(new RegExp(`^${name} \\d+$`, 'm'))
-    }
-    const families = page.match(/^# TYPE \S+/gm)!
-    expect(new Set(families).size).toBe(families.length)
-  },
-)

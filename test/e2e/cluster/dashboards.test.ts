@@ -9,7 +9,7 @@ import {
   findMetricsInQuery,
   type DashboardPanel,
 } from '../../../scripts/generators/dashboards.ts'
-import { METRIC_CATALOGUE, DEPRECATED_METRIC_ALIASES } from '../../../src/edge/metrics/catalogue.ts'
+import { METRIC_CATALOGUE } from '../../../src/edge/metrics/catalogue.ts'
 import { type BrokerProcess, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
@@ -94,7 +94,6 @@ function queryPanel(expr: string): Promise<string[]> {
 test('every metric appears on a dashboard, and the dashboards in the repository match the generated ones', async () => {
   const shown = new Set<string>(panels.flatMap(({ expr }) => findMetricsInQuery(expr)))
   // A deprecated alias has the values of its metric, so the panel of that metric covers it.
-  for (const [alias, name] of DEPRECATED_METRIC_ALIASES) if (shown.has(name)) shown.add(alias)
   expect(Object.keys(METRIC_CATALOGUE).filter((name) => !shown.has(name))).toEqual([])
   for (const [path, text] of renderDashboardFiles())
     expect(JSON.parse(await Bun.file(path).text())).toEqual(JSON.parse(text))

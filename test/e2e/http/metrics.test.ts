@@ -17,8 +17,6 @@ const OPTIONAL_FAMILIES = new Set<string>([
   'naru_backup_age_seconds',
   'naru_traces_lost_total',
 ])
-/** The only finding of promtool. It concerns a deprecated alias, whose name and type are part of a released API. */
-const ALIAS_LINT_OUTPUT = 'exit 3\nnaru_log_synced_files counter metrics should have "_total" suffix\n'
 
 async function fetchMetrics(broker: BrokerProcess, headers: Record<string, string> = {}): Promise<string> {
   return (await fetch(`${broker.url}/metrics`, { headers, proxy: '' })).text()
@@ -80,7 +78,7 @@ test('/metrics exports every declared metric, passes promtool and counts request
       (name) => !text.includes(`# TYPE ${name} `) && !isElsewhere(name),
     )
     expect(missing).toEqual([])
-    expect(await runPromtoolCheck(text)).toBe(ALIAS_LINT_OUTPUT)
+    expect(await runPromtoolCheck(text)).toBe('')
     const open = await fetchMetrics(broker, { accept: 'application/openmetrics-text; version=1.0.0' })
     expect(open).toContain('# TYPE naru_produce_records counter\nnaru_produce_records_total 40\n')
     expect(open).toEndWith('# EOF\n')

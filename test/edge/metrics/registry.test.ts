@@ -32,9 +32,7 @@ test('the metrics registry exports counters, gauges and histograms in the Promet
   expect(text).toContain(`naru_metrics_series ${lines.length}\n`)
   const open_ = await scrape(registry, 'application/openmetrics-text; version=1.0.0')
   expect(open_).toContain('# TYPE naru_produce_records counter\nnaru_produce_records_total 7\n')
-  for (const name of ['naru_log_synced_files', 'naru_log_synced_files_total']) {
-    expect(open_).toContain(`# TYPE ${name} unknown\n${name} 43\n`)
-  }
+  expect(open_).toContain('# TYPE naru_log_synced_files counter\nnaru_log_synced_files_total 43\n')
   expect(open_).toEndWith('# EOF\n')
 })
 
