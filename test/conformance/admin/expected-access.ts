@@ -10,7 +10,6 @@ export const EXPECTED_ROUTE_PERMISSIONS: Readonly<Record<string, string>> = {
   'GET /console/console.js': 'open',
   'GET /console/console.css': 'open',
   'GET /docs': 'open',
-  'GET /docs/reference/events': 'open',
   'GET /docs/docs.js': 'open',
   'GET /docs/docs.css': 'open',
   'GET /docs/swagger-ui.js': 'open',

@@ -1,4 +1,4 @@
-// Checks the links and redirects of the documentation pages under /docs.
+// Checks the links of the documentation pages under /docs.
 
 import { expect, test } from 'bun:test'
 import { basename, join } from 'node:path'
@@ -57,19 +57,5 @@ forEachTarget((target) => {
 
   test('a guide shows the contents of the example files that it links to', async () => {
     expect(await (await target().fetch('/docs/manual/python')).text()).toContain('consumer.stop()')
-  })
-
-  test.each([
-    ['/docs/manual/promises', '/docs/manual/guarantees'],
-    ['/docs/manual/groups', '/docs/manual/consumer-groups'],
-    ['/docs/manual/operating', '/docs/manual/running'],
-    ['/docs/manual/speed', '/docs/manual/performance'],
-    ['/docs/manual/github', '/docs/manual/integrations'],
-    ['/docs/manual/reported-conditions', '/docs/manual/record-rules'],
-    ['/docs/reference/events', '/docs/manual/log-events'],
-  ])('%s redirects to %s, also under the path prefix of a proxy', async (from, to) => {
-    const response = await target().fetch(from, { redirect: 'manual' })
-    expect(response.status).toBe(301)
-    expect(new URL(response.headers.get('location')!, `http://proxy/naru${from}`).pathname).toBe(`/naru${to}`)
   })
 })

@@ -70,7 +70,7 @@ test('the "queue records" command prints JSON numbers with their exact digits', 
 test('every logged event is documented in the event reference that the broker serves', async () => {
   const { events } = await broker.call<{ events: { event: string; level: string }[] }>('GET', '/v1/events')
   expect(events.map(({ event }) => event)).toContain('listening')
-  const page = await (await fetch(`${broker.url}/docs/reference/events`, { proxy: '' })).text()
+  const page = await (await fetch(`${broker.url}/docs/manual/log-events`, { proxy: '' })).text()
   for (const { event, level } of events) expect(page).toContain(`<h2 id="${event}">${event}</h2>\n<p><strong>${level}<`)
 })
 
