@@ -4536,17 +4536,17 @@ export type HealthReport = {
      */
     status: 'ok' | 'degraded' | 'failing';
     /**
-     * Health status of the cluster, computed like `status` but ignoring application problems such as dead queue records or a stuck consumer group. It also ignores `mixed-versions`, which is expected during a rolling upgrade. Older brokers omit this field.
+     * Health status of the cluster, computed like `status` but ignoring application problems such as dead queue records or a stuck consumer group. It also ignores `mixed-versions`, which is expected during a rolling upgrade.
      */
-    clusterStatus?: 'ok' | 'degraded' | 'failing';
+    clusterStatus: 'ok' | 'degraded' | 'failing';
     /**
      * All health findings as a flat list. Stopped brokers come first, then critical findings, then warnings. Within each category, the oldest finding comes first.
      */
     findings: Array<Finding>;
     /**
-     * The entries of `findings`, grouped by root cause, for display. Older brokers omit this field.
+     * The entries of `findings`, grouped by root cause, for display.
      */
-    causes?: Array<HealthCause>;
+    causes: Array<HealthCause>;
     /**
      * Early warnings about a system that works. They affect neither `status` nor `clusterStatus`. Absent if there are none.
      */

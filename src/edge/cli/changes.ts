@@ -66,13 +66,10 @@ export async function runChange<Result>(options: ChangeOptions, command: ChangeC
   await command.print(result)
 }
 
-/** Brokers before version 0.6.0 reject the parameter. If no plan is needed, the change itself reports any other error. */
+/** If no plan is needed, the change itself reports the broker's error. */
 function withoutPlan(error: unknown, needsPlan: boolean): PlanView {
-  if (!(error instanceof BrokerResponseError)) throw error
-  if (!needsPlan) return {}
-  throw error.code === 'unknown-parameter'
-    ? new CommandError('the broker is too old to plan a change; nothing was changed')
-    : error
+  if (needsPlan || !(error instanceof BrokerResponseError)) throw error
+  return {}
 }
 
 /** Call it after the effects have been printed. Throws unless the change may proceed. */

@@ -175,12 +175,7 @@ async function locateJob(topic: Topic, id: string): Promise<RecordLocation & { r
 
 function searchJob({ api, path }: Topic, queue: string, selection: Record<string, string>): Promise<string> {
   const query = new URLSearchParams({ ...selection, preview: PREVIEW })
-  return api
-    .call<string>('GET', `${path}/queues/${encodeURIComponent(queue)}/job?${query}`, undefined, String)
-    .catch((error: unknown) => {
-      const isOld = error instanceof BrokerResponseError && error.code === 'unknown-parameter'
-      throw isOld ? new CommandError(`the broker that coordinates queue ${queue} must be upgraded first`) : error
-    })
+  return api.call<string>('GET', `${path}/queues/${encodeURIComponent(queue)}/job?${query}`, undefined, String)
 }
 
 async function readGroups({ api, name: topic }: Topic): Promise<Group[]> {

@@ -27,7 +27,7 @@ test('the CLI explains an expired, untrusted or mismatched certificate, and conn
         hostname: '0.0.0.0',
         port: 0,
         tls: { cert: Bun.file(cert), key: Bun.file(good.key) },
-        fetch: () => Response.json({ status: 'ok', findings: [] }),
+        fetch: () => Response.json({ status: 'ok', clusterStatus: 'ok', findings: [], causes: [] }),
       })
     using server = serve(good.cert)
     using old = serve(`${folder}/old.pem`)

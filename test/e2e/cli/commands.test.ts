@@ -94,7 +94,7 @@ test('cluster health --wait waits for a starting broker, and --watch prints only
     port: 0,
     fetch: () => {
       const status = statuses.shift() ?? null
-      if (status !== null) return Response.json({ status, findings: [] })
+      if (status !== null) return Response.json({ status, clusterStatus: status, findings: [], causes: [] })
       return Response.json({ detail: 'It is starting' }, { status: statuses.length > 0 ? 503 : 401 })
     },
   })

@@ -54,23 +54,25 @@ const BUSY_WORKERS = {
   limitDetail: 'All workers are busy: add workers, raise their concurrency or speed up the handler.',
 }
 
+const DEAD_RECORD: HealthReportView['findings'][number] = {
+  code: 'queue-dead',
+  severity: 'warning',
+  subject: { topic: 'orders', queue: 'mail' },
+  since: FIXED_TIME,
+  what: 'Queue mail of orders has 1 dead record',
+  runbook: '/docs/runbooks',
+  doNext: 'Look at it: `naru queue records orders mail`.',
+}
+
 const CANNED_RESPONSES: Readonly<Record<string, object>> = {
   'GET /v1/health': {
     status: 'degraded',
+    clusterStatus: 'ok',
     broker: 1,
     version: '1.0.0',
     now: FIXED_TIME,
-    findings: [
-      {
-        code: 'queue-dead',
-        severity: 'warning',
-        subject: { topic: 'orders', queue: 'mail' },
-        since: FIXED_TIME,
-        what: 'Queue mail of orders has 1 dead record',
-        runbook: '/docs/runbooks',
-        doNext: 'Look at it: `naru queue records orders mail`.',
-      },
-    ],
+    findings: [DEAD_RECORD],
+    causes: [{ ...DEAD_RECORD, scope: 'queue', related: [] }],
   } satisfies HealthReportView,
   'GET /v1/reassignments': {
     reassignments: [

@@ -89,7 +89,16 @@ test('doctor warns about an unsynchronised clock, a broker with clock skew and a
   const serve = (broker: number, aheadMs: number) =>
     Bun.serve({
       port: 0,
-      fetch: () => Response.json({ status: 'ok', findings: [], broker, brokers, now: new Date(Date.now() + aheadMs) }),
+      fetch: () =>
+        Response.json({
+          status: 'ok',
+          clusterStatus: 'ok',
+          findings: [],
+          causes: [],
+          broker,
+          brokers,
+          now: new Date(Date.now() + aheadMs),
+        }),
     })
   using first = serve(1, 0)
   using second = serve(2, 3_600_000)

@@ -54,7 +54,8 @@ test('a long-running command fails over to another broker if its current broker 
   })
   using second = Bun.serve({
     port: 0,
-    fetch: () => Response.json({ status: 'ok', findings: [] }, { status: isAsked ? 200 : 503 }),
+    fetch: () =>
+      Response.json({ status: 'ok', clusterStatus: 'ok', findings: [], causes: [] }, { status: isAsked ? 200 : 503 }),
   })
   const told = await naru(`cluster health --wait 1m --server ${first.url.href},${second.url.href}`)
   expect([told, isAsked]).toEqual([{ out: 'ok: nothing is wrong\n', err: '', code: 0 }, true])

@@ -113,7 +113,9 @@ test('the console counts internal partitions apart, caps minInSyncReplicas and s
     { ...finding, code: 'group-stuck', what: 'A group has made no progress for 6 minutes' },
     { ...finding, code: 'broker-fenced', what: 'Broker 2 is down' },
   ]
-  await own.route('**/v1/health', (route) => route.fulfill({ json: { status: 'degraded', findings } }))
+  const causes = findings.map((one) => ({ ...one, scope: 'cluster', related: [] }))
+  const json = { status: 'degraded', clusterStatus: 'degraded', findings, causes }
+  await own.route('**/v1/health', (route) => route.fulfill({ json }))
   await own.goto(`${broker.url}/#/`)
   await own.getByText('Broker 2 is down for 6 min').waitFor()
   expect(await own.getByText('no progress for 6 minutes Runbook').count()).toBe(1)

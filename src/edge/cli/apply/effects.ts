@@ -116,11 +116,7 @@ export function adviseForManifest(message: string): string {
 }
 
 function readUsage(api: ApiClient, topic: Resource): Promise<TopicUsage> {
-  return callWithRetries<TopicUsage>(api, 'GET', `${apiPathOf(topic)}/uses`).catch((error: unknown) => {
-    // Brokers before version 0.6.0 lack the route.
-    if (error instanceof BrokerResponseError) return UNKNOWN_USAGE
-    throw error
-  })
+  return callWithRetries<TopicUsage>(api, 'GET', `${apiPathOf(topic)}/uses`)
 }
 
 function changesOf(

@@ -80,9 +80,7 @@ export async function checkNewJobQueues(
       if (!(error instanceof BrokerResponseError)) throw error
       // A key that may only read can still compare a manifest with the cluster.
       if (error.code === 'not-allowed') return
-      const reason =
-        error.code === 'not-found' ? 'a queue with one name requires version 0.11.0 on every broker' : error.message
-      throw new CommandError(`cannot apply the file; nothing was changed:\n  queues/${resource.name}: ${reason}`)
+      throw new CommandError(`cannot apply the file; nothing was changed:\n  queues/${resource.name}: ${error.message}`)
     })
   }
 }

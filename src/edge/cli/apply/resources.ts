@@ -30,7 +30,7 @@ export interface Resource extends ResourceName {
   readonly given?: Settings
   /** True for the resources that a manifest declares as a queue with one name. */
   readonly hasOneName?: boolean
-  /** The values that a topic in a cluster has without settings of its own. Older brokers omit those that it overrides. */
+  /** The values that a topic in a cluster has without settings of its own. */
   readonly inheritedConfig?: Settings
   /** The settings of a topic in a cluster that a reset would not change. */
   readonly pinnedDefaults?: readonly string[]

@@ -14,7 +14,7 @@ import {
   QUIET_OPTION,
 } from '../output.ts'
 import { parseDurationOption } from '../duration.ts'
-import { ApiClient, type ApiClientOptions, BrokerResponseError } from '../api-client.ts'
+import { ApiClient, type ApiClientOptions } from '../api-client.ts'
 import { addConnectionOptions } from '../remote-command.ts'
 import { padWithRandomHex } from './filler.ts'
 import {
@@ -185,13 +185,7 @@ class BenchRun {
 
   async #createTemporaryTopic(): Promise<void> {
     const { compress: compression } = this.#options
-    try {
-      await this.#remote.call('PUT', this.#path, { config: { compression, protected: 'off' } })
-    } catch (error) {
-      // A broker before version 0.7.0 rejects the setting, and protects no topic.
-      if (!(error instanceof BrokerResponseError && error.code === 'invalid')) throw error
-      await this.#remote.call('PUT', this.#path, { config: { compression } })
-    }
+    await this.#remote.call('PUT', this.#path, { config: { compression, protected: 'off' } })
   }
 
   async #measureRequests(send: SendRequest): Promise<BenchReport> {

@@ -117,11 +117,8 @@ async function listEvents(options: ClusterOptions & { broker?: number }): Promis
 }
 
 /** Formats the first line of the status output: the overall health, the number of findings and any reassignments. */
-function formatHealthSummary(
-  { status, findings, causes }: HealthReportView,
-  { health: { moving } }: ClusterView,
-): string {
-  const { length } = causes ?? findings
+function formatHealthSummary({ status, causes }: HealthReportView, { health: { moving } }: ClusterView): string {
+  const { length } = causes
   const many = `${length} finding${length === 1 ? '' : 's'}`
   const moves = moving > 0 ? `; ${moving} partitions are moving (naru cluster moves)` : ''
   return `${status}${status === 'ok' ? '' : `: ${many} (naru cluster health)`}${moves}`

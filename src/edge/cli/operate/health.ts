@@ -61,8 +61,8 @@ async function health(options: HealthOptions): Promise<void> {
 /** Describes each problem that `--wait` waits for. The keys stay the same while the numbers in a problem change. */
 function reasonsToWait(report: HealthReportView | CommandError): [key: string, reason: string][] {
   if (report instanceof CommandError) return [['unavailable', report.message]]
-  return (report.causes ?? report.findings).map((one) => {
-    const hint = 'scope' in one && one.scope !== 'cluster' ? '. To ignore this problem, add --cluster-only' : ''
+  return report.causes.map((one) => {
+    const hint = one.scope !== 'cluster' ? '. To ignore this problem, add --cluster-only' : ''
     const { broker, topic, group, queue } = one.subject
     return [JSON.stringify([one.code, broker, topic, group, queue]), `${one.what} (${one.code})${hint}`]
   })
@@ -114,9 +114,8 @@ function printNotices({ notices = [] }: HealthReportView, shown: ReadonlySet<str
   return new Set(byIdentity.keys())
 }
 
-/** Drops application findings, such as dead records in a queue. The report of an older broker is returned unchanged. */
+/** Drops application findings, such as dead records in a queue. */
 function clusterOnly(report: HealthReportView): HealthReportView {
-  if (report.clusterStatus === undefined || report.causes === undefined) return report
   const causes = report.causes.filter(({ scope }) => scope === 'cluster')
   const dropped = new Set(report.causes.filter(({ scope }) => scope !== 'cluster').map(({ code }) => code))
   const findings = report.findings.filter(({ code }) => !dropped.has(code))
@@ -126,7 +125,7 @@ function clusterOnly(report: HealthReportView): HealthReportView {
 export function formatHealthReport({ status, findings, causes }: HealthReportView): string {
   if (status === 'ok') return 'ok: nothing is wrong\n'
   if (findings.length === 0) return `${status}: your API key is not allowed to see the affected topics or groups\n`
-  return `${status}\n${(causes ?? findings).map(formatCause).join('')}`
+  return `${status}\n${causes.map(formatCause).join('')}`
 }
 
 export function formatCause(cause: HealthEntryView & { readonly related?: readonly HealthFindingView[] }): string {

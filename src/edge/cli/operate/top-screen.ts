@@ -96,7 +96,7 @@ export async function renderTopScreen(
 
 function formatHealthLine({ health }: TopSnapshot): string {
   const { status } = health
-  const findings = health.causes ?? health.findings
+  const findings = health.causes
   const what = findings.length === 0 ? '' : `: ${escapeControlChars(findings[0].what)}`
   const more = findings.length > 1 ? ` (and ${findings.length - 1} more: naru cluster health)` : ''
   return `${status}${what}${more}`

@@ -84,7 +84,6 @@ async function erase(topic: string, options: EraseOptions): Promise<void> {
   await finish(api, await api.call<ErasureView>('POST', pathOf(topic), body), options)
 }
 
-/** A broker before version 0.11.0 sends no warnings. */
 function printWarnings<View extends { readonly warnings?: readonly string[] }>(view: View): View {
   for (const text of view.warnings ?? []) warn(escapeControlChars(text))
   return view
@@ -185,8 +184,7 @@ function describeReceipt({
 }: ErasureView): string {
   const timeOf = (ms: number): string => new Date(ms).toISOString()
   const endLabel = state === 'complete' ? 'Completed:' : 'Ended:    '
-  // A broker before version 0.11.0 has no `leftovers`.
-  const remaining = (notes as Partial<ErasureView>).leftovers?.map(({ message }) => message) ?? notes.remaining
+  const remaining = notes.leftovers.map(({ message }) => message)
   const lines = [
     `Erasure ${id} of topic ${topic} is ${state}`,
     `Requested:  ${timeOf(requestedAt)} by ${requestedBy}`,

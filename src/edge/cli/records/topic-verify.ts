@@ -45,11 +45,8 @@ export async function verifyTopic(topic: string, options: TopicVerifyOptions): P
     throw new CommandError(message, EXIT_CODES.unhealthy)
   }
   if (unverified === 0) return
-  const advice = results.some(({ state }) => state === 'unsupported')
-    ? 'Run `naru cluster upgrade` to enable verification across brokers'
-    : 'Retry when the brokers that host these replicas are up and in sync'
   throw new CommandError(
-    `${unverified} of ${results.length} replicas were not verified. ${advice}`,
+    `${unverified} of ${results.length} replicas were not verified. Retry when the brokers that host these replicas are up and in sync`,
     EXIT_CODES.tryAgain,
   )
 }

@@ -93,11 +93,10 @@ export const HealthReportSchema = z
       ),
     clusterStatus: z
       .enum(statuses)
-      .optional()
       .describe(
         'Health status of the cluster, computed like `status` but ignoring application problems such as dead queue ' +
           'records or a stuck consumer group. It also ignores `mixed-versions`, which is expected during a rolling ' +
-          'upgrade. Older brokers omit this field.',
+          'upgrade.',
       ),
     findings: z
       .array(FindingSchema)
@@ -105,10 +104,7 @@ export const HealthReportSchema = z
         'All health findings as a flat list. Stopped brokers come first, then critical findings, then warnings. ' +
           'Within each category, the oldest finding comes first.',
       ),
-    causes: z
-      .array(CauseSchema)
-      .optional()
-      .describe('The entries of `findings`, grouped by root cause, for display. Older brokers omit this field.'),
+    causes: z.array(CauseSchema).describe('The entries of `findings`, grouped by root cause, for display.'),
     notices: z
       .array(NoticeSchema)
       .optional()

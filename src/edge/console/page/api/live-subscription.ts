@@ -275,12 +275,8 @@ export class LiveSubscription {
  * the error.
  */
 function requestTicket(topic: string): Promise<string | undefined> {
-  const create = (more: object) => sendJson<{ ticket: string }>('POST', 'v1/tickets', { topics: [topic], ...more })
-  // Brokers before 0.11.0 reject the field, and have no topic that needs it.
-  return create({ unfiltered: true })
-    .catch(() => create({}))
-    .then(
-      ({ ticket }) => ticket,
-      () => undefined,
-    )
+  return sendJson<{ ticket: string }>('POST', 'v1/tickets', { topics: [topic], unfiltered: true }).then(
+    ({ ticket }) => ticket,
+    () => undefined,
+  )
 }

@@ -31,17 +31,9 @@ const TOPIC_LISTS: Readonly<Partial<Record<Finding['code'], string>>> = {
   'under-replicated': 'Under-replicated topics',
 }
 
-/**
- * Returns the root causes in a report. Behind a load balancer, the report may come from an older broker that does not
- * group findings, so each finding then becomes a cause.
- */
-export function rootCausesOf({ causes, findings }: HealthReport): readonly HealthCause[] {
-  return causes ?? findings.map((finding) => ({ ...finding, scope: 'cluster', related: [] }))
-}
-
 export function HealthFindings({ report, isClusterOnly = false }: { report: HealthReport; isClusterOnly?: boolean }) {
-  const causes = rootCausesOf(report).filter(({ scope }) => !isClusterOnly || scope === 'cluster')
-  const isHealthy = (report.clusterStatus ?? report.status) === 'ok'
+  const causes = report.causes.filter(({ scope }) => !isClusterOnly || scope === 'cluster')
+  const isHealthy = report.clusterStatus === 'ok'
   const isHidden = !isHealthy && !causes.some(({ scope }) => scope === 'cluster')
   return (
     <ul class="findings" aria-label="Health">

@@ -7,7 +7,7 @@ import { ErrorNotice } from '../parts/notice.tsx'
 import { DataTable } from '../parts/table.tsx'
 import { QUEUE_COLUMNS } from '../queues/queue-list.tsx'
 import { linkToQueue } from '../queues/queue-paths.ts'
-import { isBehind, jobCounts, queueStatus } from '../queues/queue-state.tsx'
+import { isBehind, queueStatus } from '../queues/queue-state.tsx'
 import { buildRouteLink } from '../router.ts'
 
 /** Number of queues, in the order of their names, from which the rows are chosen. */
@@ -20,7 +20,7 @@ export function QueueSummary({ rowsMax }: { rowsMax: number }) {
   if (answer === null || answer.queues.length === 0) return <ErrorNotice error={problem} onRetry={reload} />
   const { queues, after } = answer
   const urgency = (queue: Queue): number =>
-    URGENCY_BY_TONE[queueStatus(queue).tone] + Math.sign(queue.dead) + Math.sign(jobCounts(queue).waiting ?? 0) / 2
+    URGENCY_BY_TONE[queueStatus(queue).tone] + Math.sign(queue.dead) + Math.sign(queue.jobs.waiting ?? 0) / 2
   return (
     <section>
       <h2>
@@ -46,6 +46,6 @@ export function QueueSummary({ rowsMax }: { rowsMax: number }) {
 
 /** A queue that keeps up ranks like one without waiting jobs, so that it does not displace a queue with dead jobs. */
 function waitingSince(queue: Queue): number {
-  if (jobCounts(queue).waiting === 0 || !isBehind(queue)) return Number.MAX_SAFE_INTEGER
+  if (queue.jobs.waiting === 0 || !isBehind(queue)) return Number.MAX_SAFE_INTEGER
   return queue.oldestAt === null ? 0 : Date.parse(queue.oldestAt)
 }

@@ -2,20 +2,15 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import type { Effect } from '../../../../../openapi/client/types.gen.ts'
-import { ApiError, sendJson } from '../api/request.ts'
+import { sendJson } from '../api/request.ts'
 import { MessageText } from './message-text.tsx'
 
 export type ChangeRequest = Parameters<typeof sendJson>
 
-/** Resolves to the effects that the user must accept first. An older broker behind a load balancer reports none. */
+/** Resolves to the effects that the user must accept first. */
 export async function findHarmfulEffects([method, path, body]: ChangeRequest): Promise<Effect[]> {
-  try {
-    const { effects } = await sendJson<{ effects: Effect[] }>(method, `${path}?dryRun=true`, body)
-    return effects.filter(({ kind }) => kind !== 'note')
-  } catch (error) {
-    if (error instanceof ApiError && error.problem.code === 'unknown-parameter') return []
-    throw error
-  }
+  const { effects } = await sendJson<{ effects: Effect[] }>(method, `${path}?dryRun=true`, body)
+  return effects.filter(({ kind }) => kind !== 'note')
 }
 
 export function EffectList({ effects }: { effects: readonly Effect[] }) {

@@ -4,7 +4,6 @@ import type { JobEnding, JobSearch, Queue } from '../../../../../openapi/client/
 import { scanObjectFields } from '../api/json-source.ts'
 import { parseConsoleRecord } from '../api/record.ts'
 import { type PolledResource, usePolledResource } from '../api/polling.ts'
-import { ApiError } from '../api/request.ts'
 import { withQueryParams } from '../api/urls.ts'
 import { buildRouteLink } from '../router.ts'
 import {
@@ -56,15 +55,11 @@ function parseJobSearch(text: string): ShownSearch {
 }
 
 export function useJobSearch(queue: QueueName, partition: number, offset: number): PolledResource<ShownSearch> {
-  const search = usePolledResource(
+  return usePolledResource(
     withQueryParams(`${queuePath(queue)}/job`, { record: `${partition}:${offset}`, preview: '1KiB' }),
     JOB_POLL_INTERVAL_MS,
     parseJobSearch,
   )
-  const isOld = search.problem instanceof ApiError && search.problem.problem.code === 'unknown-parameter'
-  return isOld
-    ? { ...search, problem: new Error("The job's state appears once the queue's coordinator has been upgraded.") }
-    : search
 }
 
 export function JobStatusLine({

@@ -22,7 +22,7 @@ import { PauseControls } from './pause-controls.tsx'
 import { PushTab } from './push-tab.tsx'
 import { linkToQueue, type QueueName, queuePath } from './queue-paths.ts'
 import { QueueSettingsTab } from './queue-settings.tsx'
-import { formatJobCount, hasNoWorker, isPushFailing, JOB_STATES, jobCounts, type JobState } from './queue-state.tsx'
+import { formatJobCount, hasNoWorker, isPushFailing, JOB_STATES, type JobState } from './queue-state.tsx'
 import { QueueStatusSummary } from './queue-status-summary.tsx'
 import { ReceiversTab } from './receivers-tab.tsx'
 
@@ -115,7 +115,7 @@ function hasTab(queue: Queue, tab: QueueTab): boolean {
 
 /** Returns the tab that is most likely to answer why the user has opened the queue. */
 function chooseTab(queue: Queue): QueueTab {
-  const { waiting, delayed, inFlight, retrying, dead } = jobCounts(queue)
+  const { waiting, delayed, inFlight, retrying, dead } = queue.jobs
   // A new coordinator does not know that pushes fail until the next attempt.
   if (isPushFailing(queue) || (queue.push !== undefined && retrying > 0)) return 'attempts'
   if (dead > 0) return 'dead'
@@ -131,7 +131,7 @@ function describeTab(queue: Queue, tab: QueueTab): { title: string; count?: stri
     case 'attempts':
       return { title: queue.push === undefined ? 'Failed attempts' : 'Deliveries' }
     case 'receivers':
-      return { title: 'Receivers', count: formatCount(queue.receiverCount ?? 0), isAlarming: hasNoWorker(queue) }
+      return { title: 'Receivers', count: formatCount(queue.receiverCount), isAlarming: hasNoWorker(queue) }
     case 'completed':
       return { title: 'Completed' }
     case 'changes':

@@ -49,22 +49,16 @@ export function isBehind({ oldestAt }: Queue): boolean {
   return oldestAt === null || liveNow() - Date.parse(oldestAt) >= BEHIND_MS
 }
 
-/** Returns the number of jobs in each state. During an upgrade, an older coordinator reports them in other fields. */
-export function jobCounts({ jobs, backlog, ready, leased, waiting, dead }: Queue): JobCounts {
-  const undelivered = backlog === null ? null : backlog + ready
-  return jobs ?? { waiting: undelivered, delayed: null, inFlight: leased, retrying: waiting, dead }
-}
-
 /** Formats the number of jobs in a state. The prefix `~` marks an upper bound. */
 export function formatJobCount(queue: Queue, state: JobState): string {
-  const count = jobCounts(queue)[JOB_STATES[state].count]
+  const count = queue.jobs[JOB_STATES[state].count]
   return count === null ? '?' : `${state === 'waiting' && queue.isEstimate ? '~' : ''}${formatCount(count)}`
 }
 
 /** Returns true if jobs are waiting and nothing receives them. */
 export function hasNoWorker(queue: Queue): boolean {
   const { receiverCount, paused, push } = queue
-  return receiverCount === 0 && !paused && push === undefined && (jobCounts(queue).waiting ?? 0) > 0
+  return receiverCount === 0 && !paused && push === undefined && (queue.jobs.waiting ?? 0) > 0
 }
 
 export function isPushFailing({ push }: Queue): boolean {

@@ -13,7 +13,7 @@ import {
 import { RelativeTime } from '../parts/time.tsx'
 import { QueueCharts } from './queue-charts.tsx'
 import { linkToQueue } from './queue-paths.ts'
-import { formatJobCount, hasNoWorker, isBehind, jobCounts, QueueStateLabel } from './queue-state.tsx'
+import { formatJobCount, hasNoWorker, isBehind, QueueStateLabel } from './queue-state.tsx'
 
 /** The tab with the details of each limit. The limits without an entry have a warning of their own. */
 const REMEDY_TABS: Readonly<Partial<Record<NonNullable<Queue['limitedBy']>, string | null>>> = {
@@ -42,7 +42,7 @@ export function QueueStatusSummary({ queue }: { queue: Queue }) {
         <div class={`notice ${queue.isUnattended === true ? 'bad' : 'warn'}`}>
           <p>
             <strong>No worker is receiving from this queue.</strong> {formatJobCount(queue, 'waiting')}{' '}
-            {jobCounts(queue).waiting === 1 ? 'job is' : 'jobs are'} waiting.
+            {queue.jobs.waiting === 1 ? 'job is' : 'jobs are'} waiting.
           </p>
           <a class="button" href={linkToQueue(queue, 'receivers')}>
             Start a worker

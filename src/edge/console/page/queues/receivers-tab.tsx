@@ -26,8 +26,7 @@ const COLUMNS: readonly TableColumn<QueueReceiver>[] = [
 ]
 
 export function ReceiversTab({ queue }: { queue: Queue }) {
-  // During an upgrade, an older coordinator reports no receivers.
-  const { receivers = [], receiverCount = 0 } = queue as Partial<Queue>
+  const { receivers, receiverCount } = queue
   if (receivers.length === 0) return <NoReceivers queue={queue} />
   return (
     <DataTable

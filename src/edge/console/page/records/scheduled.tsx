@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks'
 import type { Scheduled as ScheduledRecord, ScheduledList } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath, withQueryParams } from '../api/urls.ts'
-import { listPreviewSize, useListPreviewFallback } from '../api/list-preview.ts'
+import { LIST_PREVIEW_SIZE } from '../api/list-preview.ts'
 import { usePolledResource } from '../api/polling.ts'
 import { sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
@@ -37,11 +37,10 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
   const at = apiPath`v1/topics/${topic}/scheduled`
   const after = currentRoute.value.query.get('after') ?? undefined
   const { answer, problem, reload } = usePolledResource(
-    withQueryParams(at, { after, limit: ROWS_MAX, preview: listPreviewSize.value }),
+    withQueryParams(at, { after, limit: ROWS_MAX, preview: LIST_PREVIEW_SIZE }),
     undefined,
     parseScheduled,
   )
-  useListPreviewFallback(problem)
   const [cancelling, setCancelling] = useState<string | null>(null)
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
   if (answer.scheduled.length === 0 && after === undefined && cancelling === null)
@@ -115,7 +114,7 @@ export function ScheduledRecordsTab({ topic, noun = 'record' }: { topic: string;
 }
 
 function TruncationNote({ at, shownCount }: { at: string; shownCount: number }) {
-  const path = withQueryParams(at, { limit: 1, count: 'true', preview: listPreviewSize.value })
+  const path = withQueryParams(at, { limit: 1, count: 'true', preview: LIST_PREVIEW_SIZE })
   const count = usePolledResource<ScheduledList>(path, COUNT_POLL_INTERVAL_MS).answer?.count
   return (
     <span>

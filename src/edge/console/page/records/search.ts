@@ -67,15 +67,8 @@ export class TopicSearch {
     }
     try {
       if (text.startsWith('job:') && (await this.#findJob(text.slice('job:'.length).trim()))) return
-      const search = (expired?: 'true'): Promise<void> =>
-        fetchLines(withQueryParams(apiPath`v1/topics/${topic}/search`, { ...query, expired }), aborted, (line) =>
-          this.#handleLine(line, partition),
-        )
-      await search('true').catch((error: unknown) => {
-        // During an upgrade, a balancer may choose a broker of an earlier version.
-        if (error instanceof ApiError && error.problem.code === 'unknown-parameter') return search()
-        throw error
-      })
+      const path = withQueryParams(apiPath`v1/topics/${topic}/search`, { ...query, expired: 'true' })
+      await fetchLines(path, aborted, (line) => this.#handleLine(line, partition))
     } catch (error) {
       if (aborted.aborted) return
       this.problem.value = error as Error

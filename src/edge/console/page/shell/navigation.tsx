@@ -5,7 +5,6 @@ import type { HealthReport } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnCluster, isAuthenticationRequired, currentUser } from '../api/access.ts'
 import { hasApiKey, hasProxyLogin, requireSignIn, signOut } from '../api/key.ts'
 import { usePolledResource } from '../api/polling.ts'
-import { rootCausesOf } from '../cluster/findings.tsx'
 import { Icon } from '../parts/icon.tsx'
 import { timeZoneLabel } from '../parts/format.ts'
 import { buildRouteLink } from '../router.ts'
@@ -49,9 +48,9 @@ const CLASS_BY_HEALTH = { ok: null, degraded: 'warn', failing: 'bad' } as const
 function HealthBadge() {
   const { answer } = usePolledResource<HealthReport>('v1/health')
   if (answer === null) return null
-  const status = answer.clusterStatus ?? answer.status
+  const status = answer.clusterStatus
   if (status === 'ok') return null
-  const causes = rootCausesOf(answer).filter(({ scope }) => scope === 'cluster')
+  const causes = answer.causes.filter(({ scope }) => scope === 'cluster')
   return (
     <span class={`mark-count ${CLASS_BY_HEALTH[status]}`} title={causes[0]?.what}>
       {causes.length || '!'}

@@ -25,7 +25,6 @@ const LABELS: Partial<Record<TopicUse['kind'], string>> = {
 }
 
 export function TopicUseList({ topic }: { topic: string }) {
-  // Errors are not shown, because an older broker lacks the route.
   const usage = usePolledResource<TopicUses>(apiPath`v1/topics/${topic}/uses`, POLL_INTERVAL_MS).answer
   const uses = usage?.uses.filter(({ kind }) => kind !== 'records') ?? []
   if (uses.length === 0) return null

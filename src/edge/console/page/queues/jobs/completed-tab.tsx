@@ -45,12 +45,7 @@ export function CompletedTab({ queue }: { queue: Queue }) {
   )
   if (answer === null) return problem === null ? <LoadingIndicator /> : <ErrorNotice error={problem} onRetry={reload} />
   if (answer.jobs.length === 0)
-    return (
-      <p class="muted">
-        The recent history has no completed jobs. It omits jobs that were received with ack=now, and needs feature level
-        13.
-      </p>
-    )
+    return <p class="muted">The recent history has no completed jobs. It omits jobs that were received with ack=now.</p>
   return (
     <DataTable
       label="Completed jobs"

@@ -6,7 +6,6 @@ import type { Queue } from '../../../../../../openapi/client/types.gen.ts'
 import { priorityOfPartition } from '../../../../../core/foundation/base/index.ts'
 import { isAllowedOnTopic } from '../../api/access.ts'
 import { formatRecordPosition, recordKeyText } from '../../api/record.ts'
-import { ApiError } from '../../api/request.ts'
 import { withQueryParams } from '../../api/urls.ts'
 import { escapeBidiControls, formatTimeUntil } from '../../parts/format.ts'
 import { ErrorNotice, LoadingIndicator } from '../../parts/notice.tsx'
@@ -16,13 +15,13 @@ import { RelativeTime } from '../../parts/time.tsx'
 import { VALUE_COLUMN } from '../../records/record-table.tsx'
 import { currentRoute, linkWithQuery, replaceRouteQuery } from '../../router.ts'
 import { queuePath } from '../queue-paths.ts'
-import { isCancelledInFlight, JOB_STATES, jobCounts, type JobState } from '../queue-state.tsx'
+import { isCancelledInFlight, JOB_STATES, type JobState } from '../queue-state.tsx'
 import { DeadHandlerNote } from './dead-handler.tsx'
 import { DeadJobActions } from './dead-job-actions.tsx'
 import { chosenReason, DeadReasonFilter } from './dead-reasons.tsx'
 import { RetryNowButton } from './retry-now.tsx'
 import { type Job, type JobPages, useJobs } from './use-jobs.ts'
-import { listPreviewSize, useListPreviewFallback } from '../../api/list-preview.ts'
+import { LIST_PREVIEW_SIZE } from '../../api/list-preview.ts'
 
 type ListedState = Exclude<JobState, 'delayed'>
 
@@ -32,23 +31,15 @@ export function JobsTab({ queue, state, onChange }: { queue: Queue; state: Liste
   const reason = state === 'dead' ? chosenReason() : null
   // An empty reason selects the jobs that have none.
   const byReason = reason === null ? '' : `&reason=${encodeURIComponent(reason)}`
-  const count = jobCounts(queue)[JOB_STATES[state].count]
+  const count = queue.jobs[JOB_STATES[state].count]
   // Jobs can enter and leave a state without changing its count.
   const version = `${count} ${queue.failed} ${state === 'dead' ? '' : queue.completed}`
-  // A search is much faster in the order of the log, and a coordinator before 0.4.0 knows no other order.
-  const [isOrderKnown, setOrderKnown] = useState(true)
-  const order = state === 'dead' && q === '' && isOrderKnown ? 'newest' : undefined
+  // A search is much faster in the order of the log.
+  const order = state === 'dead' && q === '' ? 'newest' : undefined
   const pages = useJobs(
-    withQueryParams(`${queuePath(queue)}/jobs`, { state, q, order, preview: listPreviewSize.value }) + byReason,
+    withQueryParams(`${queuePath(queue)}/jobs`, { state, q, order, preview: LIST_PREVIEW_SIZE }) + byReason,
     version,
   )
-  useListPreviewFallback(pages.problem)
-  if (
-    listPreviewSize.value === undefined &&
-    pages.problem instanceof ApiError &&
-    pages.problem.problem.code === 'unknown-parameter'
-  )
-    setOrderKnown(false)
   const [marked, setMarked] = useState<ReadonlySet<string>>(new Set())
   const jobs = pages.jobs ?? []
   const selected = jobs.filter((job) => marked.has(formatRecordPosition(job)))
