@@ -15,10 +15,6 @@ test('the Helm chart has the same version as the package', async () => {
 testRequiring('helm')('the chart passes the stop notice to the broker, and allows time for it', async () => {
   expect(await renderChart()).toMatch(/NARU_STOP_NOTICE_MS\s+value: "5000"/)
   expect(await renderChart('stopNoticeMs=0')).toMatch(/NARU_STOP_NOTICE_MS\s+value: "0"/)
-  expect(await renderChart()).not.toContain('preStop')
-  for (const tag of ['0.8.0', 'v0.8.0', '9ab12cd', '2026.1.2'])
-    expect(await renderChart(`image.tag=${tag}`)).toContain('preStop')
-  for (const tag of ['null', 'v0.10.1']) expect(await renderChart(`image.tag=${tag}`)).not.toContain('preStop')
   for (const value of ['extraArgs[0]=--trusted-proxies=10.0.0.1', 'extraEnv[0].name=NARU_TRUSTED_PROXIES'])
     expect(await renderChart(value)).toMatch(/NARU_STOP_NOTICE_MS\s+value: "9000"/)
   expect(await renderChart('stopNoticeMs=200000').catch(({ stderr }) => String(stderr))).toContain('must exceed')

@@ -4,5 +4,5 @@ description: A distributed message queue and event log that speaks HTTP and WebS
 type: application
 version: 0.12.0
 appVersion: 0.12.0
-# The rollout policy needs this version, and so does the preStop hook of images before 0.9.0.
+# The rollout policy needs this version.
 kubeVersion: '>=1.30.0-0'

@@ -165,13 +165,6 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3
-          {{- if not (regexMatch "^v?(0[.](9|[1-9][0-9])|[1-9][0-9]?[.][0-9]+)[.][0-9]+$" (.Values.image.tag | default .Chart.AppVersion)) }}
-          lifecycle:
-            # The image may be older than 0.9.0, and ignore the stop notice.
-            preStop:
-              sleep:
-                seconds: 5
-          {{- end }}
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
