@@ -22,7 +22,18 @@ interface DeliberateBreak {
 }
 
 /** Empty the list after a release. */
-const DELIBERATE_BREAKS: readonly DeliberateBreak[] = []
+const DELIBERATE_BREAKS: readonly DeliberateBreak[] = [
+  {
+    difference: /^metric naru_(waiters|log_synced_files): was removed$/,
+    reason: 'Without these aliases, `/metrics` passes promtool, and the counter has its type in OpenMetrics.',
+    step: 'The deprecated metrics `naru_waiters` and `naru_log_synced_files` are gone',
+  },
+  {
+    difference: /^client .*(\bLaterRecord|\.(recordsTaken|recordsKept|bytesKept|batchesKept|repeats)): was removed$/,
+    reason: 'Each producer metric and type has one name. The manual did not teach these aliases.',
+    step: 'The deprecated names of the TypeScript client are gone',
+  },
+]
 
 test(`the public interfaces of release ${LATEST_RELEASE.version} break only where that is listed`, async () => {
   const client = process.env['NARU_CLIENT'] ?? join(ROOT, 'dist/client')
