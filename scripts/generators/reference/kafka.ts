@@ -42,8 +42,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     {
       text:
         'A change of `message.timestamp.type` applies to the records whose append time is later than the change, so the ' +
-        `boundary is as exact as the clocks of the brokers. A topic remembers up to ${TIMESTAMP_TYPE_CHANGES_MAX} changes. ` +
-        'A change that is made below feature level 11 also affects earlier records.',
+        `boundary is as exact as the clocks of the brokers. A topic remembers up to ${TIMESTAMP_TYPE_CHANGES_MAX} changes.`,
     },
     {
       text: 'A replication factor above the number of brokers is accepted, and each broker gets one replica.',
@@ -58,8 +57,7 @@ const DIFFERENCES: Readonly<Record<string, readonly KafkaDifference[]>> = {
     {
       text:
         'Cancelling a reassignment restores the previous replicas, but a new replica that has caught up is removed only ' +
-        'when all previous replicas are in sync. It stays if the broker of a previous replica has left the cluster, or if the ' +
-        'reassignment began below feature level 11.',
+        'when all previous replicas are in sync. It stays if the broker of a previous replica has left the cluster.',
     },
     {
       text:
@@ -198,8 +196,7 @@ export function renderKafkaPage(): string {
         '`naru.partitioner`. Omitting it later changes nothing. `naru serve --kafka-partitioner` sets it for the ' +
         'topics that Kafka clients create.',
       '- kafka-go distributes keys round-robin by default. Give it `Murmur2Balancer`.',
-      '- TypeScript producers before 0.6.0 always use `naru`, so upgrade them first. Later ones follow a change ' +
-        'within `metadataMs`.',
+      '- TypeScript producers follow a change within `metadataMs`.',
       '- A change moves no stored record, so the keys that HTTP clients wrote lose their order. It needs ' +
         '`keyIndex=off`, but the same request can turn the index on.',
       '- A topic with a key index rejects a key in the wrong partition. Any other stores it, and reports the ' +

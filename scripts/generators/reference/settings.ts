@@ -89,7 +89,7 @@ export function renderTopicAndQueueSettingsPage(): string {
       '`delete`. **They do not guard any other command.** The commands for groups, keys, schedules and webhooks, and ' +
       '`naru queue discard`, behave the same with and without `NARU_STRICT`.',
     'An idle queue or group counts as a use, because its work can arrive after the change. ' +
-      'Names that the caller may not list are omitted. If a broker does not answer in time, or the cluster is below feature ' +
-      'level 10, the plan has the effect `uses-unknown`. A dry run does not check capacity limits.',
+      'Names that the caller may not list are omitted. If a broker does not answer in time, ' +
+      'the plan has the effect `uses-unknown`. A dry run does not check capacity limits.',
   )
 }

@@ -18,7 +18,7 @@ const STATEMENTS: [number, ...string[]][] = [
     'The limit of # includes',
   ],
   [limits.LARGE_RECORD_BYTES_MAX, 'records above #', 'raises the limit to at most #'],
-  [limits.BATCH_BYTES_MAX, 'A record above # is stored uncompressed', 'a record above # as corrupt'],
+  [limits.BATCH_BYTES_MAX, 'A record above # is stored uncompressed'],
   [limits.BATCH_INFLATED_BYTES_MAX, 'a record above # is always stored uncompressed'],
   [limits.PARTITIONS_PER_TOPIC_MAX, 'A topic has at most # partitions', 'the limit of # partitions'],
   [limits.CONTROL_REQUEST_BYTES_MAX, 'or the request exceeds #'],

@@ -65,11 +65,7 @@ tolerates the failure of one broker.`,
   addRecoverQuorumCommand(cluster)
 
   sub('upgrade', 'raise the feature level after all brokers run the new version (cannot be undone)')
-    .option(
-      '--level <number>',
-      'feature level to activate (default: the newest); replication requires level 2',
-      parseFeatureLevel,
-    )
+    .option('--level <number>', 'feature level to activate (default: the newest)', parseFeatureLevel)
     .option('--dry-run', 'check whether the upgrade is possible without performing it')
     .action(upgrade)
 }

@@ -1,4 +1,4 @@
-// The `naru cluster` subcommands that manage replica placement and partition leadership. They require feature level 2.
+// The `naru cluster` subcommands that manage replica placement and partition leadership.
 // Long operations return after starting unless `--wait` is given. Running `moves` or `drain` again shows their
 // progress.
 
