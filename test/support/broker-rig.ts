@@ -1,6 +1,7 @@
 // Runs a complete broker on a simulated disk with a virtual clock, and provides helpers for client operations. Tests
 // never wait in real time.
 
+import { dirname } from 'node:path'
 import { Broker, type BrokerSettings } from '../../src/core/broker/index.ts'
 import type { FetchRequest, ProduceRefusal } from '../../src/core/data/contracts/index.ts'
 import { FetchSession } from '../../src/core/data/fetch/index.ts'
@@ -27,8 +28,9 @@ import { JournaledDisk } from '../../src/core/storage/volume/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 import { POISONING } from '../sim/buffer-poisoning.ts'
 import { SimClock } from '../sim/clock.ts'
-import { type PowerLossPolicy, SimDisk, type SimDiskOptions } from '../sim/disk.ts'
+import { keepAllUnsynced, type PowerLossPolicy, SimDisk, type SimDiskOptions } from '../sim/disk.ts'
 import { SimRandom } from '../sim/random.ts'
+import { readOldFolder } from './old-data/index.ts'
 
 export interface TestRecordInput {
   idempotencyKey?: string
@@ -110,6 +112,20 @@ export class BrokerRig {
   start(): this {
     this.run(this.starting())
     return this
+  }
+
+  /** Starts the broker on a folder of old-data/recipes.ts.txt, at the time at which that folder was closed. */
+  startOnOldFolder(name: string): this {
+    const { nowMs, files } = readOldFolder(name)
+    for (const [path, bytes] of files) {
+      if (path.includes('/')) this.disk.createFolder(dirname(path))
+      const file = this.disk.open(path, 'create')
+      file.write(bytes, 0)
+      file.close()
+    }
+    this.disk = this.disk.powerLoss(keepAllUnsynced)
+    this.clock.wallOffsetMs += nowMs + 1 - this.clock.now()
+    return this.start()
   }
 
   async starting(): Promise<void> {
