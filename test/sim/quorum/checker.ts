@@ -58,7 +58,8 @@ export class QuorumInvariantChecker {
   /** Checks R2 for an outgoing message. A term or vote that may not have been persisted counts only once it is sent. */
   onSend(message: RaftMessage): void {
     const { from, to, term, kind } = message
-    if (kind === 'pre-vote' || kind === 'pre-vote-reply') return
+    // A pre-vote names a future term, and a witness message has none.
+    if (kind === 'pre-vote' || kind === 'pre-vote-reply' || kind === 'witness') return
     const seen = this.#seen.get(from)
     if (seen !== undefined && term < seen.term) this.#fail(`R2: ${from} sent term ${term} after term ${seen.term}`)
     if (seen !== undefined) seen.term = term

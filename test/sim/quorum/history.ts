@@ -5,7 +5,11 @@
 // - Register: a new broker epoch is higher than every epoch that the broker received earlier.
 // - Heartbeat (writes nothing): it must be rejected if a newer epoch was granted before the request began.
 
-import type { BrokerCommand, TopicCommand } from '../../../src/core/cluster/metadata/index.ts'
+import {
+  NEWEST_FEATURE_LEVEL,
+  type BrokerCommand,
+  type TopicCommand,
+} from '../../../src/core/cluster/metadata/index.ts'
 import type { ControllerCommandResult } from '../../../src/core/cluster/membership/metadata.ts'
 import { SimRandom } from '../random.ts'
 import type { SimWorld } from '../world.ts'
@@ -123,6 +127,7 @@ export class QuorumClientHistory {
     known.unsettled++
     const command = {
       kind: 'register-broker',
+      featureLevel: NEWEST_FEATURE_LEVEL,
       nodeId,
       incarnationId: `i${++this.#incarnations}`,
       directoryId: 'd',

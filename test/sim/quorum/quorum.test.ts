@@ -56,9 +56,9 @@ test('the quorum simulation produces the same trace and result for the same seed
 /** The first seed that detects each injected bug. `test/sim/raft` covers the other bugs of the Raft state machine. */
 const DETECTING_SEEDS: Partial<Record<QuorumInjectedBug, number>> = {
   'lying-disk': 2,
-  'apply-before-commit': 10,
-  'vote-twice': 20,
-  unconfirmed: 1,
+  'apply-before-commit': 11,
+  'vote-twice': 3,
+  unconfirmed: 61,
 }
 
 test.each(Object.entries(DETECTING_SEEDS))('the quorum simulation detects the injected bug %s', (bug, seed) => {

@@ -4,6 +4,7 @@
 
 import { drainMicrotasks } from 'bun:jsc'
 import { InvariantViolationError } from '../../../src/core/foundation/base/index.ts'
+import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import type { ReplicaId } from '../../../src/core/cluster/raft/index.ts'
 import { withInjectedBug } from '../injected-bugs.ts'
 import { SimWorld } from '../world.ts'
@@ -133,7 +134,10 @@ export class QuorumSimulation {
     return false
   }
 
-  /** Periodically asks the leader for one membership change, which adds a running node or removes a wiped voter. */
+  /**
+   * Periodically asks the leader for one membership change, which adds a running node or removes a wiped voter. Like a
+   * real cluster, the quorum first raises its feature level.
+   */
   #operateLater(): void {
     this.world.after(MEMBERSHIP_CHANGE_INTERVAL_MS, () => {
       this.#operate()
@@ -144,7 +148,9 @@ export class QuorumSimulation {
   #operate(): void {
     const leader = this.nodes.find(({ metadata }) => metadata?.quorum.raft?.established === true)
     if (leader === undefined) return
-    const { quorum } = leader.metadata!
+    const { quorum, image } = leader.metadata!
+    if (image.featureLevel < NEWEST_FEATURE_LEVEL)
+      return void leader.metadata!.decide({ kind: 'raise-feature-level', level: NEWEST_FEATURE_LEVEL, able: [] })
     const { voters } = quorum.raft!
     const whole = voters.filter((voter) => this.nodes.some(({ replica }) => replica === voter))
     const gone = voters.find((voter) => !whole.includes(voter))
@@ -227,6 +233,7 @@ function hasConverged({ nodes, swarm }: QuorumSimulation): boolean {
   const leader = nodes.find(({ metadata }) => metadata?.isController === true)?.metadata ?? null
   if (leader === null || !leader.quorum.raft!.established) return false
   const { voters, lastIndex } = leader.quorum.raft!
+  if (leader.image.featureLevel !== NEWEST_FEATURE_LEVEL) return false
   if (voters.length !== swarm.votersWanted || leader.quorum.committedEnd <= lastIndex) return false
   if (!voters.every((voter) => nodes.some(({ replica }) => replica === voter))) return false
   const { committedEnd } = leader.quorum
