@@ -424,7 +424,7 @@ export const findJob = <ThrowOnError extends boolean = false>(options: Options<F
 /**
  * List the recently completed jobs of a queue
  *
- * Returns the jobs that workers have acknowledged most recently, with their times and receivers. The history has a limited size and rate, so it can omit jobs. Requires feature level 13.
+ * Returns the jobs that workers have acknowledged most recently, with their times and receivers. The history has a limited size and rate, so it can omit jobs.
  *
  * **Permission:** `read` on the topic.
  */
@@ -528,7 +528,7 @@ export const purgeQueue = <ThrowOnError extends boolean = false>(options: Option
 /**
  * Change the delivery order of a queue
  *
- * Turns key order on or off. All jobs keep their state. After a change to key order, delivery pauses until the queue has read the keys of its jobs. Requires feature level 9.
+ * Turns key order on or off. All jobs keep their state. After a change to key order, delivery pauses until the queue has read the keys of its jobs.
  *
  * **Permission:** `alter` on the topic.
  */
@@ -544,7 +544,7 @@ export const setQueueOrder = <ThrowOnError extends boolean = false>(options: Opt
 /**
  * Cancel a job
  *
- * Removes one job from the queue, whether it is waiting, in flight, retrying or dead. Its receipt becomes invalid, and its result is a failure with the reason `cancelled`. Requires feature level 9.
+ * Removes one job from the queue, whether it is waiting, in flight, retrying or dead. Its receipt becomes invalid, and its result is a failure with the reason `cancelled`.
  *
  * **Permission:** `alter` on the topic.
  */
@@ -617,7 +617,7 @@ export const releaseRecords = <ThrowOnError extends boolean = false>(options: Op
 /**
  * Return records to the queue after a delay without counting an attempt
  *
- * Returns records to the queue and redelivers them after `delayMs`. The delivery does not count as an attempt, so a record can be postponed any number of times. Requires feature level 7.
+ * Returns records to the queue and redelivers them after `delayMs`. The delivery does not count as an attempt, so a record can be postponed any number of times.
  *
  * **Permission:** `read` on the topic, and `work` on the queue.
  */
@@ -722,7 +722,7 @@ export const discardDead = <ThrowOnError extends boolean = false>(options: Optio
 /**
  * List the failed attempts and push requests of a queue
  *
- * Returns the latest failed attempts of a queue with their reasons and details, and the latest requests of a push queue. Pass `partition` and `offset` to select one record. The history is best effort and limited in age and size, so attempts can be missing. It is empty below feature level 7.
+ * Returns the latest failed attempts of a queue with their reasons and details, and the latest requests of a push queue. Pass `partition` and `offset` to select one record. The history is best effort and limited in age and size, so attempts can be missing.
  *
  * **Permission:** `read` on the topic.
  */
@@ -939,7 +939,7 @@ export const rotateWebhook = <ThrowOnError extends boolean = false>(options: Opt
 /**
  * List the recently rejected deliveries of an inbound webhook
  *
- * Returns the latest deliveries that the webhook did not store, with the cause of each. The list is best effort and limited in age and size. It is empty below feature level 7.
+ * Returns the latest deliveries that the webhook did not store, with the cause of each. The list is best effort and limited in age and size.
  *
  * **Permission:** `describe` on the topic.
  */
@@ -1219,7 +1219,7 @@ export const movePartitionLeader = <ThrowOnError extends boolean = false>(option
  *
  * Performs an unclean leader election for a partition that has no leader. Acknowledged records that the chosen replica does not have are lost. Force such an election only if no in-sync replica can be restarted.
  *
- * At feature level 6 or higher, this operation also applies to an under-replicated partition that still has a leader. If you choose the current leader as the replica to elect, the other replicas adopt its log. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate from the leader. Before a replica truncates committed records, it copies those records to a directory named `set-aside`.
+ * This operation also applies to an under-replicated partition that still has a leader. If you choose the current leader as the replica to elect, the other replicas adopt its log. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate from the leader. Before a replica truncates committed records, it copies those records to a directory named `set-aside`.
  *
  * **Permission:** `operate` on the cluster.
  */
@@ -1473,7 +1473,7 @@ export const createTicket = <ThrowOnError extends boolean = false>(options: Opti
 /**
  * Revoke the tickets of users
  *
- * Ends the tickets that have been created for the listed users. Their WebSockets close with code 4401, and their streams and waiting fetches end. Tickets that are created afterwards are valid. The response waits until every broker has applied the revocation or lost its lease. Requires feature level 15.
+ * Ends the tickets that have been created for the listed users. Their WebSockets close with code 4401, and their streams and waiting fetches end. Tickets that are created afterwards are valid. The response waits until every broker has applied the revocation or lost its lease.
  *
  * **Permission:** `describe` on each topic that it uses.
  */

@@ -837,7 +837,7 @@ export type TopicConfigPatch = {
      */
     overdueBytesMax?: -1 | number;
     /**
-     * With "on", the broker refuses to delete the topic. With "data", it also refuses trims, purges, shorter retention and every other deletion in bulk, and lifting that needs the permission "delete". Resetting or omitting the setting keeps its value. From feature level 11, a value in --topic-defaults is copied when a topic is created.
+     * With "on", the broker refuses to delete the topic. With "data", it also refuses trims, purges, shorter retention and every other deletion in bulk, and lifting that needs the permission "delete". Resetting or omitting the setting keeps its value. A value in --topic-defaults is copied when a topic is created.
      */
     protected?: 'off' | 'on' | 'data';
     /**
@@ -856,7 +856,7 @@ export type TopicUses = {
      */
     uses: Array<TopicUse>;
     /**
-     * False if a broker did not respond in time, or the cluster is below feature level 10.
+     * False if a broker did not respond in time.
      */
     isComplete: boolean;
     /**
@@ -1025,7 +1025,7 @@ export type TopicConfigChange = {
      */
     overdueBytesMax?: -1 | number | null;
     /**
-     * With "on", the broker refuses to delete the topic. With "data", it also refuses trims, purges, shorter retention and every other deletion in bulk, and lifting that needs the permission "delete". Resetting or omitting the setting keeps its value. From feature level 11, a value in --topic-defaults is copied when a topic is created.
+     * With "on", the broker refuses to delete the topic. With "data", it also refuses trims, purges, shorter retention and every other deletion in bulk, and lifting that needs the permission "delete". Resetting or omitting the setting keeps its value. A value in --topic-defaults is copied when a topic is created.
      */
     protected?: 'off' | 'on' | 'data' | null;
     /**
@@ -2153,7 +2153,7 @@ export type Queue = {
         waiting: number | null;
     }>;
     /**
-     * True for a push queue that holds a final job until its batch has ended. Requires feature level 15.
+     * True for a push queue that holds a final job until its batch has ended.
      */
     holdsFinalJobs?: boolean;
     /**
@@ -2344,7 +2344,7 @@ export type QueuePush = {
      */
     headerNames: Array<string>;
     /**
-     * Principal that set the URL. Omitted if the caller lacks the `push` permission, or if the URL was set below feature level 7.
+     * Principal that set the URL. Omitted if the caller lacks the `push` permission, or if the URL was set before version 0.3.0.
      */
     setBy?: string;
     /**
@@ -2748,11 +2748,11 @@ export type JobList = {
          */
         receiver?: string;
         /**
-         * The `job-id` header, the id of an SQS message, or else `PARTITION-OFFSET-APPENDEDAT`. Omitted by brokers before 0.4.0.
+         * The `job-id` header, the id of an SQS message, or else `PARTITION-OFFSET-APPENDEDAT`.
          */
         id?: string;
         /**
-         * Time when a dead job failed for the last time, in Unix milliseconds. Stored from feature level 8.
+         * Time when a dead job failed for the last time, in Unix milliseconds. Absent if that was before version 0.4.0.
          */
         failedAt?: number;
         /**
@@ -2927,11 +2927,11 @@ export type JobSearch = {
          */
         receiver?: string;
         /**
-         * The `job-id` header, the id of an SQS message, or else `PARTITION-OFFSET-APPENDEDAT`. Omitted by brokers before 0.4.0.
+         * The `job-id` header, the id of an SQS message, or else `PARTITION-OFFSET-APPENDEDAT`.
          */
         id?: string;
         /**
-         * Time when a dead job failed for the last time, in Unix milliseconds. Stored from feature level 8.
+         * Time when a dead job failed for the last time, in Unix milliseconds. Absent if that was before version 0.4.0.
          */
         failedAt?: number;
         /**
@@ -2982,7 +2982,7 @@ export type JobSearch = {
         };
     } | null;
     /**
-     * The newest job with this id that is not due yet, if there is one. Requires feature level 10.
+     * The newest job with this id that is not due yet, if there is one.
      */
     delayed?: {
         /**
@@ -5073,7 +5073,7 @@ export type Cluster = {
      */
     partitions: number;
     /**
-     * How many of those partitions belong to internal topics. Brokers before version 0.8.0 omit it.
+     * How many of those partitions belong to internal topics.
      */
     internalPartitions?: number;
     /**
@@ -5443,7 +5443,7 @@ export type Archive = {
             oldestSeconds: number;
         };
         /**
-         * Committed records that are not archived yet. A restore from the archive would not include these records. Covers the partitions that the broker leads, including their active segments. Absent if the broker runs an older version.
+         * Committed records that are not archived yet. A restore from the archive would not include these records. Covers the partitions that the broker leads, including their active segments.
          */
         unarchived?: {
             /**
@@ -5779,7 +5779,7 @@ export type RestoreStepResult = {
     /**
      * The properties of this cluster to which the settings of restored topics must be adapted.
      */
-    target?: {
+    target: {
         /**
          * Whether the brokers have archive storage.
          */
@@ -5849,9 +5849,9 @@ export type TopicVerification = {
          */
         broker: number;
         /**
-         * `ok`: no corruption is known. `corrupt`: corruption remains after the repair attempt. `rebuilding`: the replica is being copied from the leader. `unavailable`: the broker did not respond. `unsupported`: replicas on other brokers can be verified only at feature level 6 or higher.
+         * `ok`: no corruption is known. `corrupt`: corruption remains after the repair attempt. `rebuilding`: the replica is being copied from the leader. `unavailable`: the broker did not respond.
          */
-        state: 'ok' | 'corrupt' | 'rebuilding' | 'unavailable' | 'unsupported';
+        state: 'ok' | 'corrupt' | 'rebuilding' | 'unavailable';
         /**
          * Bytes verified by this request.
          */
@@ -6174,7 +6174,7 @@ export type KeyCreate = {
     expiresAt?: number | null;
     quota?: Quota & unknown;
     /**
-     * Whether the key can sign requests to the SQS API. The broker then stores a second hash, with which anyone who can read its disk or a backup could sign such requests. Requires feature level 7.
+     * Whether the key can sign requests to the SQS API. The broker then stores a second hash, with which anyone who can read its disk or a backup could sign such requests.
      */
     sqs?: boolean;
 };
@@ -6184,7 +6184,7 @@ export type KeyCreate = {
  */
 export type KeyResources = {
     /**
-     * Queues whose push URL the key has set. URLs that were set below feature level 7 are not listed.
+     * Queues whose push URL the key has set. URLs that were set before version 0.3.0 are not listed.
      */
     pushQueues: Array<{
         /**
@@ -6227,11 +6227,11 @@ export type KeyResources = {
         name: string;
     }>;
     /**
-     * Number of schedules that any key may have defined, below feature level 10. Absent if there are none.
+     * Number of schedules that any key may have defined before version 0.6.0. Absent if there are none.
      */
     unattributedSchedules?: number;
     /**
-     * Schedules that the key has defined, if there are any. Those defined below feature level 10 are not listed.
+     * Schedules that the key has defined, if there are any. Those defined before version 0.6.0 are not listed.
      */
     schedules?: Array<{
         /**
@@ -6271,7 +6271,7 @@ export type KeyRotate = {
      */
     overlapMs?: number;
     /**
-     * Whether the key can sign requests to the SQS API. The broker then stores a second hash, with which anyone who can read its disk or a backup could sign such requests. Requires feature level 7. Defaults to the key's current setting.
+     * Whether the key can sign requests to the SQS API. The broker then stores a second hash, with which anyone who can read its disk or a backup could sign such requests. Defaults to the key's current setting.
      */
     sqs?: boolean;
 };
@@ -6331,7 +6331,7 @@ export type Produced = {
         duplicate: boolean;
     }>;
     /**
-     * Identifies how the topic assigns records to partitions, for the parameter `routing`. Present from feature level 14, if a JSON body has records with an `idempotencyKey`, or no records.
+     * Identifies how the topic assigns records to partitions, for the parameter `routing`. Present if a JSON body has records with an `idempotencyKey`, or no records.
      */
     routing?: string;
     /**
@@ -6509,7 +6509,7 @@ export type ProducedLine = (PartitionResult & {
         duplicate: boolean;
     }>;
     /**
-     * Identifies how the topic assigns records to partitions, for the parameter `routing`. Present from feature level 14, if a JSON body has records with an `idempotencyKey`, or no records.
+     * Identifies how the topic assigns records to partitions, for the parameter `routing`. Present if a JSON body has records with an `idempotencyKey`, or no records.
      */
     routing?: string;
     /**
@@ -7085,7 +7085,7 @@ export type ProducedTopics = {
             duplicate: boolean;
         }>;
         /**
-         * Identifies how the topic assigns records to partitions, for the parameter `routing`. Present from feature level 14, if a JSON body has records with an `idempotencyKey`, or no records.
+         * Identifies how the topic assigns records to partitions, for the parameter `routing`. Present if a JSON body has records with an `idempotencyKey`, or no records.
          */
         routing?: string;
         /**

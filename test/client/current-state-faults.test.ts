@@ -153,7 +153,7 @@ test('after a restore, the state and ETags are those of the backup, and a state 
   expect(await readToMarker({ brokers: target.url, cursor: validCursor })).toEqual(['reset', 'a=5'])
 })
 
-test('a cluster at feature level 6 rejects a backup with debounced records until it is upgraded', async () => {
+test('a cluster rejects a backup of a higher feature level until it is upgraded', async () => {
   const source = await startBroker('debounced')
   await source.call('POST', `${TOPIC}/records?debounce=u&delay=1h`, { value: 1 })
   const folder = join(scratch.folder, 'debounced-backup')
@@ -161,8 +161,7 @@ test('a cluster at feature level 6 rejects a backup with debounced records until
   const cluster = new ClusterProcesses(['--feature-level', 'hold'])
   try {
     const target = await cluster.startBroker(1)
-    await target.call('POST', '/v1/cluster/upgrade', { level: 6 })
-    const err = expect.stringMatching(/requires feature level \d+, but this cluster is at level 6/)
+    const err = expect.stringMatching(/requires feature level \d+, but this cluster is at level 15/)
     expect(await target.cli('backup', 'restore', folder)).toMatchObject({ code: 1, err })
     expect(await target.call('GET', '/v1/topics')).toMatchObject({ topics: [] })
     await target.call('POST', '/v1/cluster/upgrade', {})

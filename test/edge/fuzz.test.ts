@@ -32,7 +32,7 @@ const HEAP_GROWTH_BYTES_MAX = 64 * 1024 * 1024
 const adminText = generateApiKey((bytes) => bytes.fill(7))
 const marks = new ForwardingSigner(() => [SECRET])
 const source = {
-  image: { access: { ...OPEN_ACCESS_IMAGE, mode: 'required' as const }, featureLevel: 3, topicNamed: () => null },
+  image: { access: { ...OPEN_ACCESS_IMAGE, mode: 'required' as const }, topicNamed: () => null },
   member: { hasLease: true, catchUp: async () => {} },
   onAccess: () => {},
   nowMs: () => 0,

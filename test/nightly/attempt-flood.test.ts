@@ -19,9 +19,8 @@ const MEMORY_BYTES_MAX = 384 * MIB
 /** Fails the jobs of many queues with distinct 8 KiB details. Returns the peaks of the sizes, in bytes. */
 async function flood(hasHistory: boolean): Promise<{ disk: number; stored: number; rss: number }> {
   const { folder, remove } = createScratchFolder('attempt-flood')
-  const broker = await BrokerProcess.start({ data: folder, flags: hasHistory ? [] : ['--feature-level', 'hold'] })
+  const broker = await BrokerProcess.start({ data: folder })
   try {
-    if (!hasHistory) await broker.call('POST', '/v1/cluster/upgrade', { level: 6 })
     await broker.call('PUT', '/v1/topics/jobs', { partitions: 1 })
     await broker.produce(
       'jobs',
@@ -34,7 +33,10 @@ async function flood(hasHistory: boolean): Promise<{ disk: number; stored: numbe
         `${path}/receive?limit=${JOBS_PER_NACK}`,
       )
       const detail = crypto.randomUUID().repeat(230)
-      await broker.call('POST', `${path}/nack`, { receipts: records.map(({ receipt }) => receipt), detail })
+      const receipts = records.map(({ receipt }) => receipt)
+      // A postponed job returns like a failed one, but leaves no entry in the history.
+      if (hasHistory) await broker.call('POST', `${path}/nack`, { receipts, detail })
+      else await broker.call('POST', `${path}/postpone`, { receipts, delayMs: 0 })
       return records.length
     }
     const queues = Array.from({ length: QUEUES }, (_, i) => `q${i}`)

@@ -168,8 +168,8 @@ groups:
         for: 15m
         labels: { severity: notice }
         annotations:
-          summary: 'A client chooses partitions without knowing that they are priority levels, so its jobs get arbitrary priorities. Kafka clients do that, and so do TypeScript producers before 0.10.0.'
-          action: 'Upgrade the TypeScript client. Make a Kafka client write to partition 0, which is the default level.'
+          summary: 'A client chooses partitions without knowing that they are priority levels, so its jobs get arbitrary priorities. Kafka clients do that.'
+          action: 'Make a Kafka client write to partition 0, which is the default level.'
           runbook: /docs/runbooks/priority-misplaced
       - alert: NaruKafkaKeyOrder
         expr: 'naru_kafka_key_order_risks > 0'
@@ -177,15 +177,15 @@ groups:
         labels: { severity: notice }
         annotations:
           summary: 'The records of one key may be read out of order. Producers with different partitioners choose different partitions for the same key, and Kafka consumers read the old and new partitions of a resized topic at the same time. A tombstone erases only the values in its own partition.'
-          action: 'If the order matters, give all producers one partitioner, and set it with `naru topic alter TOPIC --partitioner NAME`. Upgrade TypeScript producers to 0.6.0 first. Read a resized topic over HTTP. To erase a key, write its tombstone to each partition that holds it. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          action: 'If the order matters, give all producers one partitioner, and set it with `naru topic alter TOPIC --partitioner NAME`. Read a resized topic over HTTP. To erase a key, write its tombstone to each partition that holds it. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/kafka-key-order
       - alert: NaruKafkaRecordSize
         expr: 'naru_kafka_record_size_risks > 0'
         for: 15m
         labels: { severity: notice }
         annotations:
-          summary: 'A Kafka client has set `max.message.bytes` above the limit that the topic enforces. That limit is 10 MiB before compression, or 1 MiB if the value was set below feature level 11. A larger record gets `MESSAGE_TOO_LARGE`.'
-          action: 'Set `max.message.bytes` again, to at most 10485760. A value above 1 MiB needs feature level 11. If 1 MiB is enough, you can run `naru topic alter TOPIC --config recordBytesMax=null` instead. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
+          summary: 'A Kafka client has set `max.message.bytes` above the limit that the topic enforces. That limit is 10 MiB before compression, or 1 MiB if the value was set on a cluster that did not yet allow larger records. A larger record gets `MESSAGE_TOO_LARGE`.'
+          action: 'Set `max.message.bytes` again, to at most 10485760. If 1 MiB is enough, you can run `naru topic alter TOPIC --config recordBytesMax=null` instead. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/kafka-record-size
       - alert: NaruKafkaIdShared
         expr: 'naru_kafka_shared_ids > 0'
@@ -216,7 +216,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'The clocks of two brokers differ by more than 5 seconds. A broker that disagrees with the majority uses the time of the majority. With fewer than three brokers or below feature level 8, each uses its own clock, so delayed delivery, schedules, retention and reads by time can be off by the difference between the clocks.'
+          summary: 'The clocks of two brokers differ by more than 5 seconds. A broker that disagrees with the majority uses the time of the majority. With fewer than three brokers, each uses its own clock, so delayed delivery, schedules, retention and reads by time can be off by the difference between the clocks.'
           action: 'Run `timedatectl` on each host to find the wrong clock, then enable time synchronization on that host with `timedatectl set-ntp true`.'
           runbook: /docs/runbooks/clock-off
       - alert: NaruDamaged

@@ -194,17 +194,17 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'and delayed records are not cancelled. The request first waits for pending copies to the dead-letter topic.',
     cancelJob:
       'Removes one job from the queue, whether it is waiting, in flight, retrying or dead. Its receipt becomes invalid, ' +
-      'and its result is a failure with the reason `cancelled`. Requires feature level 9.',
+      'and its result is a failure with the reason `cancelled`.',
     setQueueOrder:
       'Turns key order on or off. All jobs keep their state. After a change to key order, delivery pauses until the ' +
-      'queue has read the keys of its jobs. Requires feature level 9.',
+      'queue has read the keys of its jobs.',
     postponeRecords:
       'Returns records to the queue and redelivers them after `delayMs`. The delivery does not count as an attempt, ' +
-      'so a record can be postponed any number of times. Requires feature level 7.',
+      'so a record can be postponed any number of times.',
     listAttempts:
       'Returns the latest failed attempts of a queue with their reasons and details, and the latest requests of a ' +
       'push queue. Pass `partition` and `offset` to select one record. The history is best effort and limited in age ' +
-      'and size, so attempts can be missing. It is empty below feature level 7.',
+      'and size, so attempts can be missing.',
     testPush:
       'Sends one signed request with a fixed JSON value and the header `Naru-Trigger: test` to the URL of the queue, ' +
       'and waits up to 10 seconds for the response. The event is not stored in the topic and is not retried.',
@@ -233,7 +233,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'searched for from the end of the topic, for up to three seconds. To search further, list jobs with `q`.',
     listCompletedJobs:
       'Returns the jobs that workers have acknowledged most recently, with their times and receivers. The history has a ' +
-      'limited size and rate, so it can omit jobs. Requires feature level 13.',
+      'limited size and rate, so it can omit jobs.',
     getQueueHistory:
       'Returns the rates of completed jobs and failed attempts, and the mean wait and run times. Each broker reports the ' +
       'time in which it coordinated the queue, so add up the rates. A queue that does not exist has rates of zero.',
@@ -369,7 +369,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     revokeTickets:
       'Ends the tickets that have been created for the listed users. Their WebSockets close with code 4401, and their streams ' +
       'and waiting fetches end. Tickets that are created afterwards are valid. The response waits until every broker has ' +
-      'applied the revocation or lost its lease. Requires feature level 15.',
+      'applied the revocation or lost its lease.',
     createTicket:
       'Creates a ticket that allows reading or writing the listed topics, optionally limited to record keys or tags. ' +
       'Pass it as the `ticket` query parameter ' +
@@ -409,7 +409,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       '`url` field of this response only. If the webhook exists, the request changes the given settings and keeps the URL.',
     listWebhookRejections:
       'Returns the latest deliveries that the webhook did not store, with the cause of each. The list is best effort ' +
-      'and limited in age and size. It is empty below feature level 7.',
+      'and limited in age and size.',
     getWebhook: 'Returns the settings of one inbound webhook. Its URL and signing secret are never included.',
     rotateWebhook:
       'Generates a new URL for a webhook. The URL appears only in this response. ' +
@@ -489,7 +489,7 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
     recoverPartition:
       'Performs an unclean leader election for a partition that has no leader. Acknowledged records that the ' +
       'chosen replica does not have are lost. Force such an election only if no in-sync replica can be ' +
-      'restarted.\n\nAt feature level 6 or higher, this operation also applies to an under-replicated ' +
+      'restarted.\n\nThis operation also applies to an under-replicated ' +
       'partition that still has a leader. If you choose the current leader as the replica to elect, the other ' +
       'replicas adopt its log. Do this if the leader is waiting for a lost replica, or if a follower refuses to replicate ' +
       'from the leader. Before a replica truncates committed records, it copies those records to a directory ' +

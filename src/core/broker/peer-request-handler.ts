@@ -132,9 +132,8 @@ export class PeerRequestHandler implements PeerRequestServer {
       reads.delete(read.id)
       if (reads.size === 0) this.#reads.delete(from)
     }
-    const featureLevel = (): number => routes.image.featureLevel
     const read = new RemoteFetchHandler(
-      { peers, waiting, largeHeaders: this.#largeHeaders, featureLevel, yieldToEventLoop, onEnd, onFailure },
+      { peers, waiting, largeHeaders: this.#largeHeaders, yieldToEventLoop, onEnd, onFailure },
       from,
       topic,
       replica,

@@ -29,7 +29,7 @@ const HEALTH_DESCRIPTIONS: Readonly<Record<Exclude<PartitionHealth, 'ok'>, strin
 }
 
 const INELIGIBLE_ADVICE =
-  'Every replica may lack acknowledged records, for example after a power loss. From feature level 9, a topic with ' +
+  'Every replica may lack acknowledged records, for example after a power loss. A topic with ' +
   '`flush: os` continues with its best log once all replicas are running and intact, so start any broker that `naru ' +
   'cluster status` shows as down. Otherwise, elect a replica and accept the loss: see `naru cluster recover --help`.'
 

@@ -32,8 +32,8 @@ export interface RouteParams {
  * - `metadata`: the receiving broker, after it has applied all previously acknowledged metadata changes.
  * - `topic-view`: as `metadata`, but the topic's leader if it has one, because only the leader has the offsets.
  * - `partition-view`: the partition leader, for the same reason.
- * - All others: the leader of the resource in the path, or in the query for `topics`. At feature levels with remote
- *   partition access, the receiving broker serves the request and contacts the partition leaders.
+ * - All others: the leader of the resource in the path, or in the query for `topics`. In a cluster,
+ *   the receiving broker serves the request and contacts the partition leaders.
  */
 export type RouteTarget =
   | 'any'

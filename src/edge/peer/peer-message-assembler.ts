@@ -16,10 +16,7 @@ import {
  * oversized frame itself and report the reason.
  */
 export const PEER_FRAME_BYTES_MAX = limits.SOCKET_FRAME_BYTES_MAX - 4 * 1024
-/**
- * Maximum frame size for the message types that existed before replication was added. Brokers of those older versions
- * reject larger frames.
- */
+/** Maximum frame size for the message types that carry no records. */
 const SMALL_FRAME_BYTES_MAX = 256 * 1024
 const LARGE_FRAME_SUBJECTS: ReadonlySet<PeerMessageSubject> = new Set(['replication', 'place', 'request', 'subscriber'])
 /** Only a large record makes a message exceed this size. It has small frames, so that its receiver sees its progress. */

@@ -21,7 +21,7 @@ export function encodePackedCursorPositions(positions: readonly PartitionPositio
   const epochs = measureRange(positions.map(({ epoch }) => epoch).filter((epoch) => epoch !== null))
   const numbers = positions.map(({ partition }) => partition)
   const end = Math.max(...numbers) + 1
-  // Older brokers cannot read `first`, so it is used only for partition numbers that they reject anyway.
+  // Only a topic that has replaced many partitions needs `first`.
   const first = end > limits.PARTITIONS_PER_TOPIC_MAX ? Math.min(...numbers) : 0
   const count = end - first
   const cells = new Array<string>(count).fill(encodeNumber(0, offsets.digits + epochs.digits))

@@ -83,7 +83,7 @@ test.each([
   runJobs(rig, 95, 0)
   // The first completion creates the attempt history, which replaces the image.
   rig.pass(15_000)
-  Object.defineProperty(rig.broker.image, 'levelRaisedAt', { value: upgradedAt })
+  Object.defineProperty(rig.broker.image, 'hasFeatureSince', { value: () => upgradedAt })
   rig.pass(50_000)
   expect(statsOf(rig, 'out').records).toBe(records)
 })
@@ -128,8 +128,8 @@ test('deletes the results of a queue that no longer uses the topic', () => {
 
 test('the time from which results have a mark survives a snapshot of the metadata', () => {
   const rig = new QueueRig({ metadataSnapshotBytes: 1 }).start().create('jobs').create('out')
-  const { levelRaisedAt } = rig.broker.image
-  expect(rig.broker.nowMs() - levelRaisedAt).toBeWithin(0, 10_000)
+  const markedSince = rig.broker.image.hasFeatureSince('markedResults')
+  expect(rig.broker.nowMs() - markedSince).toBeWithin(0, 10_000)
   rig.pass(10_000)
-  expect(rig.restart().broker.image.levelRaisedAt).toBe(levelRaisedAt)
+  expect(rig.restart().broker.image.hasFeatureSince('markedResults')).toBe(markedSince)
 })

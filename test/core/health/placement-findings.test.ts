@@ -9,7 +9,6 @@ const broker = { inSlices: async (items, visit) => [...items].forEach(visit) }
 /** Each character of `hosts` and `racks` describes one broker. The first three brokers hold topic `t` and vote. */
 async function findRisks(hosts: string, racks = ''): Promise<string[]> {
   const bench = new ClusterMachineRig({}, [])
-  bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
   for (const [i, host] of hosts.split('').entries()) {
     const identity = { nodeId: i + 1, incarnationId: 'first', directoryId: `folder-${i}`, brokerEpoch: i + 1 }
     const location = { rack: racks[i] ?? null, address: `http://${host}:${7070 + i}` }

@@ -7,65 +7,43 @@ import { join } from 'node:path'
 import { waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
-test('at feature level 1, any broker can create, produce to and fetch from a topic, and responses name the leader', () =>
-  ClusterProcesses.run(
-    3,
-    async (cluster) => {
-      await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 1 })
-      const topics = ['a', 'b', 'c', 'd', 'e', 'f']
-      for (const [i, topic] of topics.entries()) {
-        await cluster.broker((i % 3) + 1).call('PUT', `/v1/topics/${topic}`, { partitions: 2 })
+test('any broker can create, produce to and fetch from a topic, and serves the members of any group', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const topics = ['a', 'b', 'c', 'd', 'e', 'f']
+    for (const [i, topic] of topics.entries()) {
+      await cluster.broker((i % 3) + 1).call('PUT', `/v1/topics/${topic}`, { partitions: 2 })
+    }
+    const leaders = new Set<number | null>()
+    for (const topic of topics) {
+      const values: string[] = []
+      for (const id of [1, 2, 3]) {
+        const value = `from ${id}`
+        values.push(value)
+        const url = `${cluster.urlOf(id)}/v1/topics/${topic}/partitions/0/records`
+        const sent = await fetch(url, { method: 'POST', body: value })
+        expect([sent.status, await sent.text()]).toEqual([200, expect.any(String)])
       }
-      const leaders = new Set<number | null>()
-      for (const topic of topics) {
-        const values: string[] = []
-        for (const id of [1, 2, 3]) {
-          const value = `from ${id}`
-          values.push(value)
-          const url = `${cluster.urlOf(id)}/v1/topics/${topic}/partitions/0/records`
-          const sent = await fetch(url, { method: 'POST', body: value })
-          expect([sent.status, await sent.text()]).toEqual([200, expect.any(String)])
-        }
-        for (const id of [1, 2, 3]) {
-          const answer = await fetch(`${cluster.urlOf(id)}/v1/topics/${topic}/records`)
-          const { records } = (await answer.json()) as { records: { value: string }[] }
-          expect(records.map(({ value }) => value)).toEqual(values)
-          const view = await cluster.broker(id).call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
-          const { leader } = view.partitions[0]
-          leaders.add(leader)
-          expect(answer.headers.get('naru-leader')).toBe(leader === id ? null : cluster.urlOf(leader))
-        }
+      for (const id of [1, 2, 3]) {
+        const answer = await fetch(`${cluster.urlOf(id)}/v1/topics/${topic}/records`)
+        const { records } = (await answer.json()) as { records: { value: string }[] }
+        expect(records.map(({ value }) => value)).toEqual(values)
+        const view = await cluster.broker(id).call<{ partitions: { leader: number }[] }>('GET', `/v1/topics/${topic}`)
+        leaders.add(view.partitions[0].leader)
       }
-      expect(leaders).toEqual(new Set([1, 2, 3]))
-      // A member can join and poll a group through any broker. The join is rejected if the group's coordinator does
-      // not lead the topic. Over a WebSocket, only the coordinator accepts the member; other brokers immediately
-      // return the coordinator's id.
-      const outcomes = new Set<unknown>()
-      for (const [i, topic] of topics.entries()) {
-        const group = `over-${topic}`
-        const member = `${cluster.urlOf((i % 3) + 1)}/v1/groups/${group}/members/me`
-        const body = JSON.stringify({ topics: [topic] })
-        let code: string | undefined
-        await waitUntil(async () => {
-          const joined = await fetch(member, { method: 'PUT', body, headers: { 'content-type': 'application/json' } })
-          code = ((await joined.json()) as { code?: string }).code
-          return joined.ok || code === 'unsupported'
-        })
-        if (code === undefined) {
-          const poll = await fetch(`${member}/poll?wait=20s`, { method: 'POST' })
-          outcomes.add(((await poll.json()) as { records: unknown[] }).records.length)
-        } else outcomes.add(code)
-        const answers = await Promise.all([1, 2, 3].map((id) => joinGroupOverSocket(cluster.urlOf(id), group, topic)))
-        const coordinators = answers.filter((answer) => answer.code !== 'not-coordinator')
-        expect(coordinators).toMatchObject([code === undefined ? { op: 'subscribed' } : { code }])
-        const named = answers.flatMap(({ leader }) => (leader === undefined ? [] : [leader.nodeId]))
-        expect(named).toEqual([named[0], named[0]])
-        expect(answers[named[0] - 1].code).not.toBe('not-coordinator')
-      }
-      expect(outcomes).toEqual(new Set(['unsupported', 3]))
-    },
-    ['--feature-level', 'hold'],
-  ))
+    }
+    expect(leaders).toEqual(new Set([1, 2, 3]))
+    for (const [i, topic] of topics.entries()) {
+      const group = `over-${topic}`
+      const broker = cluster.broker((i % 3) + 1)
+      await broker.setUp('PUT', `/v1/groups/${group}/members/me`, { topics: [topic] })
+      const poll = await broker.call<{ records: unknown[] }>('POST', `/v1/groups/${group}/members/me/poll?wait=20s`)
+      expect(poll.records).toHaveLength(3)
+      const answers = await Promise.all(
+        [1, 2, 3].map((id) => joinGroupOverSocket(cluster.urlOf(id), `${group}-${id}`, topic)),
+      )
+      expect(answers).toMatchObject(Array(3).fill({ op: 'subscribed' }))
+    }
+  }))
 
 test('a produce request that auto-creates its topic returns created: true, even if another broker is the leader', () =>
   ClusterProcesses.run(3, async (cluster) => {

@@ -184,7 +184,7 @@ test('a replica fetch with an unregistered broker epoch gets no data, and a trun
   const { topicId } = await broker.call<{ topicId: TopicId }>('GET', '/v1/topics/one')
   const place = { topicId, partition: 0, what: 'follows', leaderEpoch: 1, offset: 0, lastEpoch: -1 } as const
   const entries = [{ ...place, startOffset: 0, stateBytes: 0 }]
-  const session = { isStreamed: true, session: 5, number: 1, lastResponseId: 0, isFullFetch: true }
+  const session = { session: 5, number: 1, isFullFetch: true }
   const fetchUnder = (brokerEpoch: number): Uint8Array =>
     concatBytes(encodeReplicaMessage({ kind: 'fetch', ...session, brokerEpoch, entries }))
   const peer = await ScriptedPeer.connect()

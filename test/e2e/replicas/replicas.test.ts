@@ -117,34 +117,26 @@ test.skipIf(SKIPS_REPETITIONS)(
     }),
 )
 
-test('an existing topic gains replicas after the upgrade to feature level 2, and raising minInSyncReplicas takes effect immediately', () =>
-  ClusterProcesses.run(
-    3,
-    async (cluster) => {
-      await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 1 })
-      await cluster.broker(1).setUp('PUT', '/v1/topics/old', { config: { minInSyncReplicas: 1 } })
-      const produce = async (value: string): Promise<number> => {
-        const init = { method: 'POST', body: value, signal: AbortSignal.timeout(10_000) }
-        return (await fetch(`${cluster.urlOf(cluster.up[0])}/v1/topics/old/records`, init)).status
-      }
-      for (let i = 0; i < 20; i++) expect(await produce(`before-${i}`)).toBe(200)
-      expect((await partitionOf(cluster, 'old')).isr).toHaveLength(1)
-      await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level: 2 })
-      await waitForIsr(cluster, 'old', 3)
-      const { leader } = await partitionOf(cluster, 'old')
-      const gone = cluster.up.find((id) => id !== leader)!
-      await cluster.kill(gone)
-      await pollUntilTrue(
-        Date.now() + WAIT_TIMEOUT_MS,
-        async () => (await partitionOf(cluster, 'old')).isr.length === 2,
-      )
-      expect(await produce('with-two')).toBe(200)
-      await cluster.broker(leader!).call('PATCH', '/v1/topics/old', { config: { minInSyncReplicas: 3 } })
-      expect(await produce('too-few')).toBe(503)
-      await cluster.broker(leader!).call('PATCH', '/v1/topics/old', { config: { minInSyncReplicas: 2 } })
-      expect(await produce('again')).toBe(200)
-      const values = await readAllValues(cluster, 'old')
-      expect(values).toEqual([...Array.from({ length: 20 }, (_, i) => `before-${i}`), 'with-two', 'again'])
-    },
-    ['--feature-level', 'hold'],
-  ))
+test('an existing topic gains replicas with its replication factor, and raising minInSyncReplicas takes effect immediately', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    await cluster.broker(1).setUp('PUT', '/v1/topics/old', { replicationFactor: 1, config: { minInSyncReplicas: 1 } })
+    const produce = async (value: string): Promise<number> => {
+      const init = { method: 'POST', body: value, signal: AbortSignal.timeout(10_000) }
+      return (await fetch(`${cluster.urlOf(cluster.up[0])}/v1/topics/old/records`, init)).status
+    }
+    for (let i = 0; i < 20; i++) expect(await produce(`before-${i}`)).toBe(200)
+    expect((await partitionOf(cluster, 'old')).isr).toHaveLength(1)
+    await cluster.broker(1).call('PATCH', '/v1/topics/old', { replicationFactor: 3 })
+    await waitForIsr(cluster, 'old', 3)
+    const { leader } = await partitionOf(cluster, 'old')
+    const gone = cluster.up.find((id) => id !== leader)!
+    await cluster.kill(gone)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => (await partitionOf(cluster, 'old')).isr.length === 2)
+    expect(await produce('with-two')).toBe(200)
+    await cluster.broker(leader!).call('PATCH', '/v1/topics/old', { config: { minInSyncReplicas: 3 } })
+    expect(await produce('too-few')).toBe(503)
+    await cluster.broker(leader!).call('PATCH', '/v1/topics/old', { config: { minInSyncReplicas: 2 } })
+    expect(await produce('again')).toBe(200)
+    const values = await readAllValues(cluster, 'old')
+    expect(values).toEqual([...Array.from({ length: 20 }, (_, i) => `before-${i}`), 'with-two', 'again'])
+  }))

@@ -119,7 +119,7 @@ async function runFailoverRound(
 
 /**
  * Runs a rolling upgrade on a separate cluster that starts with the older executable, and returns the highest produce
- * latency. Below feature level 2 a partition has one replica, so it is unavailable while its broker is replaced.
+ * latency.
  */
 async function measureRollingUpgrade(older: string, name: string): Promise<number> {
   const cluster = new FailoverCluster()
@@ -127,15 +127,13 @@ async function measureRollingUpgrade(older: string, name: string): Promise<numbe
   try {
     for (const id of NODES) await cluster.startBroker(id, [], older)
     await cluster.settled(NODES.length)
-    const { featureLevel } = await cluster.broker(1).call<{ featureLevel?: number }>('GET', '/v1/cluster')
-    const inSync = (featureLevel ?? 0) < 2 ? 1 : NODES.length
     await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: PARTITIONS })
-    await waitUntilHealthy(cluster, inSync)
+    await waitUntilHealthy(cluster, NODES.length)
     const longestMs = await measureUnderLoad(cluster, acknowledged, name, async () => {
       for (const id of NODES) {
         await stopReleasedBroker(cluster.broker(id))
         await cluster.startBroker(id)
-        await waitUntilHealthy(cluster, inSync)
+        await waitUntilHealthy(cluster, NODES.length)
       }
     })
     await verifyAcknowledgedRecords(cluster, acknowledged)

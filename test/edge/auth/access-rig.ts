@@ -5,12 +5,7 @@ import { randomFillSync } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
-import {
-  type AccessImage,
-  type ApiKeyImage,
-  NEWEST_FEATURE_LEVEL,
-  OPEN_ACCESS_IMAGE,
-} from '../../../src/core/cluster/metadata/index.ts'
+import { type AccessImage, type ApiKeyImage, OPEN_ACCESS_IMAGE } from '../../../src/core/cluster/metadata/index.ts'
 import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import {
   type AuthenticatedCaller,
@@ -59,7 +54,6 @@ export class AccessRig {
   readonly clock = new SimClock()
   readonly image = {
     access: { ...OPEN_ACCESS_IMAGE, mode: 'required' } as AccessImage,
-    featureLevel: NEWEST_FEATURE_LEVEL as number,
     topicNamed: () => null,
   }
   hasBegunDrain = false

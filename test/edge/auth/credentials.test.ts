@@ -95,26 +95,12 @@ test('what an old secret has issued is valid until its overlap ends, and its pro
   expect(check()).toEqual([false, 'foreign-producer', 'token-invalid'])
 })
 
-test('the proof of a token from before feature level 6 stays valid, and is what older brokers expect', async () => {
-  const rig = new AccessRig({ tokens: issuer.open() })
-  const [, , , ann, ben] = await createCallers(rig)
-  rig.image.featureLevel = 5
-  const proof = ann.proofOf('lease')
-  expect([proof.length, ben.proofOf('lease')]).toEqual([8, proof])
-  rig.image.featureLevel = 6
-  expect(ann.verifyProof('lease', proof)).toBe(true)
-})
-
 test('a member has an owner only if the cluster tells its clients apart', () => {
   const rig = new AccessRig()
   const caller = rig.caller(rig.putKey())
-  expect([caller.memberOwnerAt(10), caller.memberOwnerAt(0), rig.caller().memberOwnerAt(10)]).toEqual([
-    { by: caller.principal },
-    {},
-    {},
-  ])
+  expect([caller.memberOwner(), rig.caller().memberOwner()]).toEqual([{ by: caller.principal }, {}])
   rig.change({ mode: 'open' })
-  expect(caller.memberOwnerAt(10)).toEqual({})
+  expect(caller.memberOwner()).toEqual({})
 })
 
 test('a ticket allows what both it and its issuer allow, until it expires', async () => {
@@ -220,11 +206,7 @@ test('a forwarded request has the rights of its caller, for that request only', 
   const expiring = rig.gate.callerForIdentity(rig.caller(rig.putKey({ expiresAt: 1_000 })).identity)
   rig.clock.pass(1_000)
   expect([rightsOf(expiring), expiring.permissions.ended?.status]).toEqual(['', 401])
-  rig.image.featureLevel = 0
-  expect([rig.gate.signForwarded(callers[0], TARGET), nameOf(rig.gate.authenticateForwarded('true', TARGET))]).toEqual([
-    'true',
-    'anonymous',
-  ])
+  expect(nameOf(rig.gate.authenticateForwarded('true', TARGET))).toBe('not-allowed')
 })
 
 test.each<[string, Parameters<typeof issuer.configure>]>([

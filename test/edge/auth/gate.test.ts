@@ -27,7 +27,7 @@ class GateFixture {
   readonly gate = new RequestAuthenticator(this, this.clock, parseApiKey(this.adminText))
 
   get image() {
-    return { access: this.access, featureLevel: 3, topicNamed: () => null }
+    return { access: this.access, topicNamed: () => null }
   }
 
   nowMs(): number {

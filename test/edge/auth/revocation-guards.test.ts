@@ -44,8 +44,6 @@ test("a broker without a lease refuses the admin key's tickets only if they can 
   const [ann, anyone] = [openTicket(rig), openTicket(rig, { subject: null })]
   rig.member.hasLease = false
   expect([ann.userDenial?.code, anyone.permissions.ended]).toEqual(['no-leader', null])
-  rig.image.featureLevel = 14
-  expect(ann.userDenial).toBeNull()
 })
 
 test.each<[Partial<TicketScope> | null, boolean]>([

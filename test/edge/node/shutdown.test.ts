@@ -6,7 +6,7 @@ const NEVER = 60_000
 const PROXIES = { trustedProxies: ['proxy'] }
 
 /** Runs a shutdown. Each entry of `endMs` is the time at which that kind of work ends. */
-function run({ isStandalone = false, featureLevel = 12, endMs = {}, ...settings } = {}) {
+function run({ isStandalone = false, endMs = {}, ...settings } = {}) {
   const clock = new SimClock()
   const steps: Record<string, number> = {}
   const log: object[] = []
@@ -41,7 +41,6 @@ function run({ isStandalone = false, featureLevel = 12, endMs = {}, ...settings 
     settings: { drainMs: 10_000, stopNoticeMs: 'auto', trustedProxies: [], ...settings },
     broker: {
       isStandalone,
-      image: { featureLevel },
       member: { stops },
       attempts: { flush: step('attempts') },
       queues: {
@@ -116,13 +115,8 @@ test.each([
     { handover: 0, close: 10_000 },
   ],
   [
-    'pushes delay the handover in an older cluster',
-    { featureLevel: 11, endMs: { push: 6_000 } },
-    { 'no pushes': 0, handover: 2_000, close: 6_000 },
-  ],
-  [
     'pushes do not delay the drain of a standalone broker',
-    { featureLevel: 11, isStandalone: true, endMs: { push: 900 } },
+    { isStandalone: true, endMs: { push: 900 } },
     { drain: 0, close: 900 },
   ],
   ['the handover needs no drain time', { drainMs: 0, endMs: { handover: 4_000 } }, { drain: 4_000 }],

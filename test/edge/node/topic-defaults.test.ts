@@ -1,4 +1,4 @@
-// Tests that the defaults of topics cannot bypass the feature level of large records.
+// Tests that a topic stores a large record limit from the defaults, instead of inheriting it.
 
 import { expect, test } from 'bun:test'
 import { limits } from '../../../src/core/foundation/base/index.ts'

@@ -1,13 +1,13 @@
 // Tests what the receipt of an erasure lists, and what a restore does with it.
 
 import { expect, test } from 'bun:test'
-import { FEATURE_LEVELS } from '../../../src/core/cluster/metadata/index.ts'
+import { NEWEST_FEATURE_LEVEL, OLDEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import { clusterSnapshotRecords } from '../../../src/core/cluster/metadata/snapshot.ts'
 import { OWN_ENTRIES } from '../../../src/edge/host/data-entries.ts'
 import { ERASURE_PLACES } from '../../../src/edge/wire/schemas/erasure-places.ts'
 import { MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
 import { KEY, RECORD } from '../../support/erasure-marker.ts'
-import { DAY_MS, ErasureRig, findInFiles, putSchedule, start } from './erasure-rig.ts'
+import { DAY_MS, ErasureRig, findInFiles, putSchedule, start, startOnOldFolder } from './erasure-rig.ts'
 
 test('every entry of a data folder has a row in the table of places', () => {
   expect(Object.keys(ERASURE_PLACES.dataFolder).sort()).toEqual([...OWN_ENTRIES].sort())
@@ -36,11 +36,9 @@ test('removes the failure texts of the erased jobs, and keeps those of other job
   ])
 })
 
-test('below its feature level, the receipt says that schedules and failure texts have not been searched', () => {
-  const rig = start({}, { raisePolicy: 'hold' })
-  rig.raiseLevelTo(FEATURE_LEVELS.erasureLeftovers - 1)
-  putSchedule(rig, 'live')
-  expect(rig.erase('t', KEY).leftovers).toMatchObject([
+test('a receipt from level 14 says that schedules and failure texts have not been searched', () => {
+  const rig = startOnOldFolder('level 14: an erasure beside a schedule')
+  expect(rig.receipt('t').leftovers).toMatchObject([
     { message: expect.stringContaining('has not searched the recurring schedules') },
     { message: expect.stringContaining('failure texts of the erased jobs') },
   ])
@@ -122,21 +120,10 @@ test('warns if nothing matches', () => {
 })
 
 test('a later feature level does not make the copies from the level of erasure count as untraceable', () => {
-  const rig = start({}, { raisePolicy: 'hold' })
-  rig.raiseLevelTo(FEATURE_LEVELS.erasure)
-  rig.pass(10)
-  for (const topic of ['t', 'invoices']) {
-    rig.call('PUT', `topics/${topic}`)
-    rig.call('PUT', `topics/${topic}/queues/q`, { attemptsMax: 1, deadLetter: 'd' })
-    rig.add(topic, topic === 't' ? 'ann1' : 'ann2').work(`${topic}/q`, 'nack')
-  }
-  rig.call('DELETE', 'topics/invoices')
-  rig.raiseLevelTo(FEATURE_LEVELS.erasure + 1)
+  const rig = startOnOldFolder('level 14: a dead letter of a deleted topic')
   rig.erase('t', 'ann')
   expect(rig.stored).toEqual(['<ann2>'])
-  const { erasureLevelAt, levelRaisedAt } = rig.broker.image
-  expect([...clusterSnapshotRecords(rig.broker.image)].slice(0, 2)).toMatchObject([
-    { level: FEATURE_LEVELS.erasure, raisedAt: erasureLevelAt },
-    { level: FEATURE_LEVELS.erasure + 1, raisedAt: levelRaisedAt },
-  ])
+  const { levelRaises } = rig.broker.image
+  expect(levelRaises.map(({ level }) => level)).toEqual([14, OLDEST_FEATURE_LEVEL, NEWEST_FEATURE_LEVEL])
+  expect([...clusterSnapshotRecords(rig.broker.image)].slice(0, 3)).toMatchObject(levelRaises)
 })

@@ -105,11 +105,6 @@ export class ErasureRig extends FrontEndRig {
     return markersIn([...archived, ...Array.from(textOfFiles(this.disk), ([, text]) => text)])
   }
 
-  raiseLevelTo(level: number): void {
-    this.pass(10)
-    this.call('POST', 'cluster/upgrade', { level })
-  }
-
   backUp(files: MemoryBackupFiles, keepMs?: number): string {
     this.pass(10)
     return this.run(new BackupRun(this.#tool(files), this.#connect()).run(keepMs)).id
@@ -142,6 +137,8 @@ export function start(config: object = {}, settings?: ConstructorParameters<type
   rig.call('PUT', 'topics/t', { partitions: 1, config })
   return rig
 }
+
+export const startOnOldFolder = (name: string): ErasureRig => new ErasureRig().startOnOldFolder(name)
 
 export const putSchedule = (rig: ErasureRig, name: string, record: object = RECORD) =>
   rig.call('PUT', `schedules/${name}`, { topic: 't', cron: '0 0 29 2 *', record })

@@ -2,15 +2,14 @@
 // the tests search every file for it. test/sim/cluster/erasures.test.ts does the same under faults.
 
 import { expect, spyOn, test } from 'bun:test'
-import { COPY_SOURCES_MAX, ERASURE_FINGERPRINTS_MS, FEATURE_LEVELS } from '../../../src/core/cluster/metadata/index.ts'
+import { COPY_SOURCES_MAX, ERASURE_FINGERPRINTS_MS } from '../../../src/core/cluster/metadata/index.ts'
 import { FetchService } from '../../../src/core/data/fetch/index.ts'
 import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import { ArchiveError } from '../../../src/core/foundation/ports/index.ts'
-import * as copyOrigins from '../../../src/core/services/redelivery/copy-origins.ts'
 import { MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
 import { buildIdempotencyKey } from '../../support/broker-rig.ts'
 import { textOfBytes } from '../../support/stored-text.ts'
-import { DAY_MS, ErasureRig, markersIn, start } from './erasure-rig.ts'
+import { DAY_MS, ErasureRig, markersIn, start, startOnOldFolder } from './erasure-rig.ts'
 
 test.each(['none', 'zstd'])('erases only the earlier records of the keys, with compression %s', (compression) => {
   const rig = start({ compression }).add('t', 'ann1 bob1 anna1 cat1').add('t', 'ann2').add('t', 'bob2')
@@ -160,9 +159,8 @@ test('erases the dead letter of a dead letter whose topic is deleted, and spares
 })
 
 /** Gives `t` and `invoices` the dead-letter topic `d`, whose own jobs have their results in `r`. */
-function startWithHandledDeaths(settings?: Parameters<typeof start>[1]): ErasureRig {
-  const rig = start({}, settings)
-  if (settings !== undefined) rig.raiseLevelTo(FEATURE_LEVELS.erasure - 1)
+function startWithHandledDeaths(): ErasureRig {
+  const rig = start()
   for (const topic of ['t', 'invoices'])
     rig.call('PUT', `topics/${topic}/queues/q`, { attemptsMax: 1, deadLetter: 'd' })
   rig.add('t', 'ann1 bob1').work('t/q', 'nack')
@@ -282,63 +280,45 @@ test('searches a topic that has more sources than the metadata names', () => {
   expect(rig.stored).toEqual([])
 })
 
-/** Returns a broker below feature level 14, whose queue has completed some jobs and given up on others. */
-function startBeforeUpgrade(config: object = {}): ErasureRig {
-  const rig = start(config, { raisePolicy: 'hold' })
-  rig.raiseLevelTo(FEATURE_LEVELS.erasure - 1)
-  rig.call('PUT', 'topics/t/queues/q', { attemptsMax: 1, results: 'r', deadLetter: 'd' })
-  rig.add('t', 'cat1').add('t', 'ann1 bob1').work('t/q', 'ack')
-  rig.add('t', 'ann2 bob2').work('t/q', 'nack')
-  return rig
-}
+test.each(['exists', 'is deleted'])(
+  'completes with the copies from before feature level 14 whose queue %s',
+  (state) => {
+    const rig = startOnOldFolder(`level 13: copies whose queue ${state}`)
+    expect(rig.call('POST', 'topics/t/erasures?dryRun=true', { keys: ['ann'] }).topics.sort()).toEqual(['d', 'r', 't'])
+    expect(rig.erase('t', 'ann').remedies).toEqual([])
+    expect(rig.stored).toEqual(['<bob1>', '<bob2>', '<cat1>'])
+    // Later results need no record, even if it had no key.
+    rig.call('PUT', 'topics/other/queues/q', { attemptsMax: 1, results: 'r', deadLetter: 'd' })
+    rig.call('POST', 'topics/other/records', [{ value: 'keyless' }])
+    rig.add('other', 'bob3').work('other/q', 'ack')
+    rig.add('other', 'bob4').work('other/q', 'nack')
+    rig.call('DELETE', 'topics/other')
+    rig.erase('t', 'bob')
+    expect(rig.stored).toEqual(['<bob3>', '<bob4>', '<cat1>'])
+  },
+)
 
-test.each<[string, (rig: ErasureRig) => unknown]>([
-  ['still exists', () => {}],
-  ['was deleted before the upgrade', (rig) => rig.call('DELETE', 'topics/t/queues/q')],
-])('completes with the copies from before feature level 14, if their queue %s', (_, change) => {
-  const rig = startBeforeUpgrade()
-  change(rig)
-  rig.raiseLevelTo(FEATURE_LEVELS.erasure)
-  expect(rig.call('POST', 'topics/t/erasures?dryRun=true', { keys: ['ann'] }).topics.sort()).toEqual(['d', 'r', 't'])
-  expect(rig.erase('t', 'ann').remedies).toEqual([])
-  expect(rig.stored).toEqual(['<bob1>', '<bob2>', '<cat1>'])
-  // Later results need no record, even if it had no key.
-  rig.call('PUT', 'topics/other/queues/q', { attemptsMax: 1, results: 'r', deadLetter: 'd' })
-  rig.call('POST', 'topics/other/records', [{ value: 'keyless' }])
-  rig.add('other', 'bob3').work('other/q', 'ack')
-  rig.add('other', 'bob4').work('other/q', 'nack')
-  rig.call('DELETE', 'topics/other')
-  rig.erase('t', 'bob')
-  expect(rig.stored).toEqual(['<bob3>', '<bob4>', '<cat1>'])
-})
-
-test.each<[string, (rig: ErasureRig) => unknown]>([
-  ['is trimmed', (rig) => rig.call('POST', 'topics/t/trim', { partition: 0, beforeOffset: 1 })],
-  ['and queue are gone', (rig) => rig.call('DELETE', 'topics/t/queues/q') && rig.trim('t')],
-  ['has lost its offset to another', (rig) => rig.replace('t').add('t', 'dan1 dan2 dan3 dan4 dan5')],
-])('is incomplete if a result is from before feature level 14 and its record %s', (_, change) => {
-  const rig = startBeforeUpgrade()
-  change(rig)
-  rig.raiseLevelTo(FEATURE_LEVELS.erasure)
-  rig.call('POST', 'topics/t/erasures', { keys: ['cat'] })
-  const remedies = [expect.stringMatching(/^Topic "r" has results .* repeat this erasure/)]
-  expect(rig.settled('t')).toMatchObject({ state: 'incomplete', completedAt: expect.any(Number), remedies })
-  expect(markersIn(rig.values('r'))).toEqual(['<ann1>', '<bob1>', '<cat1>'])
-  rig.followRemedy('t', 'cat')
-  expect(rig.stored).not.toContain('<cat1>')
-})
+test.each(['record is trimmed', 'record and queue are gone', 'offset another record has'])(
+  'is incomplete if there is a result from before feature level 14 whose %s',
+  (state) => {
+    const rig = startOnOldFolder(`level 13: copies whose ${state}`)
+    rig.call('POST', 'topics/t/erasures', { keys: ['cat'] })
+    const remedies = [expect.stringMatching(/^Topic "r" has results .* repeat this erasure/)]
+    expect(rig.settled('t')).toMatchObject({ state: 'incomplete', completedAt: expect.any(Number), remedies })
+    expect(markersIn(rig.values('r'))).toEqual(['<ann1>', '<bob1>', '<cat1>'])
+    rig.followRemedy('t', 'cat')
+    expect(rig.stored).not.toContain('<cat1>')
+  },
+)
 
 test.each([
-  [DAY_MS, (now: number) => `by about ${new Date(now + DAY_MS + 60_000).toISOString().slice(0, 14)}`],
-  [-1, () => 'never removes them'],
+  ['a day', (now: number) => `by about ${new Date(now + DAY_MS + 60_000).toISOString().slice(0, 14)}`],
+  ['ever', () => 'never removes them'],
 ])(
-  'with a retention of %d, the receipt describes the untraceable results, and its remedy erases only those',
-  (retentionMs, expiry) => {
-    const rig = startBeforeUpgrade()
+  'the receipt describes untraceable results that are kept for %s, and its remedy erases only those',
+  (period, expiry) => {
+    const rig = startOnOldFolder(`level 13: copies that are kept for ${period}`)
     const expected = expiry(rig.clock.now())
-    rig.call('PATCH', 'topics/r', { config: { retentionMs, segmentMs: 60_000 } })
-    rig.call('POST', 'topics/t/trim', { partition: 0, beforeOffset: 2 })
-    rig.raiseLevelTo(FEATURE_LEVELS.erasure)
     rig.add('t', 'dan1').work('t/q', 'ack')
     rig.call('POST', 'topics/t/erasures', { keys: ['cat'] })
     const text = rig.settled('t').remedies.at(-1)
@@ -352,46 +332,27 @@ test.each([
   },
 )
 
-test.each<[string, string, (rig: ErasureRig) => unknown]>([
-  ['d', 'complete', (rig) => rig.trim('d')],
-  ['d', 'complete', (rig) => rig.call('DELETE', 'topics/d')],
-  ['t.q.dead', 'complete', (rig) => rig.call('DELETE', 'topics/t/queues/q') && rig.trim('t.q.dead')],
-  ['d', 'incomplete', (rig) => rig.call('DELETE', 'topics/t/queues/q') && rig.call('DELETE', 'topics/d')],
-])(
-  'the untraceable copies of another pipeline with the dead-letter topic %s leave an erasure %s',
-  (deadLetter, state, change) => {
-    const rig = start({}, { raisePolicy: 'hold' })
-    rig.raiseLevelTo(FEATURE_LEVELS.erasure - 1)
-    using _earlier = spyOn(copyOrigins, 'withEarlierOrigins').mockImplementation((_record, changes) => changes)
-    rig.call('PUT', 'topics/t/queues/q', { attemptsMax: 1, deadLetter })
-    rig.add('t', 'ann1 ann2').work('t/q', 'nack')
-    rig.call('PUT', `topics/${deadLetter}/queues/q`, { results: 'r', attemptsMax: 1, from: 'earliest' })
-    rig.work(`${deadLetter}/q`, 'ack', 1)
-    rig.work(`${deadLetter}/q`, 'nack')
-    rig.add('plain', 'ann3')
-    change(rig)
-    rig.raiseLevelTo(FEATURE_LEVELS.erasure)
-    for (const topic of ['plain', 't']) rig.call('POST', `topics/${topic}/erasures`, { keys: ['ann'] })
-    expect([rig.settled('plain').state, rig.settled('t').state]).toEqual([state, 'incomplete'])
-  },
-)
+test.each([
+  ['are trimmed', 'complete'],
+  ['are deleted', 'complete'],
+  ['are trimmed from the default topic', 'complete'],
+  ['and queue are deleted', 'incomplete'],
+])('the untraceable copies of another pipeline whose dead letters %s leave an erasure %s', (change, state) => {
+  const rig = startOnOldFolder(`level 13: a pipeline whose dead letters ${change}`)
+  for (const topic of ['plain', 't']) rig.call('POST', `topics/${topic}/erasures`, { keys: ['ann'] })
+  expect([rig.settled('plain').state, rig.settled('t').state]).toEqual([state, 'incomplete'])
+})
 
-test.each<[string, string, (rig: ErasureRig) => unknown]>([
-  ['exists', 'complete', () => {}],
-  ['is trimmed', 'incomplete', (rig) => rig.trim('d')],
-  ['is deleted with its topic', 'incomplete', (rig) => rig.call('DELETE', 'topics/d')],
-])('if a dead letter from before feature level 14 %s, the erasure of its copies is %s', (_, state, change) => {
+test.each([
+  ['exists', 'complete'],
+  ['is trimmed', 'incomplete'],
+  ['is deleted with its topic', 'incomplete'],
+])('if a dead letter from before feature level 14 %s, the erasure of its copies is %s', (change, state) => {
   for (const [how, topic] of [
     ['ack', 'r'],
     ['nack', 'given-up'],
   ] as const) {
-    const rig = startWithHandledDeaths({ raisePolicy: 'hold' })
-    if (how === 'nack') rig.call('PUT', 'topics/d/queues/q', { results: null })
-    // Versions before 0.10 do not keep the earlier deaths.
-    using _earlier = spyOn(copyOrigins, 'withEarlierOrigins').mockImplementation((_record, changes) => changes)
-    rig.work('d/q', how)
-    change(rig)
-    rig.raiseLevelTo(FEATURE_LEVELS.erasure)
+    const rig = startOnOldFolder(`level 13: the ${how} of a dead letter that ${change}`)
     rig.call('POST', 'topics/t/erasures', { keys: ['ann'] })
     const remedies = state === 'complete' ? [] : [expect.stringContaining(`Topic "${topic}" has`)]
     expect(rig.settled('t')).toMatchObject({ state, remedies })
@@ -551,8 +512,6 @@ test('refuses what it cannot do, before any change', () => {
   for (const body of [{ keys: [] }, { keys: ['\ud800'] }, { keys: ['ann', '!'], keyEncoding: 'base64url' }])
     expect(refusalOf(rig, 'plain', body)).toContain('keys')
   expect([rig.broker.image.erasures.size, rig.call('GET', 'topics/t/scheduled').scheduled.length]).toEqual([0, 1])
-  const held = start({}, { raisePolicy: 'hold' })
-  expect(refusalOf(held, 't')).toContain(`level ${FEATURE_LEVELS.erasure}`)
 })
 
 test('needs read and delete on every topic that it changes', () => {

@@ -117,13 +117,3 @@ test('a manifest keeps the setting, and reports its removal', () => {
     { code: 'progress-moved' },
   ])
 })
-
-test('below feature level 14, the setting is refused and a report only causes a warning', () => {
-  const rig = new ProgressRig({ raisePolicy: 'hold' }).start()
-  rig.run(rig.broker.member.upgrade({ kind: 'upgrade-cluster', level: 13, isDryRun: false }))
-  expect(rig.http('PUT', QUEUE, { progress: 'p' }).detail).toContain('14')
-  expect(rig.broker.image.topicNamed('p')).toBeNull()
-  rig.http('PUT', QUEUE, {})
-  rig.http('POST', 'topics/t/records', { value: 1 })
-  expect(rig.report(rig.take(), 1).warnings).toEqual([expect.stringContaining('feature level 14')])
-})

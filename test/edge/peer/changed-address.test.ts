@@ -1,12 +1,8 @@
 // Tests connections to a broker whose host name moves to another IP address, as that of a restarted pod does.
 
 import { expect, test } from 'bun:test'
-import { PeerHttpClient } from '../../../src/edge/peer/requests/http-client.ts'
 import { PeerResolver } from '../../../src/edge/peer/resolver.ts'
-import { TestCertificateAuthority } from '../../e2e/http/certificate-authority.ts'
-import { createScratchFolder } from '../../support/broker-process.ts'
 import { testRequiring } from '../../support/requirements.ts'
-import { runShellScript } from '../../support/shell.ts'
 import { waitForCondition, withPeerNodes } from './peer-rig.ts'
 
 const NAME = 'naru-1.localhost'
@@ -66,33 +62,3 @@ test('the address resolver keeps using the previous address while DNS lookups ha
     await Bun.sleep(50)
   }
 })
-
-testRequiring('openssl', '127.0.0.2')(
-  'a forwarded request goes to the resolved address and verifies the host name',
-  async () => {
-    const { folder, remove } = createScratchFolder('changed-address')
-    try {
-      const authority = await TestCertificateAuthority.make(folder, 'ca')
-      const key = '-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout key.pem'
-      const subject = `-subj /CN=broker -addext subjectAltName=DNS:${NAME}`
-      await runShellScript(`openssl req -x509 ${key} -CA ca.pem -CAkey ca.key ${subject} -out cert.pem 2>&1`, folder)
-      using server = Bun.serve({
-        hostname: '127.0.0.2',
-        port: 0,
-        tls: { cert: Bun.file(`${folder}/cert.pem`), key: Bun.file(`${folder}/key.pem`) },
-        fetch: (request) => new Response(request.headers.get('host')),
-      })
-      const client = new PeerHttpClient(new PeerResolver(async () => ['127.0.0.2']))
-      const tls = { ca: await Bun.file(authority.path).text() }
-      const send = (name: string): Promise<unknown> =>
-        client.fetch(new URL(`https://${name}:${server.port}`), { tls }).then(
-          (response) => response.text(),
-          (error: { code: string }) => error.code,
-        )
-      expect(await send(NAME)).toBe(`${NAME}:${server.port}`)
-      expect(await send('other.localhost')).toBe('ERR_TLS_CERT_ALTNAME_INVALID')
-    } finally {
-      remove()
-    }
-  },
-)

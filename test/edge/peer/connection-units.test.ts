@@ -39,13 +39,12 @@ const identity = (nodeId: number): PeerIdentity => ({
 })
 const NONCES = ['a'.repeat(64), 'b'.repeat(64)] as const
 
-function createAcceptor(secret = SECRET, nonce: string = NONCES[1], old = false): AcceptorHandshake {
+function createAcceptor(secret = SECRET, nonce: string = NONCES[1]): AcceptorHandshake {
   return new AcceptorHandshake(
     {
       self: identity(2),
       secrets: [secret],
       isExposed: false,
-      acceptsLegacyHandshake: () => old,
       validateHello: () => null,
       peers: () => [],
     },
@@ -84,17 +83,8 @@ describe('peer handshake', () => {
       kind: 'refuse',
       refused: { code: 4401 },
     })
-    const old = dialing.hello.replace('"versions":[2,1]', '"versions":[1]')
+    const old = dialing.hello.replace('"versions":[2]', '"versions":[1]')
     expect(createAcceptor().receive(old)).toMatchObject({ kind: 'refuse', refused: { code: 4426 } })
-  })
-
-  test('a peer handshake accepts protocol version 1 while the cluster may still contain older brokers', () => {
-    const old = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0]).hello.replace(
-      '"versions":[2,1]',
-      '"versions":[1]',
-    )
-    const [proof, plain] = sentText(createAcceptor(SECRET, NONCES[1], true).receive(old)).split('\n')
-    expect([proof.length, JSON.parse(plain)]).toMatchObject([64, { kind: 'challenge', nodeId: 2 }])
   })
 
   test('a peer handshake fails if the proof of the cluster secret is replayed from an earlier handshake', () => {

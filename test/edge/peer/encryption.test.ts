@@ -21,7 +21,6 @@ const createAcceptor = (secrets: readonly string[] = [SECRET]): AcceptorHandshak
       self: identity(2),
       secrets,
       isExposed: true,
-      acceptsLegacyHandshake: () => false,
       validateHello: () => null,
       peers: () => [{ nodeId: 3, address: 'http://broker-3' }],
     },

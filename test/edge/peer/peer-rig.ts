@@ -90,7 +90,6 @@ export class PeerNode {
       processId: generateNonce(cryptoRandom),
       meter: this.#meter,
       directoryOf: () => null,
-      acceptsLegacyHandshake: () => false,
       ...options,
     })
     sockets = createPeerSocketHandler(this.transport, options.clock ?? systemClock)

@@ -9,10 +9,7 @@ type Handler = (request: Request) => Response | Promise<Response>
 
 async function withRequestChannels(
   handler: Handler,
-  run: (
-    ask: (path: string, init?: RequestInit, mayBeOlder?: boolean) => Promise<Response>,
-    two: PeerNode,
-  ) => Promise<void>,
+  run: (ask: (path: string, init?: RequestInit) => Promise<Response>, two: PeerNode) => Promise<void>,
 ): Promise<void> {
   await withPeerNodes(async (make) => {
     const two = make(2).start()
@@ -24,7 +21,7 @@ async function withRequestChannels(
     await waitForCondition(() => one.transport.upCount === 1 && two.transport.upCount === 1)
     // A removed broker had the same address.
     one.transport.know(3, address)
-    await run((path, init = {}, mayBeOlder = false) => lanes[0].fetch(new URL(path, address), init, mayBeOlder), two)
+    await run((path, init = {}) => lanes[0].fetch(new URL(path, address), init), two)
   })
 }
 
@@ -36,17 +33,6 @@ const toChunkedStream = (bytes: Uint8Array): ReadableStream<Uint8Array> =>
       controller.close()
     },
   })
-
-test('uses HTTP for a loopback address if the broker may be older than 0.4.0', async () => {
-  await withRequestChannels(
-    () => new Response(),
-    async (ask) => {
-      expect((await ask('/')).status).toBe(200)
-      // The rig's HTTP listener rejects every request.
-      expect((await ask('/', {}, true)).status).toBe(400)
-    },
-  )
-})
 
 test('forwards concurrent request and response bodies of any length unchanged', async () => {
   const echo: Handler = async (request) => {

@@ -403,8 +403,8 @@ export class QueueClients {
         assertGuarantee(isOver, `Q4: ${partition}/${offset} left the queue without being processed`)
         const found = await broker.queues.jobs.findAt(JOB_QUEUE, { partition, offset })
         const { state, ending } = ('job' in found && found.job) || {}
-        // Some runs begin below the feature level that stores endings, and corruption can hide records.
-        if (state === undefined || ending?.why === 'upgrade') continue
+        // Corruption can hide records.
+        if (state === undefined) continue
         assertGuarantee(
           (ending?.cause ?? state) === (dead.has(`${partition}/${offset}`) ? 'dead' : 'completed'),
           `Q9: ${partition}/${offset} reads ${JSON.stringify(ending ?? state)}`,

@@ -13,7 +13,6 @@ const writer = {
   topicsRefusal: (action, topics) => (action === 'create' && topics.length > 0 ? new Problem('forbidden', '') : null),
 }
 const append = { backup: 'b', topicId: 'a'.repeat(20), partition: 0, bytes: new Uint8Array(0), startOffset: 0 }
-const workerKey = { kind: 'create-key', grants: [{ actions: ['work'] }] }
 
 function operation(id, body = {}) {
   const { run } = [...webhookOperations, ...replicaOperations].find((one) => one.id === id)
@@ -42,25 +41,15 @@ const REQUESTS = [
     send: (broker) => authorizeCopies(broker, writer, ['dead']),
     final: 'forbidden',
   },
-  {
-    name: 'a newer grant',
-    level: 4,
-    send: (broker) => broker.member.changeAccess(workerKey),
-    final: 'access-refused',
-    retryable: 'no-controller',
-  },
-  { name: 'a webhook', level: 4, send: operation('putWebhook'), final: 'operation-conflict' },
-  { name: 'a newer webhook setting', level: 6, send: operation('putWebhook', { ratePerS: 1 }), final: 'unsupported' },
   { name: 'a lossy removal', send: operation('forgetBroker'), final: 'unknown-broker' },
   { name: 'a lossy replacement', send: operation('replaceBroker', { acceptDataLoss: true }), final: 'unknown-broker' },
 ]
 
 test.each(REQUESTS)('$name fails for good only with confirmed metadata', async (request) => {
-  const { send, level, final, retryable = 'no-leader' } = request
+  const { send, final, retryable = 'no-leader' } = request
   const cluster = startHealthyCluster()
   const { broker } = cluster.brokers[1].life
   cluster.finish(broker.submit({ kind: 'create-topic', name: 't' }))
-  if (level !== undefined) Object.defineProperty(broker.image, 'featureLevel', { value: level })
   spyOn(broker.member, 'catchUp').mockResolvedValueOnce({ kind: 'no-controller' })
   const replies = [cluster.finish(send(broker)), cluster.finish(send(broker))]
   const errors = await Promise.all(replies.map((reply) => (reply instanceof Response ? reply.json() : reply)))

@@ -354,7 +354,6 @@ export class SimGroupCoordinator {
     const machine: GroupMachine = new GroupMachine({
       topics: this.topics,
       groupCount: () => machine.count,
-      canStoreStartTime: () => true,
       ...this.options.machineLimits,
     })
     const checker = this.#checker

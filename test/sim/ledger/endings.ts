@@ -3,7 +3,6 @@
 //   L12  The answer is the job's true ending, or `unknown` for a reason that has occurred. That includes the answer
 //        from a replica that still has a compacted record, and the jobs that reuse the offsets of a lost tail.
 
-import { hasFeature, NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import type { JobEnding } from '../../../src/core/services/queues/index.ts'
 import { classifyJob } from '../../../src/core/services/queues/inspection/job-ending.ts'
 import { type JobRecord, readJobAt } from '../../../src/core/services/queues/inspection/job-finder.ts'
@@ -79,7 +78,7 @@ class EndingSimulation {
   #partitions = [0]
 
   constructor(seed: number, random: SimRandom, reasons: Set<string>) {
-    this.#rig = new QueueRig({ seed, settings: { raisePolicy: 'hold' } })
+    this.#rig = new QueueRig({ seed })
     this.#random = random
     this.#reasons = reasons
     this.#hazard = (['none', 'compaction', 'none', 'power-loss'] as const)[seed % 4]
@@ -89,9 +88,7 @@ class EndingSimulation {
 
   run(): Set<string> {
     const [rig, random] = [this.#rig, this.#random]
-    const upgradeStep = random.chance(0.25) ? random.int(2, 12) : -1
-    if (upgradeStep >= 0) this.#reasons.add('upgrade')
-    rig.startAtLevel(upgradeStep < 0 ? NEWEST_FEATURE_LEVEL : 12).create('jobs', 1, {
+    rig.start().create('jobs', 1, {
       keep: random.pick(['recent', 'both']),
       ...(this.#hazard === 'compaction' && { segmentMs: 1_000 }),
       ...(this.#hazard === 'power-loss' && { flush: 'os' }),
@@ -101,8 +98,6 @@ class EndingSimulation {
     const actions = this.#actions.filter(() => random.chance(0.7))
     const answers = new Set<string>()
     for (let step = 0; step < STEPS; step++) {
-      if (step === upgradeStep)
-        rig.run(rig.broker.member.upgrade({ kind: 'upgrade-cluster', level: NEWEST_FEATURE_LEVEL, isDryRun: false }))
       if (this.#hazard === 'compaction' && random.chance(0.2)) this.#compact()
       if (this.#hazard === 'power-loss' && random.chance(0.3)) this.#losePower()
       if (random.chance(0.6)) this.#produce()
@@ -245,7 +240,7 @@ class EndingSimulation {
     const unfinished = this.#whose('pending', 'dead')
     if (unfinished.length === 0) return
     const job = this.#random.pick(unfinished)
-    const isErased = job.offset % 2 === 1 && hasFeature(this.#rig.broker.image, 'erasure')
+    const isErased = job.offset % 2 === 1
     const result = this.#rig.run(this.#rig.broker.queues.cancel({ ...JOBS_QUEUE, job, ...(isErased && { isErased }) }))
     if ('isCancelled' in result && result.isCancelled) this.#end([job], isErased ? 'erased' : 'cancelled')
     // An erased job counts as cancelled. After an overflow of the endings, the queue knows only that much.

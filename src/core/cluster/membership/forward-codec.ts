@@ -95,18 +95,11 @@ function validateResponse(response: unknown): ControllerResponse | string {
       const reply = validateByKind(response['reply'], REPLIES)
       if (typeof reply === 'string') return reply
       if (!isCount(response['end'])) return 'end of decided'
-      if (isObject(reply['topic'])) completePartitions(reply['topic'])
       return response as unknown as ControllerResponse
     }
     default:
       return ''
   }
-}
-
-/** Fills in the replication fields that a controller older than feature level 2 omits. */
-function completePartitions(topic: Record<string, unknown>): void {
-  const partitions = topic['partitions'] as readonly object[]
-  topic['partitions'] = partitions.map((one) => ({ removing: [], elr: [], lastKnownLeader: null, ...one }))
 }
 
 function toDecodeFailure(member: string): ForwardingMessageDecodeResult {

@@ -1,4 +1,4 @@
-// Watches this broker for impairment, and hands over the controller role when it finds one (feature level 8).
+// Watches this broker for impairment, and hands over the controller role when it finds one.
 //
 // A broker that suspects itself requests the vitals of its peers with an empty message, and they respond in JSON. A
 // healthy cluster sends nothing. The comparison bypasses the controller, which may be the broker that hangs.

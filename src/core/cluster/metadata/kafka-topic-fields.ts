@@ -1,4 +1,4 @@
-// The fields with which a topic adapts to its Kafka clients (feature level 10). They are not part of `config`, because
+// The fields with which a topic adapts to its Kafka clients. They are not part of `config`, because
 // older versions of `naru apply` reset the settings that they do not know, which would move keys.
 
 import { isPartitioner, limits, type Partitioner, schema } from '../../foundation/base/index.ts'
@@ -20,7 +20,7 @@ export interface KafkaTopicFields {
   readonly partitionerChanges?: readonly { readonly from: Partitioner; readonly changedAt: number }[] | undefined
   /** The Kafka settings that `config` cannot express, as a client has spelled them. Never empty. */
   readonly kafkaSettings?: Readonly<Record<string, string>> | undefined
-  /** The times at which the topic has switched between the two timestamp types, oldest first (feature level 11). */
+  /** The times at which the topic has switched between the two timestamp types, oldest first. */
   readonly timestampTypeChanges?: readonly number[] | undefined
 }
 

@@ -10,7 +10,7 @@ export const isPartitionEndList = listOf(
   limits.LIFETIME_PARTITIONS_MAX,
 )
 
-/** The fields in which a backup stores the sets of a topic (feature level 8). */
+/** The fields in which a backup stores the sets of a topic. */
 export const PARTITION_SETS_SCHEMA = {
   resizes: optional(listOf(objectWith(RESIZE_SCHEMA), limits.LIFETIME_PARTITIONS_MAX)),
   ends: optional(isPartitionEndList),

@@ -65,25 +65,25 @@ const RECORD_SCHEMAS = {
     config: isStoredTopicConfig,
     createdAt: isCount,
     /**
-     * The initial offset of each partition of a topic restored from an archive (level 4). If absent, all logs start at
+     * The initial offset of each partition of a topic restored from an archive. If absent, all logs start at
      * 0.
      */
     begins: optional(listOf(isCount)),
-    /** The id of the backup from which the topic is being restored (level 6). `topic-restored` removes it. */
+    /** The id of the backup from which the topic is being restored. `topic-restored` removes it. */
     restoreId: optional(isString),
-    /** The time at which the topic was restored from an archive, which has no queues (level 10). */
+    /** The time at which the topic was restored from an archive, which has no queues. */
     restoredAt: optional(isCount),
-    /** Present if the topic is an SQS queue (level 7). */
+    /** Present if the topic is an SQS queue. */
     sqs: optional(isSqsQueueMetadata),
     ...KAFKA_TOPIC_SCHEMA,
   },
-  /** Replaces all of these fields (level 10). */
+  /** Replaces all of these fields. */
   'topic-kafka-set': { id: isTopicIdField, ...KAFKA_TOPIC_SCHEMA },
-  /** Replaces the marks of the topic's settings (level 10). */
+  /** Replaces the marks of the topic's settings. */
   'topic-marks-set': { id: isTopicIdField, marks: listOf(oneOf(...SETTING_MARKS)) },
-  /** Replaces the metadata of an SQS queue (level 7). */
+  /** Replaces the metadata of an SQS queue. */
   'topic-sqs-changed': { id: isTopicIdField, sqs: isSqsQueueMetadata },
-  /** Completes the restore of a topic from a backup, so that the topic accepts writes (level 6). */
+  /** Completes the restore of a topic from a backup, so that the topic accepts writes. */
   'topic-restored': { id: isTopicIdField },
   'topic-altered': {
     id: isTopicIdField,
@@ -115,7 +115,7 @@ const RECORD_SCHEMAS = {
     replicas: isAssignment,
     epoch: isPositiveInteger,
   },
-  /** Assigns replicas to new partitions (level 2). All replicas are empty, so every unfenced one is in sync. */
+  /** Assigns replicas to new partitions. All replicas are empty, so every unfenced one is in sync. */
   'partitions-assigned': {
     id: isTopicIdField,
     first: isCount,
@@ -136,7 +136,7 @@ const RECORD_SCHEMAS = {
     leaderEpoch: isCount,
     partitionEpoch: isCount,
   },
-  /** Replaces the replica and leader state of a partition (level 2). */
+  /** Replaces the replica and leader state of a partition. */
   'replicas-changed': {
     id: isTopicIdField,
     partition: isCount,
@@ -147,7 +147,7 @@ const RECORD_SCHEMAS = {
     replicasWanted: optional(isPositiveInteger),
     adding: isNodes,
     removing: isNodes,
-    /** The replicas before the reassignment in progress. If absent, the partition has none. Requires feature level 11. */
+    /** The replicas before the reassignment in progress. If absent, the partition has none. */
     replicasBefore: optional(isNodes),
     isr: isNodes,
     elr: isNodes,
@@ -155,38 +155,37 @@ const RECORD_SCHEMAS = {
     lastKnownLeader: nullable(isPositiveInteger),
     /**
      * The leader epoch at which an operator last accepted data loss. If absent, the partition keeps its previous value.
-     * Requires feature level 6.
      */
     lossAcceptedEpoch: optional(isPositiveInteger),
-    /** The accepted data losses. If absent, the partition keeps its previous history. Requires feature level 7. */
+    /** The accepted data losses. If absent, the partition keeps its previous history. */
     losses: optional(
       listOf(objectWith({ epoch: isPositiveInteger, offset: nullable(isCount), lostFrom: optional(isCount) })),
     ),
     leaderEpoch: isCount,
     partitionEpoch: isCount,
   },
-  /** Removes a broker's corrupt or lost replicas from the ISR and ELR of their partitions (level 2). */
+  /** Removes a broker's corrupt or lost replicas from the ISR and ELR of their partitions. */
   'replicas-lost': {
     nodeId: isPositiveInteger,
     epoch: isPositiveInteger,
     partitions: listOf(objectWith({ topicId: isTopicIdField, partition: isCount })),
   },
-  /** Sets a broker's drain mode and moves its leaderships to other in-sync replicas where possible (level 2). */
+  /** Sets a broker's drain mode and moves its leaderships to other in-sync replicas where possible. */
   'broker-draining': {
     nodeId: isPositiveInteger,
     drains: oneOf('none', 'leaders', 'replicas'),
     epoch: isPositiveInteger,
   },
-  /** Sets the session timeout of a broker until it registers again (level 8). */
+  /** Sets the session timeout of a broker until it registers again. */
   'broker-session-set': { nodeId: isPositiveInteger, sessionTimeoutMs: isSessionTimeout },
-  /** Sets the address of a broker's Kafka listener until it registers again (level 9). */
+  /** Sets the address of a broker's Kafka listener until it registers again. */
   'broker-kafka-set': { nodeId: isPositiveInteger, kafkaAddress: isString },
-  /** The same for its second Kafka port (level 10). */
+  /** The same for its second Kafka port. */
   'broker-second-kafka-set': { nodeId: isPositiveInteger, kafkaSecondAddress: isString },
-  /** Marks a broker as stopping until it registers again (level 13). It moves no leadership. */
+  /** Marks a broker as stopping until it registers again. It moves no leadership. */
   'broker-stopping': { nodeId: isPositiveInteger },
   /**
-   * Sets the condition of a broker until it registers again (level 8). If the broker becomes impaired, its leaderships
+   * Sets the condition of a broker until it registers again. If the broker becomes impaired, its leaderships
    * move to fitter in-sync replicas, and it leaves every ISR that meets its minimum without it.
    */
   'broker-condition-set': {
@@ -194,7 +193,7 @@ const RECORD_SCHEMAS = {
     condition: objectWith(BROKER_CONDITION_SCHEMA),
     epoch: isPositiveInteger,
   },
-  /** Removes a broker that no partition refers to any more (level 2). */
+  /** Removes a broker that no partition refers to any more. */
   'broker-forgotten': { nodeId: isPositiveInteger },
   'partition-retiring': {
     id: isTopicIdField,
@@ -203,13 +202,13 @@ const RECORD_SCHEMAS = {
     retiredAt: isCount,
     removeAt: isCount,
   },
-  /** Starts a resize, or stores its progress (level 8). */
+  /** Starts a resize, or stores its progress. */
   'topic-sealing': { id: isTopicIdField, count: isPositiveInteger, epoch: isPositiveInteger, ends: isPartitionEndList },
-  /** Abandons a resize (level 8). */
+  /** Abandons a resize. */
   'topic-reopened': { id: isTopicIdField },
-  /** Completes a resize by sealing the partitions below `firstPartition` (level 8). */
+  /** Completes a resize by sealing the partitions below `firstPartition`. */
   'topic-resized': { id: isTopicIdField, ...RESIZE_SCHEMA },
-  /** Sets the final offsets of partitions (level 8). */
+  /** Sets the final offsets of partitions. */
   'partitions-ended': { id: isTopicIdField, ends: isPartitionEndList },
   /** Removes a partition and its data. */
   /** `removedAt` requires feature level 8. */
@@ -244,7 +243,7 @@ const RECORD_SCHEMAS = {
     /** The next epoch to assign. All lower epochs have been used. */
     nextEpoch: isPositiveInteger,
   },
-  /** Sets the time that the latest complete backup has captured (level 10). */
+  /** Sets the time that the latest complete backup has captured. */
   'backup-completed': { createdAt: isCount },
   /** Raises the feature level. Records that require `level` may follow it. */
   'feature-level-raised': { level: isPositiveInteger, raisedAt: isCount },

@@ -5,7 +5,7 @@ import type { TopicId } from '../../foundation/base/index.ts'
 import { accessSnapshotRecords } from './access/access-image.ts'
 import type { ClusterImage, PartitionImage, TopicImage } from './image.ts'
 import { replicasChangedRecord } from './placement/alter-partition.ts'
-import { FEATURE_LEVELS, hasFeature } from './features.ts'
+import { hasFeature } from './features.ts'
 import type { ClusterRecord } from './records.ts'
 import { partitionEndsOf, partitionEndRecords, partitionRemovedRecord } from './partition-ends.ts'
 import { kafkaFieldsOf } from './kafka-topic-fields.ts'
@@ -15,9 +15,7 @@ export function* clusterSnapshotRecords(image: ClusterImage): Iterable<ClusterRe
   const { featureLevel } = image
   // Write the feature level first. An older version then rejects the snapshot with an error about the level, instead of
   // an error about an unknown record.
-  if (hasFeature(image, 'erasure') && image.erasureLevelAt !== image.levelRaisedAt)
-    yield { kind: 'feature-level-raised', level: FEATURE_LEVELS.erasure, raisedAt: image.erasureLevelAt }
-  if (featureLevel > 0) yield { kind: 'feature-level-raised', level: featureLevel, raisedAt: image.levelRaisedAt }
+  for (const raise of image.levelRaises) yield { kind: 'feature-level-raised', ...raise }
   if (image.backedUpAt !== null) yield { kind: 'backup-completed', createdAt: image.backedUpAt }
   yield* accessSnapshotRecords(image.access)
   for (const nextProducerId of image.producerIdEnds.values()) yield { kind: 'producer-ids-allocated', nextProducerId }

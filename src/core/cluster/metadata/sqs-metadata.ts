@@ -1,4 +1,4 @@
-// The metadata that makes a topic an SQS queue (feature level 7). Every broker has it, and so can validate a message
+// The metadata that makes a topic an SQS queue. Every broker has it, and so can validate a message
 // without asking the queue's coordinator.
 
 import { type Infer, limits, schema, type Validator } from '../../foundation/base/index.ts'
@@ -7,7 +7,7 @@ const { isBoolean, isCount, isObject, isResourceName, listOf, nullable, objectWi
 
 const ATTRIBUTES_MAX = 64
 const isText = stringUpTo(1_024)
-/** Only `RedriveAllowPolicy`, which requires feature level 8, can have more than 1,024 characters. */
+/** Only `RedriveAllowPolicy` can have more than 1,024 characters. */
 const isAttributeValue = stringUpTo(4_096)
 
 /** Attributes by their SQS names. The SQS API validates and interprets them. */
@@ -29,7 +29,7 @@ const MOVE_TASK_SCHEMA = {
   /** The number of visible messages when the task started. The task moves no more than that. */
   total: isCount,
   moved: isCount,
-  /** The queue's total of completed messages, less `moved`. It reveals the moves since the last save. From feature level 9. */
+  /** The queue's total of completed messages, less `moved`. It reveals the moves since the last save. */
   othersCompleted: schema.optional(isCount),
   failure: nullable(isText),
 }

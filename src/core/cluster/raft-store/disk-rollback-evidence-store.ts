@@ -5,7 +5,7 @@
 //   unpacked over the folder also causes a mismatch.
 // - `witness` stores, for each other voter, the last committed entry that the voter reported having on disk. If that
 //   voter later lacks the entry, its folder was rolled back. This also detects block-level snapshots, which preserve
-//   file ids. The file is written from feature level 6 on. From level 12, it also notes that pre-votes may list voters.
+//   file ids. The file is written. It also notes that pre-votes may list voters.
 //
 // Each file is one line of JSON followed by a line with its CRC-32. Detection is best effort: an absent or corrupt file
 // is ignored, and so is a failed write. Only `origin` is synced, once per start. Older versions ignore the files.

@@ -62,10 +62,7 @@ export class RemotePartitionAdmin {
     )
     for (const response of await Promise.all(requests)) {
       if (response?.kind !== 'status-told') continue
-      for (const { partition, ...status } of response.partitions) {
-        // Older brokers do not support transactions and omit the last stable offset.
-        statuses.set(partition, { ...status, lastStableOffset: status.lastStableOffset ?? status.highWatermark })
-      }
+      for (const { partition, ...status } of response.partitions) statuses.set(partition, status)
     }
     return statuses
   }

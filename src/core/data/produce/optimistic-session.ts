@@ -1,5 +1,5 @@
-// Saves a round trip for a request with an Idempotency-Key, if another broker leads the topic's only partition (feature
-// level 8). Most keys are new, so the session sends its batch without locking the key or looking it up. The leader does
+// Saves a round trip for a request with an Idempotency-Key, if another broker leads the topic's only partition.
+// Most keys are new, so the session sends its batch without locking the key or looking it up. The leader does
 // both in the same step as the append, and rejects the batch if the key is in use. The request then starts again in an
 // ordinary session, as does a request that needs several batches.
 

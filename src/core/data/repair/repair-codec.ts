@@ -1,4 +1,4 @@
-// Encodes and decodes the repair messages between brokers (feature level 6). A message consists of the length of its
+// Encodes and decodes the repair messages between brokers. A message consists of the length of its
 // JSON header (u32), the header and the batch bytes.
 
 import { readU32, schema, type TopicId, writeU32 } from '../../foundation/base/index.ts'

@@ -1,5 +1,5 @@
 // Detects whether the data folder has been replaced by an older copy since the broker last ran. The file `starts`
-// (feature level 6) lists the incarnation ids of the latest processes that ran on the folder. It also names the last
+// lists the incarnation ids of the latest processes that ran on the folder. It also names the last
 // process that stopped cleanly. On registration, the controller returns the broker's previous incarnation id, which is
 // compared with this file.
 

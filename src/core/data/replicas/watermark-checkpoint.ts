@@ -1,4 +1,4 @@
-// Persists the high watermarks of this broker's replicated partitions in the file `high-watermarks` (feature level 6).
+// Persists the high watermarks of this broker's replicated partitions in the file `high-watermarks`.
 // It has one line per partition: "<topic id> <partition> <high watermark> <leader epoch of the last committed record>".
 //
 // The file is written periodically and at a clean stop, never on the path of a request, so each value is a lower bound.

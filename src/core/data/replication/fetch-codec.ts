@@ -1,11 +1,11 @@
 // Encodes and decodes replication fetches and responses, which use the `bulk` channel. Integers are little-endian.
 //
 //   header     u8 kind · u8 version · u32 session · u32 number, followed by the body for the kind
-//   fetch      u32 number of the last response applied · u64 broker epoch · u8 full fetch · entries
+//   fetch      u32 unused · u64 broker epoch · u8 full fetch · entries
 //              entry: partition · u8 action · u32 leader epoch · u64 offset · u32 last epoch (all ones if none) ·
 //                     u64 log start offset · u32 bytes of the state transfer received so far
-//              action: 0 fetch from the offset · 1 remove the partition · 2 (version 2) synced up to the offset
-//   answer     u32 count (version 2 only) · entries: partition · u8 type, followed by
+//              action: 0 fetch from the offset · 1 remove the partition · 2 synced up to the offset
+//   answer     u32 count · entries: partition · u8 type, followed by
 //              batches   u64 high watermark · u64 start offset · u64 stable end · u32 size · stored batches
 //              diverged  u32 epoch (all ones if none) · u64 end offset
 //              begins    u64 start offset · u32 total state size · u32 position · u32 size · part of the state.
@@ -14,9 +14,7 @@
 //   unknown    no body. The leader does not know the session, so the follower starts a new one.
 //   partition  20 bytes of topic id · u16 partition number
 //
-// In version 1 each fetch gets one response with the same number. In version 2, used from
-// `FEATURE_LEVELS.streamingReplication`, the leader streams responses. Each has a running count and the number of the last
-// fetch that the leader processed.
+// The leader streams responses. Each has a running count and the number of the last fetch that the leader processed.
 //
 // This is the only decoder for these messages. A message that violates the layout is `malformed` and closes the
 // sender's channel. An unknown kind or version is ignored, because it comes from a newer broker.
@@ -56,14 +54,8 @@ export interface ReplicaFetchEntry extends TopicPartitionId {
 
 export interface ReplicaFetchRequest {
   readonly kind: 'fetch'
-  readonly isStreamed: boolean
   readonly session: number
   readonly number: number
-  /**
-   * The number of the last response that the follower applied, or 0 if none. Later responses were lost or arrived too
-   * late.
-   */
-  readonly lastResponseId: number
   /** The follower's broker epoch, which changes with each restart. */
   readonly brokerEpoch: number
   /** True for a full fetch, which starts the session. Partitions that it omits are not replicated. */
@@ -88,7 +80,7 @@ export interface ReplicaFetchResponse {
   readonly kind: 'answer'
   readonly session: number
   readonly number: number
-  /** The sequence number of the response in a streaming session, starting at 1. It is 0 in other sessions. */
+  /** The sequence number of the response in its session, starting at 1. */
   readonly count: number
   readonly entries: readonly ReplicaResponseEntry[]
 }
@@ -106,12 +98,12 @@ export type DecodedReplicaMessage = ReplicaMessage | { readonly kind: 'passed-ov
 /** Maximum number of entries per message. A follower with more partitions sends the rest in later fetches. */
 export const REPLICA_FETCH_ENTRIES_MAX = 4_096
 
-const VERSION = 1
-const STREAMED_VERSION = 2
+const VERSIONS: Readonly<Record<ReplicaMessage['kind'], number>> = { fetch: 2, answer: 2, unknown: 1 }
 const KINDS: readonly ReplicaMessage['kind'][] = ['fetch', 'answer', 'unknown']
 const FETCH_ACTIONS: readonly ReplicaFetchEntry['what'][] = ['follows', 'goes', 'synced']
 const RESPONSE_ENTRY_KINDS: readonly ReplicaResponseEntry['kind'][] = ['batches', 'diverged', 'begins', 'refused']
 const HEAD_BYTES = 10
+const RESPONSE_HEAD_BYTES = HEAD_BYTES + 4
 const TOPIC_ID_BYTES = 20
 const NAME_BYTES = TOPIC_ID_BYTES + 2
 const FETCH_ENTRY_BYTES = NAME_BYTES + 29
@@ -132,16 +124,12 @@ const decoder = new TextDecoder()
 export function encodeReplicaMessage(message: ReplicaMessage): Uint8Array[] {
   const bytes = new Uint8Array(headBytesOf(message))
   bytes[0] = KINDS.indexOf(message.kind)
-  bytes[1] = isStreamed(message) ? STREAMED_VERSION : VERSION
+  bytes[1] = VERSIONS[message.kind]
   writeU32(bytes, 2, message.session)
   writeU32(bytes, 6, message.number)
   if (message.kind === 'answer') return writeResponse(bytes, message)
   if (message.kind === 'fetch') writeFetch(bytes, message)
   return [bytes]
-}
-
-function isStreamed(message: ReplicaMessage): boolean {
-  return message.kind === 'answer' ? message.count > 0 : message.kind === 'fetch' && message.isStreamed
 }
 
 /** Returns the encoded size of a message, excluding the payloads of its entries. */
@@ -150,7 +138,7 @@ function headBytesOf(message: ReplicaMessage): number {
     case 'fetch':
       return HEAD_BYTES + 13 + message.entries.length * FETCH_ENTRY_BYTES
     case 'answer': {
-      let bytes = responseHeaderBytes(message.count > 0)
+      let bytes = RESPONSE_HEAD_BYTES
       for (const { kind } of message.entries) bytes += NAME_BYTES + 1 + ENTRY_BYTES[kind]
       return bytes
     }
@@ -159,21 +147,13 @@ function headBytesOf(message: ReplicaMessage): number {
   }
 }
 
-function responseHeaderBytes(isCounted: boolean): number {
-  return isCounted ? HEAD_BYTES + 4 : HEAD_BYTES
-}
-
 /** Returns the payload that follows an entry's fixed fields. */
 function payloadOf(entry: ReplicaResponseEntry): readonly Uint8Array[] {
   if (entry.kind === 'batches') return entry.pieces
   return entry.kind === 'begins' ? [entry.part.bytes] : []
 }
 
-function writeFetch(
-  bytes: Uint8Array,
-  { lastResponseId, brokerEpoch, isFullFetch, entries }: ReplicaFetchRequest,
-): void {
-  writeU32(bytes, HEAD_BYTES, lastResponseId)
+function writeFetch(bytes: Uint8Array, { brokerEpoch, isFullFetch, entries }: ReplicaFetchRequest): void {
   writeU64(bytes, HEAD_BYTES + 4, brokerEpoch)
   bytes[HEAD_BYTES + 12] = isFullFetch ? 1 : 0
   let at = HEAD_BYTES + 13
@@ -192,8 +172,8 @@ function writeFetch(
 function writeResponse(bytes: Uint8Array, { count, entries }: ReplicaFetchResponse): Uint8Array[] {
   const parts: Uint8Array[] = []
   let from = 0
-  let at = responseHeaderBytes(count > 0)
-  if (count > 0) writeU32(bytes, HEAD_BYTES, count)
+  let at = RESPONSE_HEAD_BYTES
+  writeU32(bytes, HEAD_BYTES, count)
   for (const entry of entries) {
     at = writeName(bytes, at, entry)
     bytes[at++] = RESPONSE_ENTRY_KINDS.indexOf(entry.kind)
@@ -243,17 +223,15 @@ function writeName(bytes: Uint8Array, at: number, { topicId, partition }: TopicP
 export function decodeReplicaMessage(bytes: Uint8Array): DecodedReplicaMessage {
   if (bytes.length < HEAD_BYTES) return MALFORMED
   const kind = KINDS[bytes[0]]
-  const isStreamed = bytes[1] === STREAMED_VERSION
-  if (kind === undefined || (bytes[1] !== VERSION && !isStreamed)) return IGNORED
+  if (kind === undefined || bytes[1] !== VERSIONS[kind]) return IGNORED
   const session = readU32(bytes, 2)
   const number = readU32(bytes, 6)
   switch (kind) {
     case 'fetch':
-      return readFetch(bytes, isStreamed, session, number) ?? MALFORMED
+      return readFetch(bytes, session, number) ?? MALFORMED
     case 'answer': {
-      const headBytes = responseHeaderBytes(isStreamed)
-      const count = isStreamed && bytes.length >= headBytes ? readU32(bytes, HEAD_BYTES) : 0
-      const entries = isStreamed && count === 0 ? null : readResponse(bytes, headBytes)
+      const count = bytes.length >= RESPONSE_HEAD_BYTES ? readU32(bytes, HEAD_BYTES) : 0
+      const entries = count === 0 ? null : readResponse(bytes, RESPONSE_HEAD_BYTES)
       return entries === null ? MALFORMED : { kind, session, number, count, entries }
     }
     case 'unknown':
@@ -261,12 +239,7 @@ export function decodeReplicaMessage(bytes: Uint8Array): DecodedReplicaMessage {
   }
 }
 
-function readFetch(
-  bytes: Uint8Array,
-  isStreamed: boolean,
-  session: number,
-  number: number,
-): ReplicaFetchRequest | null {
+function readFetch(bytes: Uint8Array, session: number, number: number): ReplicaFetchRequest | null {
   const count = (bytes.length - HEAD_BYTES - 13) / FETCH_ENTRY_BYTES
   if (!Number.isInteger(count) || count < 0 || count > REPLICA_FETCH_ENTRIES_MAX) return null
   const brokerEpoch = readU64(bytes, HEAD_BYTES + 4)
@@ -278,7 +251,7 @@ function readFetch(
     const what = FETCH_ACTIONS[bytes[at + NAME_BYTES]]
     const offset = readU64(bytes, at + NAME_BYTES + 5)
     const startOffset = readU64(bytes, at + NAME_BYTES + 17)
-    if (name === null || what === undefined || (what === 'synced' && !isStreamed)) return null
+    if (name === null || what === undefined) return null
     if (!Number.isSafeInteger(offset) || startOffset > offset) return null
     entries.push({
       topicId: name.topicId,
@@ -291,13 +264,10 @@ function readFetch(
       stateBytes: readU32(bytes, at + NAME_BYTES + 25),
     })
   }
-  const lastResponseId = readU32(bytes, HEAD_BYTES)
   return {
     kind: 'fetch',
-    isStreamed,
     session,
     number,
-    lastResponseId,
     brokerEpoch,
     isFullFetch: fullFetchFlag === 1,
     entries,

@@ -33,7 +33,7 @@ export const GRANT_PATTERNS_MAX = 256
 
 /**
  * Full permissions. The admin key from the key file has them. If the cluster does not require authentication, every
- * client has them. They omit `work` and `backup`, which other actions imply and older brokers cannot read.
+ * client has them. They omit `work` and `backup`, which other actions imply.
  */
 export const ALL_GRANTS: readonly Grant[] = [
   {

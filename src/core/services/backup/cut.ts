@@ -34,11 +34,11 @@ export const PARTITION_BACKUP_RANGE_SCHEMA = {
   endOffset: isCount,
   /** Compaction has processed the records below this offset. */
   compactedOffset: isCount,
-  /** The offset after the last archived record, or 0. Brokers of version 0.2.0 omit and ignore this field. */
+  /** The offset after the last archived record, or 0. Absent in a backup of version 0.2.0. */
   archivedOffset: optional(isCount),
   /** The accepted data losses, if there are any. The backup's stored offsets are checked against them. */
   losses: optional(isResumedLossList),
-  /** The first offset below `startOffset` that still has an idempotency key. Versions before 0.5.0 omit and ignore it. */
+  /** The first offset below `startOffset` that still has an idempotency key. */
   keysOffset: optional(isCount),
   /** Estimated size of the offset range. */
   bytes: isCount,
@@ -53,9 +53,9 @@ export const TOPIC_DEFINITION_SCHEMA = {
   partitionCount: integerBetween(1, schema.PARTITION_NUMBER_MAX),
   replicationFactor: integerBetween(1, 64),
   config: isStoredTopicConfig,
-  /** The setting `protected`. Older versions of the tool reject an unknown setting, but preserve an unknown field. */
+  /** The setting `protected`. A backup stores it apart from `config`. */
   isProtected: optional(schema.isBoolean),
-  /** Set beside `isProtected` if the value is `data`. An older cluster restores it as `on`. */
+  /** Set beside `isProtected` if the value is `data`. */
   isDataProtected: optional(schema.isBoolean),
   /** The setting `priorities`, for the same reason. */
   priorities: optional(integerBetween(2, limits.PRIORITY_LEVELS_MAX)),

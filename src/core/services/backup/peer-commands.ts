@@ -1,4 +1,4 @@
-// The commands that capture a consistent set of partition offsets for a backup (feature level 6). The broker that
+// The commands that capture a consistent set of partition offsets for a backup. The broker that
 // coordinates the capture sends them to every broker, including itself.
 
 import { type InferByKind, schema } from '../../foundation/base/index.ts'

@@ -37,10 +37,6 @@ export function findPartitionHarms(topic: TopicState, change: PartitionChange): 
       ]
     case 'resize':
       return [
-        note(
-          'old-producers',
-          'TypeScript producers of version 0.3.0 and earlier fail the sends that meet a sealed partition. Send those records again.',
-        ),
         kafkaHarm('stops', 'can never write to a resized topic. To keep them, use naru topic grow.'),
         kafkaHarm('reorders', 'read the old and new partitions at the same time, so they may read a key out of order.'),
         {

@@ -279,15 +279,6 @@ function* placement(_before: TopicState, after: TopicState): Iterable<Harm> {
     on: ['records'],
     message: 'A write that is retried during the change may be stored twice. Stop the HTTP producers first.',
   }
-  if (after.partitioner !== 'naru')
-    yield {
-      ...note(
-        'old-producers',
-        'TypeScript producers of version 0.5.0 and earlier ignore the partitioner, so their keys are misplaced or ' +
-          'refused. Upgrade them first.',
-      ),
-      on: ['records'],
-    }
 }
 
 /** What happens to the queues that write to the key index of a topic once it has none. */
@@ -404,12 +395,6 @@ const LARGE_RECORD_NOTES: readonly Pick<Harm, 'on' | 'message'>[] = [
   {
     on: ['topic'],
     message:
-      '`naru backup` of version 0.6.0 or older reports a record above 2 MiB as corrupt, and fails. Upgrade the ' +
-      'executable that takes and restores your backups before you write such a record.',
-  },
-  {
-    on: ['topic'],
-    message:
       'WebSocket frames and CSV rows stay limited to 2 MiB, so produce larger records as JSON or bytes over HTTP. A ' +
       'WebSocket subscription pauses at such a record with record-too-large, and the client library then fetches it ' +
       'over HTTP. A Producer needs its own recordBytesMax option.',
@@ -523,6 +508,6 @@ function* gainingLevels(before: TopicState, after: TopicState): Iterable<Harm> {
     yield note(
       'levels-split-keys',
       `Each priority level of topic "${after.name}" is a partition, so groups and other readers see the records of a key in order ` +
-        'only within a level. Kafka clients and TypeScript producers before 0.10.0 give their records arbitrary levels.',
+        'only within a level. Kafka clients give their records arbitrary levels.',
     )
 }

@@ -60,8 +60,8 @@ const SHOWN_SOURCES_MAX = 10
 /** The link of a result that states no position. No topic has this name. */
 const NO_RECORD: Link = { topic: '', partition: 0, offset: 0 }
 
-function isOlderTopic({ erasureLevelAt }: ClusterImage, { name, createdAt, restoredAt }: TopicImage): boolean {
-  return !isInternalName(name) && (createdAt < erasureLevelAt || restoredAt !== undefined)
+function isOlderTopic(image: ClusterImage, { name, createdAt, restoredAt }: TopicImage): boolean {
+  return !isInternalName(name) && (createdAt < image.hasFeatureSince('erasure') || restoredAt !== undefined)
 }
 
 function isOlderName(image: ClusterImage, name: string): boolean {
@@ -161,7 +161,7 @@ async function* findLinkedCopies(
   const linked: LinkedCopy[] = []
   const selects = (record: RecordFieldSpans, place: RecordPlace, appendedAt: number): boolean => {
     if (topic.name === source && selector.hasKey(record)) return false
-    const isRecent = appendedAt > image.erasureLevelAt
+    const isRecent = appendedAt > image.hasFeatureSince('erasure')
     const link = (copies === 'records' ? linkOfCopy : linkOfResult)(record, place, isRecent)
     if (link !== null)
       linked.push({ link, appendedAt, job: copies === 'results' ? selector.identifyOlderResult(record) : null })

@@ -1,4 +1,4 @@
-// The commands by which the broker that drives an erasure reaches coordinators and replicas (feature level 14).
+// The commands by which the broker that drives an erasure reaches coordinators and replicas.
 
 import {
   ERASURE_SELECTION_SCHEMA,
@@ -41,7 +41,7 @@ const COMMANDS = {
     isDryRun: isBoolean,
     waitMs: isCount,
   },
-  /** Finds the schedules that write one of the keys, in these partitions of `__schedules`. Needs feature level 15. */
+  /** Finds the schedules that write one of the keys, in these partitions of `__schedules`. */
   'erasure-schedules': {
     coordinators: listOf(isPartitionNumber),
     selection: objectWith(ERASURE_SELECTION_SCHEMA),

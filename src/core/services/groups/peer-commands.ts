@@ -27,7 +27,6 @@ export const GROUP_PROTOCOL: PeerProtocol<GroupPeerCommand> = {
       group: isString,
       member: nullable(isString),
       generation: nullable(isNumber),
-      // Sent only if the cluster's feature level supports member ownership.
       by: optional(isString),
       offsets: listOf(
         strictObject({
@@ -42,7 +41,6 @@ export const GROUP_PROTOCOL: PeerProtocol<GroupPeerCommand> = {
       transaction: strictObject({ producerId: isCount, producerEpoch: isCount, coordinator: isCount }),
     },
     settle: { group: isString, producerId: isCount, producerEpoch: isCount, isCommitted: isBoolean },
-    // It is not sent below feature level 12.
     'read-offsets': { group: isString, member: nullable(isString), dropsOrphans: isBoolean },
   },
   replies: GROUP_REPLY_SCHEMAS,

@@ -20,7 +20,6 @@ export const GROUP_REPLY_SCHEMAS: ReplySchemasByKind<
   'stored-offsets': STORED_OFFSETS_SCHEMA,
   'unknown-group': { group: isBoundedPeerString },
   'unknown-member': { group: isBoundedPeerString, member: isBoundedPeerString },
-  /** Sent from feature level 12. */
   'foreign-member': { group: isBoundedPeerString, member: isBoundedPeerString },
   fenced: { group: isBoundedPeerString, member: isBoundedPeerString, generation: isNumber, currentGeneration: isCount },
   'not-held': { ...inGroup, member: isBoundedPeerString },

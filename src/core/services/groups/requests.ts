@@ -20,12 +20,6 @@ import type { GroupLosses } from './machine/state/records.ts'
 export type GroupServiceRefusal =
   | GroupRefusal
   | CoordinatorRefusal
-  /**
-   * Another broker leads the topic, and this broker cannot fetch from that broker on the member's behalf. If a join
-   * gets this error, it has no effect. A poll gets this error if leadership has moved since the join. The offsets sent
-   * with that poll are still committed.
-   */
-  | { kind: 'held-elsewhere'; group: string; topic: string }
   /** The member uses `from: none`, and an assigned partition has no committed offset to start from. */
   | { kind: 'no-position'; group: string; topicId: TopicId; partition: number }
   /** The group has no committed offsets and no subscriptions, so the reset must name a topic. */

@@ -88,7 +88,7 @@ export class TransactionMarkerWriter {
     if (topic === null) return (await this.#context.isUpToDate()) && routes.image.topicById(topicId) === null
     if (!topic.partitions.some((one) => one.partition === partition)) return partition < topic.nextPartition
     const replica = routes.route(topicId)?.replica(partition) ?? null
-    if (replica === null && !routes.forwardsPerPartition) return false
+    if (replica === null && routes.isStandalone) return false
     const writer: PartitionWriter =
       replica ?? new RemoteAppendStream(pipes, topic, partition, { acks: 'all', timeoutMs: null })
     const marker = createTransactionMarker(codec, { ...end, atMs: clock.now() })

@@ -59,10 +59,8 @@ export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
       partitions: areJoined,
       groups: optional(listOf(isString)),
       request: nullable(strictObject({ keyHash: isString, digest: isString })),
-      // Sent only at feature levels at which transactions have owners.
       owner: optional(isString),
-      // Identifies the broker that runs a single-request transaction. Sent only if the cluster's feature level supports
-      // this field.
+      // Identifies the broker that runs a single-request transaction.
       runner: optional(strictObject({ nodeId: isCount, epoch: isCount, attempt: optional(isCount) })),
     },
     'join-transaction': {
@@ -80,11 +78,9 @@ export const TRANSACTION_PROTOCOL: PeerProtocol<TransactionPeerCommand> = {
       waitMs: isCount,
     },
     'describe-transaction': { coordinator: isCount, id: isAnyId },
-    // Sent only from feature level 9.
     'find-session-transaction': {
       coordinator: isCount,
       id: strictObject({ name: isString, owner: optional(isString), producerId: isCount, epoch: isCount }),
-      // Sent only from feature level 10.
       adding: optional(strictObject({ partitions: areJoined, groups: listOf(isString) })),
     },
   },

@@ -25,7 +25,7 @@ export interface BeginTransactionRequest {
   /** How long to wait for an earlier transaction with the same name or idempotency key to end. */
   readonly waitMs: number
   readonly partitions: readonly TransactionPartition[]
-  /** Groups to add immediately. Requires feature level 8. */
+  /** Groups to add immediately. */
   readonly groups?: readonly string[] | undefined
   readonly request: IdempotentRequestDigest | null
 }

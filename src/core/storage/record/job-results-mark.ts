@@ -5,7 +5,7 @@ import { withMetaEntry } from './batch-record-filter.ts'
 import { BATCH_HEADER_BYTES, metaBytesOf } from './batch/batch.ts'
 import { findMetaEntry, MetaEntryType } from './meta/meta.ts'
 
-/** Returns a copy of the batch with the mark. Requires feature level 8. */
+/** Returns a copy of the batch with the mark. */
 export function markAsJobResults(batch: Uint8Array, codec: Codec): Uint8Array {
   return withMetaEntry(batch, MetaEntryType.jobResults, new Uint8Array(0), codec)
 }

@@ -10,7 +10,7 @@ import { addChangeOptions, type ChangeOptions, runChange } from '../changes.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { print, printJson, warn } from '../output.ts'
 import { jobQueuePath } from './one-name.ts'
-import { addSettingOptions, formatNewerSettings, settingsFromOptions } from './setting-options.ts'
+import { addSettingOptions, formatOtherSettings, settingsFromOptions } from './setting-options.ts'
 
 interface CommandOptions {
   server: string
@@ -115,7 +115,7 @@ export function formatPushSummary({ push }: QueueView): string {
   if (push === undefined) return ''
   const { url, format, concurrency, timeoutMs, headerNames, setBy, pauseReason, status } = push
   const headers = headerNames.length === 0 ? '' : `, headers ${headerNames.join(',')}`
-  const newer = formatNewerSettings(PUSH_SETTINGS, push)
+  const newer = formatOtherSettings(PUSH_SETTINGS, push)
   const setter = setBy === undefined || setBy === 'anonymous' ? '' : `, set by ${setBy}`
   const states = [
     ...(status.downSince === null ? [] : [`down since ${status.downSince}`]),

@@ -49,7 +49,7 @@ export async function postponeDelayed(
 export async function separateDelayed(
   call: SqsCall,
   queue: SqsQueue,
-  { visible, inFlight, waiting = 0 }: MessageCounts,
+  { visible, inFlight, waiting }: MessageCounts,
 ): Promise<{ visible: number; inFlight: number; delayed: number }> {
   const delayMs = fifoDelayMsOf(queue)
   if (delayMs === 0) return { visible, inFlight, delayed: 0 }

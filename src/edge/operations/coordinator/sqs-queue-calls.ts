@@ -5,7 +5,7 @@ import type { CoordinatorCall, QueueAddress } from './call-codec.ts'
 
 export type ConfigureQueueRequest = Extract<CoordinatorCall, { kind: 'configure' }>['request']
 type RedriveSettings = Pick<ConfigureQueueRequest, 'attemptsMax' | 'deadLetter'>
-/** `redrive` has the settings before the call. An earlier version omits both fields. */
+/** `redrive` has the settings before the call. */
 export type QueueCallResult =
   | { readonly kind: 'done'; readonly redrive?: RedriveSettings; readonly purgedCount?: number | undefined }
   | QueueServiceRefusal
@@ -14,8 +14,8 @@ export type QueueCountResult =
       readonly kind: 'counted'
       readonly visible: number
       readonly inFlight: number
-      readonly waiting?: number
-      readonly redrive?: RedriveSettings
+      readonly waiting: number
+      readonly redrive: RedriveSettings
     }
   | QueueServiceRefusal
 

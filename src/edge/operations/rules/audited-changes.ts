@@ -263,7 +263,7 @@ export function peekOffsets(
   return given.map(({ topicId, partition }) => coordinator?.committedOffset(group, topicId, partition) ?? null)
 }
 
-/** `previous` has the offsets that a commit from outside the group has replaced. An earlier version omits it. */
+/** `previous` has the offsets that a commit from outside the group has replaced. */
 export type CommitResult = Awaited<ReturnType<Broker['groups']['commit']>> & {
   readonly previous?: readonly (number | null)[]
 }

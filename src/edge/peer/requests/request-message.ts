@@ -14,7 +14,7 @@ const CreditBytes = z
   .max(4 << 20)
 /**
  * Lets the next response chunk grow to `bytes`, as long as all chunks together use at most `creditBytes` of the link's
- * credit. Requires feature level 13.
+ * credit.
  */
 const WindowOffer = z.strictObject({ bytes: CreditBytes, creditBytes: CreditBytes }).optional()
 /** Set if the chunk has used the link's credit. Only a chunk with a window does. */
@@ -27,7 +27,7 @@ const METHODS = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
  */
 const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
   // Sent by the forwarding broker: `ask` starts a request, `body` carries a request chunk, `next` requests the next
-  // response chunk, and `gone` cancels the request. From feature level 12, `end-wait` makes a long poll respond at once.
+  // response chunk, and `gone` cancels the request. `end-wait` makes a long poll respond at once.
   z.strictObject({
     kind: z.literal('ask'),
     id: Id,
@@ -41,7 +41,7 @@ const ForwardingHeaderSchema = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('next'), id: Id, window: WindowOffer }),
   z.strictObject({ kind: z.literal('gone'), id: Id }),
   z.strictObject({ kind: z.literal('end-wait'), id: Id }),
-  // From feature level 13, `credit` returns the credit that a response chunk has used.
+  // `credit` returns the credit that a response chunk has used.
   z.strictObject({ kind: z.literal('credit'), id: Id, bytes: CreditBytes }),
   // Sent by the serving broker: `took` requests the next request chunk, `answer` starts the response, `piece` carries a
   // response chunk, and `broke` aborts the response.

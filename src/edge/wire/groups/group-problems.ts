@@ -233,12 +233,6 @@ const groupProblemMappers: GroupProblemMappers = {
       'shortly.'
     return new Problem('loading', detail, { group, topic })
   },
-  'held-elsewhere': ({ group, topic }) => {
-    const detail =
-      `Group "${group}" cannot consume topic "${topic}": the group coordinator cannot fetch the partitions ` +
-      'whose leader is on another broker'
-    return new Problem('unsupported', detail, { group, topic })
-  },
   'coordinator-loading': refusalToProblem,
   'not-coordinator': refusalToProblem,
   'coordinator-offline': refusalToProblem,

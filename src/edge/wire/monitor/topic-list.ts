@@ -92,11 +92,7 @@ export function topicStatsView(topic: TopicImage, stats: TopicStats): TopicStats
 export function mergeTopicStats(a: TopicStatsView, b: TopicStatsView): TopicStatsView {
   return {
     records: a.records + b.records,
-    // A broker of an earlier version omits `isEstimate`. It derives the record count from offsets, so its count is an
-    // estimate.
-    isEstimate: [a, b].some(
-      ({ records, isEstimate = records > 0 }: Partial<TopicStatsView> & { records: number }) => isEstimate,
-    ),
+    isEstimate: a.isEstimate || b.isEstimate,
     bytes: a.bytes + b.bytes,
     inRecordsPerS: rounded(a.inRecordsPerS + b.inRecordsPerS),
     inBytesPerS: rounded(a.inBytesPerS + b.inBytesPerS),

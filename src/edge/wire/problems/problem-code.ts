@@ -91,7 +91,7 @@ export const problemCodes = {
     explanation:
       'Internal topics, such as `__groups`, are managed by the broker. Clients cannot create, change or write to ' +
       'them.',
-    remedy: 'Use another name. The prefix `__naru` is reserved, and below feature level 10, so is the prefix `__`.',
+    remedy: 'Use another name. The prefix `__naru` is reserved.',
   },
   'not-found': {
     status: 404,
@@ -229,8 +229,8 @@ export const problemCodes = {
     title: 'Backup or restore not possible',
     retryable: false,
     explanation:
-      'A precondition of the backup or restore is not met. For example, a restore requires an empty cluster, and ' +
-      'both require feature level 6. If the cluster has an unfinished restore of another backup, `restoreId` names it.',
+      'A precondition of the backup or restore is not met. For example, a restore requires an empty cluster. ' +
+      'If the cluster has an unfinished restore of another backup, `restoreId` names it.',
     remedy: 'Resolve the cause given in the `detail` field of the error.',
   },
   'backup-expired': {
@@ -258,9 +258,7 @@ export const problemCodes = {
     status: 409,
     title: 'Operation conflicts with the cluster state',
     retryable: true,
-    explanation:
-      'The requested cluster operation is not possible in the current state of the brokers or replicas, or at the ' +
-      'current feature level.',
+    explanation: 'The requested cluster operation is not possible in the current state of the brokers or replicas.',
     remedy: 'Resolve the cause given in the `detail` field of the error, then retry.',
   },
   'access-would-lock-out': {
@@ -562,11 +560,8 @@ export const problemCodes = {
     status: 422,
     title: 'Feature not supported',
     retryable: false,
-    explanation:
-      'The request uses a feature that this topic or operation does not support, or that requires a higher cluster ' +
-      'feature level.',
-    remedy:
-      'Follow the advice in the `detail` field of the error. If the feature level is too low, run `naru cluster upgrade`.',
+    explanation: 'The request uses a feature that this topic or operation does not support.',
+    remedy: 'Follow the advice in the `detail` field of the error.',
   },
   'foreign-topic': {
     status: 422,

@@ -24,8 +24,7 @@ const ENDINGS: Readonly<Record<Exclude<JobEnding['cause'], 'unknown'>, string>> 
 }
 
 const UNKNOWN_ENDINGS: Readonly<Record<NonNullable<JobEnding['why']>, string>> = {
-  upgrade:
-    'The queue read this record below feature level 13, when it did not store outcomes. naru cluster upgrade raises the level.',
+  upgrade: 'The queue read this record before an upgrade, when it did not yet store outcomes.',
   'data-loss': `An accepted data loss has affected the state of the queue. ${KEEP_OUTCOMES}`,
   overflow: `So many jobs left without an acknowledgement that the queue no longer remembers those near this one. ${KEEP_OUTCOMES}`,
   'key-backlog': `The long backlog of a key was purged or has expired, and this job may have been a part of it. ${KEEP_OUTCOMES}`,

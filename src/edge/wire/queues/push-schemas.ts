@@ -63,8 +63,7 @@ export const QueuePushSchema = z
       .string()
       .optional()
       .describe(
-        'Principal that set the URL. Omitted if the caller lacks the `push` permission, or if the URL was set below ' +
-          'feature level 7.',
+        'Principal that set the URL. Omitted if the caller lacks the `push` permission, or if the URL was set before version 0.3.0.',
       ),
     pauseReason: z.string().optional().describe('Why the broker has paused the queue. Present until it is resumed.'),
     secret: SigningSecret.optional().describe(

@@ -73,9 +73,7 @@ export const TopicUsesSchema = z
           .openapi('TopicUse'),
       )
       .describe('The uses that the brokers know. HTTP producers and readers without a group are not listed.'),
-    isComplete: z
-      .boolean()
-      .describe('False if a broker did not respond in time, or the cluster is below feature level 10.'),
+    isComplete: z.boolean().describe('False if a broker did not respond in time.'),
     queueKeep: z.enum(['both']).optional().describe('The `keep` that a new queue gives a topic without that setting.'),
     hasKafkaListener: z.boolean().describe('Whether Kafka clients can connect to the cluster.'),
   })

@@ -80,10 +80,7 @@ export const ClusterSchema = z
       .describe('The registered brokers.'),
     topics: z.int().describe('Number of topics.'),
     partitions: z.int().describe('Total number of partitions of all topics.'),
-    internalPartitions: z
-      .int()
-      .optional()
-      .describe('How many of those partitions belong to internal topics. Brokers before version 0.8.0 omit it.'),
+    internalPartitions: z.int().optional().describe('How many of those partitions belong to internal topics.'),
     health: z
       .object({
         offline: z.int().describe('Number of partitions without a leader.'),

@@ -217,8 +217,8 @@ export const ProduceResponseSchema = z
       .string()
       .optional()
       .describe(
-        'Identifies how the topic assigns records to partitions, for the parameter `routing`. Present from feature ' +
-          'level 14, if a JSON body has records with an `idempotencyKey`, or no records.',
+        'Identifies how the topic assigns records to partitions, for the parameter `routing`. ' +
+          'Present if a JSON body has records with an `idempotencyKey`, or no records.',
       ),
     placement: z
       .object({

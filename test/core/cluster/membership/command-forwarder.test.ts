@@ -2,7 +2,7 @@
 
 import { describe, expect, mock, test } from 'bun:test'
 import { concatBytes } from '../../../../src/core/foundation/base/index.ts'
-import type { ClusterCommand } from '../../../../src/core/cluster/metadata/index.ts'
+import { type ClusterCommand, NEWEST_FEATURE_LEVEL } from '../../../../src/core/cluster/metadata/index.ts'
 import { CommandForwarder } from '../../../../src/core/cluster/membership/command-forwarder.ts'
 import type { ControllerCommandResult } from '../../../../src/core/cluster/membership/metadata.ts'
 import { Timers } from '../../../../src/core/foundation/timers/timers.ts'
@@ -45,6 +45,7 @@ class StubBroker implements PeerNetwork {
   readonly forwarding: CommandForwarder
   readonly decided: ClusterCommand['kind'][] = []
   script: (ControllerCommandResult | Promise<ControllerCommandResult>)[] = [UNKNOWN_TOPIC_DECISION]
+  readonly image = { featureLevel: NEWEST_FEATURE_LEVEL } as never
   controller: number | null = null
   reachedUpTo = 0
   /** The offset that the metadata image has reached, which may be ahead of the changes applied to replicas. */

@@ -20,8 +20,7 @@ class FailureDetectorRig {
   readonly asked: number[] = []
   readonly failures: BrokerFailureDetector
 
-  constructor(level = 2) {
-    this.bench.put({ kind: 'feature-level-raised', level, raisedAt: 1 })
+  constructor() {
     this.failures = new BrokerFailureDetector({
       nodeId: 1,
       peers: {
@@ -84,15 +83,13 @@ test.each<[string, boolean[]]>([
   expect(watch.look(2).commands).toEqual([])
 })
 
-test('only the controller sends liveness probes, only at feature level 2 or higher, and never to itself', () => {
+test('only the controller sends liveness probes, and never to itself', () => {
   const follower = new FailureDetectorRig()
   follower.isController = false
   follower.answers = [true, true]
   expect(follower.look(2).asked).toEqual([])
   const itself = new FailureDetectorRig()
   expect(itself.look(1).asked).toEqual([])
-  const older = new FailureDetectorRig(1)
-  expect(older.look(2).asked).toEqual([])
 })
 
 test('does not fence a broker if the controller loses leadership between the two probes', () => {
@@ -105,18 +102,16 @@ test('does not fence a broker if the controller loses leadership between the two
   expect(watch.commands).toEqual([])
 })
 
-test('a Raft voter treats the controller as down after two refused connection attempts, at any feature level, but does not fence it', () => {
-  for (const level of [1, 2]) {
-    const voter = new FailureDetectorRig(level)
-    voter.isController = false
-    voter.controller = 2
-    voter.answers = [true, true]
-    expect(voter.look(2).gone).toEqual([2])
-    expect(voter.look(3).asked).toEqual([2, 2])
-    voter.answers = [true, false]
-    expect(voter.look(2).gone).toEqual([2])
-    expect(voter.commands).toEqual([])
-  }
+test('a Raft voter treats the controller as down after two refused connection attempts, but does not fence it', () => {
+  const voter = new FailureDetectorRig()
+  voter.isController = false
+  voter.controller = 2
+  voter.answers = [true, true]
+  expect(voter.look(2).gone).toEqual([2])
+  expect(voter.look(3).asked).toEqual([2, 2])
+  voter.answers = [true, false]
+  expect(voter.look(2).gone).toEqual([2])
+  expect(voter.commands).toEqual([])
 })
 
 test('a new controller probes every other live broker', () => {

@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { OLDEST_FEATURE_LEVEL } from '../../../../src/core/cluster/metadata/index.ts'
 import type { ClusterDelta } from '../../../../src/core/cluster/metadata/index.ts'
 import { MetadataService } from '../../../../src/core/cluster/membership/metadata.ts'
 import { NO_PEER_NETWORK } from '../../../../src/core/foundation/ports/index.ts'
@@ -32,7 +33,8 @@ test('metadata changes are batched if they arrive while an earlier change is bei
   })
   const metadata = clock.run(opening)
   const site = { directoryId: 'folder', rack: null, address: '' }
-  const start = { incarnationId: 'first', isCaughtUp: true, epochAtLeast: 1 }
+  const start = { incarnationId: 'first', isCaughtUp: true, epochAtLeast: 1, featureLevel: OLDEST_FEATURE_LEVEL }
+  clock.run(metadata.decide({ kind: 'raise-feature-level', level: OLDEST_FEATURE_LEVEL, able: [] }))
   clock.run(metadata.decide({ kind: 'register-broker', nodeId: 1, ...site, ...start }))
   const followed: ClusterDelta[] = []
   metadata.startFollowing(async (delta) => {

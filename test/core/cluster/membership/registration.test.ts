@@ -1,5 +1,4 @@
 import { expect, test } from 'bun:test'
-import { FEATURE_LEVELS } from '../../../../src/core/cluster/metadata/index.ts'
 import { Timers } from '../../../../src/core/foundation/timers/index.ts'
 import {
   BrokerRegistration,
@@ -17,7 +16,6 @@ const UNFENCED_REPLY = { kind: 'heard', isFenced: false } as const
 function startRegistration(
   clock: SimClock,
   answer: () => Promise<unknown>,
-  featureLevel = FEATURE_LEVELS.replication,
 ): { registration: BrokerRegistration; sent: boolean[] } {
   const sent: boolean[] = []
   const registration = new BrokerRegistration({
@@ -26,7 +24,7 @@ function startRegistration(
     site: { address: 'http://1', rack: null },
     sessionTimeoutMs: 30_000,
     uncleanFlush: null,
-    metadata: { stops: { lacksQuorum: false }, image: { featureLevel, broker: () => null } },
+    metadata: { stops: { lacksQuorum: false }, image: { broker: () => null } },
     forwarding: {
       submit: ({ isStopping }: { isStopping: boolean }) => {
         sent.push(isStopping)
@@ -44,13 +42,11 @@ function startRegistration(
   return { registration, sent }
 }
 
-test.each([
-  [FEATURE_LEVELS.brokerSessions - 1, 2_000],
-  [FEATURE_LEVELS.brokerSessions, 20_000],
-])('at feature level %d, a session timeout of 30 s gives a lease of %d ms', (level, leaseMs) => {
+test('a session timeout of 30 s gives a lease of 20 s', () => {
+  const leaseMs = 20_000
   const clock = new SimClock()
   const replies = [Promise.resolve(UNFENCED_REPLY)]
-  const { registration } = startRegistration(clock, () => replies.pop() ?? new Promise(() => {}), level)
+  const { registration } = startRegistration(clock, () => replies.pop() ?? new Promise(() => {}))
   clock.run(Promise.resolve())
   clock.pass(leaseMs - 1)
   expect(registration.hasLease).toBe(true)

@@ -5,14 +5,14 @@ import { InvalidPeerMessageError } from '../../../../src/core/foundation/ports/i
 const encode = (state: string) => Buffer.from(JSON.stringify({ state, brokerEpoch: 7 }))
 
 /** `states` lists the brokers from 1 upwards. Broker 1 is the local one. */
-function start(states: string, voters = [1, 2, 3], featureLevel = 13) {
+function start(states: string, voters = [1, 2, 3]) {
   const sent: unknown[] = []
   const listeners = {}
   const peers = {
     listen: (subject, listener) => (listeners[subject] = listener),
     send: (to, _, __, [bytes]) => sent.push([to, JSON.parse(Buffer.from(bytes).toString())]),
   }
-  const image = { featureLevel, broker: (nodeId: number) => ({ brokerEpoch: 5, isStopping: nodeId === 4 }) }
+  const image = { broker: (nodeId: number) => ({ brokerEpoch: 5, isStopping: nodeId === 4 }) }
   const announced: unknown[] = []
   const stops = new StopAnnouncements({
     nodeId: 1,
@@ -59,7 +59,7 @@ test.each([
   expect([null, 1, 2, 3].filter((leader) => start(states).stops.mayAwaitLeader(leader))).toEqual(leaders)
 })
 
-test('a stop is sent and stored only from feature level 13, and only once', () => {
+test('a stop is sent and stored only once', () => {
   const { stops, sent, announced } = start('stopping staying finished stopping')
   expect(sent).toEqual([2, 3, 4].map((to) => [to, { state: 'stopping', brokerEpoch: 5 }]))
   expect([...stops.unmarked()]).toEqual([
@@ -67,8 +67,7 @@ test('a stop is sent and stored only from feature level 13, and only once', () =
     { nodeId: 3, brokerEpoch: 7 },
   ])
   expect([announced.length, [1, 2, 3, 9].filter((nodeId) => stops.hasAnnounced(nodeId))]).toEqual([3, [1, 3]])
-  const older = start('stopping staying', [1], 12)
-  expect([older.sent, [...older.stops.unmarked()], [...start('stopping').stops.unmarked()]]).toEqual([[], [], []])
+  expect([...start('stopping').stops.unmarked()]).toEqual([])
 })
 
 test('a malformed announcement is refused', () => {

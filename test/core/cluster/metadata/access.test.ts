@@ -13,12 +13,6 @@ const READER_GRANTS: readonly Grant[] = [{ actions: ['read'], topics: ['orders']
 const hash = (letter: string): string => letter.repeat(64)
 const id = (letter: string): string => letter.repeat(12)
 
-function createBenchAtLevel3(): ClusterMachineRig {
-  const bench = new ClusterMachineRig()
-  bench.put({ kind: 'feature-level-raised', level: 3, raisedAt: 0 })
-  return bench
-}
-
 const createKeyCommand = (letter: string, grants: readonly Grant[], by: string): AccessCommand => ({
   kind: 'create-key',
   by,
@@ -29,37 +23,8 @@ const createKeyCommand = (letter: string, grants: readonly Grant[], by: string):
   expiresAt: null,
 })
 
-test('creating an API key is rejected and writes no metadata if the cluster feature level is too low', () => {
-  const bench = new ClusterMachineRig()
-  expect(bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))).toEqual({
-    kind: 'access-refused',
-    why: 'level-too-low',
-  })
-  expect(bench.writes).toBe(0)
-})
-
-test.each([
-  ['push', 6],
-  ['work', 8],
-] as const)('a grant with the %s action is rejected below feature level %i', (action, level) => {
-  const bench = createBenchAtLevel3()
-  bench.put({ kind: 'feature-level-raised', level: level - 1, raisedAt: 0 })
-  const grants: readonly Grant[] = [{ actions: [action], topics: ['orders'], groups: ['mail'] }]
-  const by = ANONYMOUS_PRINCIPAL
-  bench.submit(createKeyCommand('a', READER_GRANTS, by))
-  const commands: AccessCommand[] = [
-    createKeyCommand('b', grants, by),
-    { kind: 'alter-key', by, id: id('a'), grants },
-    { kind: 'set-access', by, anonymous: grants },
-  ]
-  for (const command of commands)
-    expect(bench.submit(command)).toEqual({ kind: 'access-refused', why: 'level-too-low' })
-  bench.put({ kind: 'feature-level-raised', level, raisedAt: 0 })
-  expect(commands.map((command) => bench.submit(command).kind)).toEqual(['key', 'key', 'access'])
-})
-
 test('only a key with the access permission can make authentication required', () => {
-  const bench = createBenchAtLevel3()
+  const bench = new ClusterMachineRig()
   expect(bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))).toMatchObject({
     kind: 'key',
     key: { createdBy: ANONYMOUS_PRINCIPAL },
@@ -81,7 +46,7 @@ test('only a key with the access permission can make authentication required', (
 })
 
 test('only the admin key from the key file can remove, downgrade or expire the last API key that has the "access" permission', () => {
-  const bench = createBenchAtLevel3()
+  const bench = new ClusterMachineRig()
   bench.submit(createKeyCommand('a', ADMIN_GRANTS, ADMIN_PRINCIPAL))
   bench.submit({ kind: 'set-access', mode: 'required', by: ADMIN_PRINCIPAL })
   const by = `key:${id('a')}`
@@ -101,7 +66,7 @@ test('only the admin key from the key file can remove, downgrade or expire the l
 })
 
 test('rotate-key keeps the previous secret valid for overlapMs', () => {
-  const bench = createBenchAtLevel3()
+  const bench = new ClusterMachineRig()
   bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
   const rotate = { kind: 'rotate-key', id: id('a'), by: ANONYMOUS_PRINCIPAL } as const
   bench.submit({ ...rotate, hash: hash('b'), overlapMs: 5_000 })
@@ -114,8 +79,8 @@ test('rotate-key keeps the previous secret valid for overlapMs', () => {
   expect(bench.image.access.keys.get(id('a'))?.secrets).toEqual([{ hash: hash('c'), until: null }])
 })
 
-test('a key rotation that includes a proofKey is rejected below feature level 6, and each secret keeps its own proofKey across rotations', () => {
-  const bench = createBenchAtLevel3()
+test('each secret keeps its own proofKey across rotations', () => {
+  const bench = new ClusterMachineRig()
   bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
   const rotate = (letter: string, proofKey: string) =>
     bench.submit({
@@ -127,8 +92,6 @@ test('a key rotation that includes a proofKey is rejected below feature level 6,
       overlapMs: 5_000,
     })
   const proofKeys = () => bench.image.access.keys.get(id('a'))?.secrets.map(({ proofKey }) => proofKey)
-  expect(rotate('b', hash('1'))).toEqual({ kind: 'access-refused', why: 'level-too-low' })
-  bench.put({ kind: 'feature-level-raised', level: 6, raisedAt: 0 })
   rotate('b', hash('1'))
   expect(proofKeys()).toEqual([hash('1'), undefined])
   rotate('c', hash('2'))
@@ -136,7 +99,7 @@ test('a key rotation that includes a proofKey is rejected below feature level 6,
 })
 
 test('a snapshot restores the keys, the access mode and the anonymous grants', () => {
-  const bench = createBenchAtLevel3()
+  const bench = new ClusterMachineRig()
   bench.submit(createKeyCommand('a', ADMIN_GRANTS, ANONYMOUS_PRINCIPAL))
   bench.submit(createKeyCommand('b', READER_GRANTS, ANONYMOUS_PRINCIPAL))
   bench.submit({ kind: 'remove-key', id: id('b'), by: ANONYMOUS_PRINCIPAL })
@@ -148,7 +111,7 @@ test('a snapshot restores the keys, the access mode and the anonymous grants', (
 })
 
 test('a command that sets the initial authentication mode has no effect if the mode is already set', () => {
-  const bench = createBenchAtLevel3()
+  const bench = new ClusterMachineRig()
   const first = { kind: 'set-access', isFirst: true, by: ADMIN_PRINCIPAL } as const
   expect(bench.submit({ ...first, mode: 'required' })).toMatchObject({ mode: 'required' })
   expect(bench.submit({ ...first, mode: 'open' })).toMatchObject({ mode: 'required' })
@@ -157,15 +120,14 @@ test('a command that sets the initial authentication mode has no effect if the m
 
 test('rejects granting the access permission to anonymous clients', () => {
   const anonymous = [{ actions: ['access'], cluster: true }] as const
-  expect(createBenchAtLevel3().submit({ kind: 'set-access', anonymous, by: ADMIN_PRINCIPAL })).toEqual({
+  expect(new ClusterMachineRig().submit({ kind: 'set-access', anonymous, by: ADMIN_PRINCIPAL })).toEqual({
     kind: 'access-refused',
     why: 'bad-grants',
   })
 })
 
-test('from feature level 7, a second rotate-key keeps the overlap of the first', () => {
-  const bench = createBenchAtLevel3()
-  bench.put({ kind: 'feature-level-raised', level: 7, raisedAt: 0 })
+test('a second rotate-key keeps the overlap of the first', () => {
+  const bench = new ClusterMachineRig()
   bench.submit(createKeyCommand('a', READER_GRANTS, ANONYMOUS_PRINCIPAL))
   for (const letter of 'bc')
     bench.submit({ kind: 'rotate-key', id: id('a'), by: ANONYMOUS_PRINCIPAL, hash: hash(letter), overlapMs: 5_000 })

@@ -11,7 +11,7 @@ import {
   type ClusterRecord,
   clusterRecordCodec,
   type ClusterReply,
-  hasFeature,
+  NEWEST_FEATURE_LEVEL,
   ProducerIdPrefixAllocator,
 } from '../../../../src/core/cluster/metadata/index.ts'
 import { electLeader } from '../../../../src/core/cluster/metadata/placement/in-sync.ts'
@@ -33,6 +33,7 @@ export class ClusterMachineRig {
     defaults: Partial<ClusterMachineOptions['defaults']> = {},
     racks: readonly (string | null)[] = [null],
     work?: ClusterMachineOptions['work'],
+    level = NEWEST_FEATURE_LEVEL,
   ) {
     this.options = {
       ...(work && { work }),
@@ -42,6 +43,7 @@ export class ClusterMachineRig {
       producerIdPrefix: new ProducerIdPrefixAllocator(() => this.#prefixes++),
     }
     this.machine = new ClusterMachine(this.options)
+    if (level > 0) this.put({ kind: 'feature-level-raised', level, raisedAt: 0 })
     for (const [i, rack] of racks.entries()) this.join(i + 1, rack)
     this.writes = 0
   }
@@ -137,7 +139,6 @@ function checkReplicaIndex(image: ClusterImage): void {
     expect(load).toEqual({ replicas: targets.length, leaders: targets.filter(([first]) => first === nodeId).length })
   }
   expect(all.every(({ replicas }) => replicas.every((id) => loads.has(id)))).toBe(true)
-  if (!hasFeature(image, 'replication')) return
   const election = { epoch: image.nextEpoch, minInSync: 1, isLive, avoidsLeading: () => false, isStopping: () => false }
   expect(all.filter((partition) => electLeader(partition, election) !== partition)).toEqual([])
 }

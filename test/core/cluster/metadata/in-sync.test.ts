@@ -1,20 +1,20 @@
-// Tests ISR changes, leader elections and alter-partition in the cluster state machine at feature level 2.
+// Tests ISR changes, leader elections and alter-partition in the cluster state machine.
 
 import { describe as group, expect, test } from 'bun:test'
+import { NEWEST_FEATURE_LEVEL, OLDEST_FEATURE_LEVEL } from '../../../../src/core/cluster/metadata/index.ts'
 import type { PartitionImage, ClusterCommandOf } from '../../../../src/core/cluster/metadata/index.ts'
 import { replicasChangedRecord } from '../../../../src/core/cluster/metadata/placement/alter-partition.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
 const THREE_BROKERS = [null, null, null]
 
-/** Creates a cluster at feature level 2 with the topic `t`. */
+/** Creates a cluster with the topic `t`. */
 function createReplicatedCluster(
   partitions = 1,
   config: object = {},
   racks: readonly null[] = THREE_BROKERS,
 ): ClusterMachineRig {
   const bench = new ClusterMachineRig({}, racks)
-  bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
   bench.submit({ kind: 'create-topic', name: 't', partitions, replicationFactor: 3, config: { ...config } })
   return bench
 }
@@ -79,20 +79,20 @@ group('ISR of new partitions', () => {
 
   test("create-topic stores the broker's default minInSyncReplicas in the topic config", () => {
     const bench = new ClusterMachineRig({ config: { minInSyncReplicas: 1 } }, THREE_BROKERS)
-    bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
     bench.submit({ kind: 'create-topic', name: 't' })
     expect(bench.image.topicNamed('t')!.config).toEqual({ minInSyncReplicas: 1 })
   })
 })
 
 group('failover', () => {
-  test('fencing a leader removes it from the ISR and elects the next replica in a single record', () => {
+  test('fencing a leader removes it from the ISR and elects the next replica in a single write', () => {
     const bench = createReplicatedCluster(3)
     const before = bench.image.topicNamed('t')!.partitions
     const { writes } = bench
     const records = bench.log.length
     bench.fire('broker/2')
-    expect([bench.writes - writes, bench.log.length - records]).toEqual([1, 1])
+    expect(bench.writes - writes).toBe(1)
+    expect(bench.log.slice(records).map(({ kind }) => kind)).toEqual(['broker-fenced', 'broker-condition-set'])
     for (const [i, one] of bench.image.topicNamed('t')!.partitions.entries()) {
       expect(one.isr).toEqual(before[i].isr.filter((nodeId) => nodeId !== 2))
       expect(one.leader).toBe(one.isr[0])
@@ -205,12 +205,6 @@ group('alter-partition', () => {
     expect(proposeAfterLoss(0).kind).toBe('partition-altered')
   })
 
-  test('the controller rejects an ISR change if the cluster feature level is below 2', () => {
-    const bench = new ClusterMachineRig({}, THREE_BROKERS)
-    bench.submit({ kind: 'create-topic', name: 't' })
-    expect(proposeIsr(bench, [1])).toMatchObject({ kind: 'not-eligible' })
-  })
-
   test('clears the ELR when minInSyncReplicas is lowered to the size of the ISR', () => {
     const bench = createReplicatedCluster(1, { minInSyncReplicas: 3 })
     const [leader, second] = partitionAt(bench).replicas
@@ -236,12 +230,31 @@ group('ISR when brokers join', () => {
     expect(partitionAt(bench)).toMatchObject({ isr: [1], elr: [2], leader: 1 })
   })
 
-  test('raising the feature level to 2 keeps the replica assignments, and offline partitions keep waiting for their previous leader', () => {
-    const bench = new ClusterMachineRig({}, THREE_BROKERS)
-    for (const name of ['a', 'b', 'c']) bench.submit({ kind: 'create-topic', name })
-    fence(bench, 2)
+  test('a raise from level 0 keeps the replica assignments, and offline partitions keep waiting for their previous leader', () => {
+    const bench = new ClusterMachineRig({}, [], undefined, 0)
+    for (const nodeId of [1, 2, 3]) {
+      const site = { directoryId: `folder-${nodeId}`, rack: null, address: '' }
+      bench.put({
+        kind: 'broker-registered',
+        nodeId,
+        incarnationId: 'i',
+        ...site,
+        brokerEpoch: nodeId,
+        isFenced: false,
+      })
+    }
+    for (const [name, ...replicas] of [
+      ['a', 1, 2, 3],
+      ['b', 2, 3, 1],
+      ['c', 3, 1, 2],
+    ] as const) {
+      const id = bench.options.newTopicId()
+      bench.put({ kind: 'topic-created', id, name, partitionCount: 1, replicationFactor: 3, config: {}, createdAt: 0 })
+      bench.put({ kind: 'partitions-placed', id, first: 0, replicas: [replicas], epoch: bench.image.nextEpoch })
+    }
+    bench.put({ kind: 'broker-fenced', nodeId: 2, epoch: bench.image.nextEpoch })
     const before = [...bench.image.topics()].map(({ partitions }) => partitions[0])
-    bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
+    bench.submit({ kind: 'raise-feature-level', level: OLDEST_FEATURE_LEVEL, able: [] })
     for (const [i, { partitions }] of [...bench.image.topics()].entries()) {
       const { replicas, adding, isr, elr, leader } = partitions[0]
       expect({ replicas, adding }).toEqual({ replicas: before[i].replicas, adding: before[i].adding })
@@ -330,7 +343,7 @@ group('unclean broker restart', () => {
       address: '',
       isCaughtUp: false,
       epochAtLeast: 1,
-      featureLevel: 2,
+      featureLevel: NEWEST_FEATURE_LEVEL,
       ...(uncleanFlush && { uncleanFlush }),
     })
 

@@ -2,17 +2,15 @@
 // that lost its disk.
 
 import { describe as group, expect, test } from 'bun:test'
-import { type ClusterReply, FEATURE_LEVELS, type PartitionImage } from '../../../../src/core/cluster/metadata/index.ts'
+import {
+  type ClusterReply,
+  NEWEST_FEATURE_LEVEL,
+  type PartitionImage,
+} from '../../../../src/core/cluster/metadata/index.ts'
 import { ClusterMachineRig, serializeClusterImage } from './cluster-bench.ts'
 
-function createCluster(
-  brokers: number,
-  partitions: number,
-  level = FEATURE_LEVELS.recovery,
-  replicationFactor = 3,
-): ClusterMachineRig {
+function createCluster(brokers: number, partitions: number, replicationFactor = 3): ClusterMachineRig {
   const bench = new ClusterMachineRig({}, Array<null>(brokers).fill(null))
-  bench.put({ kind: 'feature-level-raised', level, raisedAt: 1 })
   bench.submit({ kind: 'create-topic', name: 't', partitions, replicationFactor })
   return bench
 }
@@ -65,7 +63,7 @@ function register(bench: ClusterMachineRig, nodeId: number, directoryId: string)
     address: 'http://replacement',
     isCaughtUp: true,
     epochAtLeast: 1,
-    featureLevel: FEATURE_LEVELS.recovery,
+    featureLevel: NEWEST_FEATURE_LEVEL,
   })
 }
 
@@ -163,22 +161,10 @@ group('replacing a broker', () => {
   })
 
   test('replacing a broker requires acceptDataLoss if it held the last good replica', () => {
-    const bench = createCluster(3, 3, FEATURE_LEVELS.recovery, 1)
+    const bench = createCluster(3, 3, 1)
     fence(bench, 2)
     expect(bench.submit(replace)).toMatchObject({ why: 'last-replica' })
     expect(bench.submit({ ...replace, acceptDataLoss: true })).toMatchObject({ kind: 'forgotten' })
     for (const { leader } of partitionsOf(bench)) expect([1, 3]).toContain(leader!)
-  })
-
-  test('below feature level 6, replacing a broker removes it from the metadata, and its replacement still leads an equal share of partitions', () => {
-    const bench = createCluster(3, 12, FEATURE_LEVELS.recovery - 1)
-    fence(bench, 2)
-    bench.submit(replace)
-    expect(bench.image.broker(2)).toBeNull()
-    register(bench, 2, 'new')
-    bench.fire('grow-replicas')
-    syncAll(bench)
-    restoreLeaders(bench, 2)
-    expect(countLeaders(bench, [1, 2, 3])).toEqual([4, 4, 4])
   })
 })

@@ -1,4 +1,4 @@
-// Tests operator commands on partitions and brokers in the cluster state machine at feature level 2.
+// Tests operator commands on partitions and brokers in the cluster state machine.
 
 import { describe as group, expect, test } from 'bun:test'
 import type {
@@ -19,7 +19,6 @@ function createCluster(
   replicationFactor = 3,
 ): ClusterMachineRig {
   const bench = new ClusterMachineRig({}, racks)
-  bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
   bench.submit({ kind: 'create-topic', name: 't', partitions, replicationFactor })
   return bench
 }
@@ -148,16 +147,15 @@ group('reassignment', () => {
     expect(new Set(partitionAt(bench).isr)).toEqual(new Set(before))
   })
 
-  test.each([10, 11])('at level %d, a partition stores its previous replicas at most until the move ends', (level) => {
+  test('a partition stores its previous replicas until the move ends', () => {
     const bench = createCluster(1, FOUR_BROKERS, 1)
-    bench.put({ kind: 'feature-level-raised', level, raisedAt: 2 })
     const [a] = partitionAt(bench).replicas
     const [b, c, d] = [1, 2, 3, 4].filter((nodeId) => nodeId !== a)
     bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [b, c] })
     reportIsr(bench, [a, b])
     bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [b, d] })
     const [replayed] = bench.replayed(bench.machine.snapshot()).view().topicNamed('t')!.partitions
-    expect(replayed.replicasBefore).toEqual(level === 11 ? [a] : undefined)
+    expect(replayed.replicasBefore).toEqual([a])
     reportIsr(bench, [a, b, d])
     expect(partitionAt(bench)).not.toHaveProperty('replicasBefore')
   })
@@ -200,17 +198,12 @@ group('reassignment', () => {
     expect(serializeClusterImage(bench.image)).toBe(before)
   })
 
-  test('rejects a reassignment that adds a replica on a fenced broker, and any reassignment below feature level 2', () => {
+  test('rejects a reassignment that adds a replica on a fenced broker', () => {
     const bench = createCluster()
     const d = findBrokerWithoutReplica(bench)
     fence(bench, d)
     expect(bench.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [d] })).toMatchObject({
       why: 'fenced-broker',
-    })
-    const older = new ClusterMachineRig({}, FOUR_BROKERS)
-    older.submit({ kind: 'create-topic', name: 't' })
-    expect(older.submit({ kind: 'reassign-partition', ...FIRST_PARTITION, replicas: [1] })).toMatchObject({
-      why: 'level-too-low',
     })
   })
 })
@@ -342,7 +335,6 @@ group('replica balancing', () => {
 
   test('balance-replicas keeps the replicas of a partition on different racks', () => {
     const bench = new ClusterMachineRig({}, ['a', 'b'])
-    bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
     bench.submit({ kind: 'create-topic', name: 't', partitions: 8, replicationFactor: 2 })
     bench.join(3, 'a')
     bench.submit({ kind: 'balance-replicas', isDryRun: false })

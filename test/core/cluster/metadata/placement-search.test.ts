@@ -1,7 +1,7 @@
 // Compares every operation that places replicas or voters with an exhaustive search on small clusters.
 
 import { describe, expect, test } from 'bun:test'
-import { hostOfBroker, NEWEST_FEATURE_LEVEL, type PartitionImage } from '../../../../src/core/cluster/metadata/index.ts'
+import { hostOfBroker, type PartitionImage } from '../../../../src/core/cluster/metadata/index.ts'
 import { nextVoterChange } from '../../../../src/core/cluster/membership/voter-placement.ts'
 import { topicIdFromRandomBytes } from '../../../../src/core/foundation/base/index.ts'
 import { fc, FUZZ_RUNS } from '../../../fast-check.ts'
@@ -17,7 +17,6 @@ interface Site {
 class Cluster extends ClusterMachineRig {
   constructor(sites: readonly Site[]) {
     super({}, [])
-    this.put({ kind: 'feature-level-raised', level: NEWEST_FEATURE_LEVEL, raisedAt: 1 })
     this.add(sites)
   }
 

@@ -31,7 +31,6 @@ function tally<Key>(keys: Iterable<Key>, from: Iterable<Key>): Map<Key, number> 
 
 function createCluster(racks: readonly (string | null)[]): ClusterMachineRig {
   const bench = new ClusterMachineRig({}, racks)
-  bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
   return bench
 }
 

@@ -1,20 +1,14 @@
 // Tests the topic setting `protected` in the metadata state machine.
 
 import { expect, test } from 'bun:test'
-import {
-  type ClusterCommand,
-  FEATURE_LEVELS,
-  type TopicConfigPatch,
-} from '../../../../src/core/cluster/metadata/index.ts'
+import { type ClusterCommand, type TopicConfigPatch } from '../../../../src/core/cluster/metadata/index.ts'
 import { withPinnedRetention } from '../../../../src/core/cluster/metadata/topics/protection.ts'
 import { ClusterMachineRig } from './cluster-bench.ts'
 
 const name = 't'
 
-function createRig(isProtected: boolean, level: number = FEATURE_LEVELS.protectedTopics): ClusterMachineRig {
-  const rig = new ClusterMachineRig(isProtected ? { protection: 'on' } : {})
-  rig.put({ kind: 'feature-level-raised', level, raisedAt: 0 })
-  return rig
+function createRig(isProtected: boolean): ClusterMachineRig {
+  return new ClusterMachineRig(isProtected ? { protection: 'on' } : {})
 }
 
 test.each([
@@ -40,16 +34,6 @@ test.each([
   expect(rig.submit({ kind: 'delete-topic', name }).kind).toBe(kind)
 })
 
-test('a cluster that older brokers may join never stores the setting', () => {
-  const rig = createRig(true, FEATURE_LEVELS.protectedTopics - 1)
-  const config = { protected: 'on' }
-  expect(rig.submit({ kind: 'create-topic', name, config }).kind).toBe('invalid-topic')
-  expect(rig.submit({ kind: 'create-topic', name, config: { protected: 'off' } }).kind).toBe('created')
-  expect(rig.submit({ kind: 'alter-topic', name, config: { protected: 'off' } }).kind).toBe('altered')
-  expect(rig.submit({ kind: 'alter-topic', name, config }).kind).toBe('invalid-topic')
-  expect(rig.image.topicNamed(name)!.config).toEqual({})
-})
-
 test.each<[ClusterCommand, string]>([
   [{ kind: 'delete-topic', name }, 'topic-protected'],
   [{ kind: 'retire-partition', name, partition: 0, afterMs: 0 }, 'topic-protected'],
@@ -59,7 +43,7 @@ test.each<[ClusterCommand, string]>([
   [{ kind: 'alter-topic', name, config: { protected: 'on' } }, 'topic-protected'],
   [{ kind: 'alter-topic', name, config: { protected: 'on', retentionMs: 60_000 }, mayUnprotect: true }, 'altered'],
 ])('with protected=data, %j gives %s', (command, kind) => {
-  const rig = createRig(false, FEATURE_LEVELS.protectedData)
+  const rig = createRig(false)
   rig.submit({ kind: 'create-topic', name, partitions: 2, config: { protected: 'data' } })
   expect(rig.submit(command).kind).toBe(kind as never)
 })

@@ -17,6 +17,7 @@ import {
   type PartitionImage,
   ProducerIdPrefixAllocator,
   type ClusterCommandOf,
+  NEWEST_FEATURE_LEVEL,
 } from '../../../../src/core/cluster/metadata/index.ts'
 import type { SimRandom } from '../../../sim/random.ts'
 
@@ -74,7 +75,7 @@ export class ReplicationModel {
       producerIdPrefix: new ProducerIdPrefixAllocator(() => 0),
     })
     this.#images = [this.#machine.view()]
-    this.#machine.apply({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
+    this.#machine.apply({ kind: 'feature-level-raised', level: NEWEST_FEATURE_LEVEL, raisedAt: 1 })
     for (const nodeId of random.chance(0.5) ? BROKER_IDS : BROKER_IDS.slice(0, 2)) this.#restart(this.#broker(nodeId))
     this.#submit({
       kind: 'create-topic',
@@ -316,7 +317,7 @@ export class ReplicationModel {
       address: '',
       isCaughtUp: this.#images.length === 1,
       epochAtLeast: 1,
-      featureLevel: 2,
+      featureLevel: NEWEST_FEATURE_LEVEL,
     })
     if (reply.kind === 'registered') broker.brokerEpoch = reply.brokerEpoch
     // A replica is rebuilt only under a new broker epoch, which invalidates the leader's state and proposals for the

@@ -1,12 +1,11 @@
 import { expect, test } from 'bun:test'
-import { type ClusterRecord, FEATURE_LEVELS } from '../../../../src/core/cluster/metadata/index.ts'
+import { type ClusterRecord } from '../../../../src/core/cluster/metadata/index.ts'
 import { ClusterMachineRig } from './cluster-bench.ts'
 
 /** Registers broker 2, which then requests each of the timeouts in a heartbeat. */
-function requestTimeouts(level: number, timeoutsMs: readonly number[]): ClusterMachineRig {
+function requestTimeouts(timeoutsMs: readonly number[]): ClusterMachineRig {
   const rig = new ClusterMachineRig()
   const heartbeat = { nodeId: 2, brokerEpoch: rig.join(2), isCaughtUp: true, isStopping: false }
-  rig.put({ kind: 'feature-level-raised', level, raisedAt: 0 })
   for (const sessionTimeoutMs of timeoutsMs) rig.submit({ kind: 'broker-heartbeat', ...heartbeat, sessionTimeoutMs })
   return rig
 }
@@ -18,19 +17,15 @@ function sessionAfterFailover(rig: ClusterMachineRig, records: Iterable<ClusterR
 }
 
 test('a new controller applies the session timeout of a broker, from the log and from a snapshot', () => {
-  const rig = requestTimeouts(FEATURE_LEVELS.brokerSessions, [30_000, 30_000])
+  const rig = requestTimeouts([30_000, 30_000])
   expect(rig.log.filter(({ kind }) => kind === 'broker-session-set')).toHaveLength(1)
   expect(sessionAfterFailover(rig)).toBe(30_000)
   expect(sessionAfterFailover(rig, rig.replayed().snapshot())).toBe(30_000)
 })
 
 test('shortens a session timeout only when the broker registers again', () => {
-  const rig = requestTimeouts(FEATURE_LEVELS.brokerSessions, [30_000, 3_000])
+  const rig = requestTimeouts([30_000, 3_000])
   expect(sessionAfterFailover(rig)).toBe(30_000)
   rig.join(2)
   expect(sessionAfterFailover(rig)).toBe(3_000)
-})
-
-test('keeps the default session timeout below feature level 8', () => {
-  expect(sessionAfterFailover(requestTimeouts(FEATURE_LEVELS.brokerSessions - 1, [30_000]))).toBe(3_000)
 })

@@ -14,25 +14,8 @@ const TASK = {
   failure: null,
 } as const
 
-function createRig(level: number): ClusterMachineRig {
-  const rig = new ClusterMachineRig()
-  rig.put({ kind: 'feature-level-raised', level, raisedAt: 0 })
-  return rig
-}
-
-test.each([
-  [6, ['invalid-topic', 'access-refused']],
-  [7, ['created', 'key']],
-])('SQS queues and signing hashes require feature level 7: level %d', (level, expected) => {
-  const rig = createRig(level)
-  const hash = '0'.repeat(64)
-  const key = { by: 'anonymous', id: 'a'.repeat(12), hash, signingHash: hash, name: 'k', grants: [], expiresAt: null }
-  const replies = [rig.submit({ kind: 'create-topic', name: 'q', sqs }), rig.submit({ kind: 'create-key', ...key })]
-  expect(replies.map(({ kind }) => kind as string)).toEqual(expected)
-})
-
 test('changes are merged and survive a snapshot, and late progress does not restart a cancelled move task', () => {
-  const rig = createRig(7)
+  const rig = new ClusterMachineRig()
   rig.submit({ kind: 'create-topic', name: 'q', sqs })
   const alter = { kind: 'alter-sqs-queue', id: rig.image.topicNamed('q')!.id, name: 'q' } as const
   rig.submit({ ...alter, isComplete: true, attributes: { VisibilityTimeout: '2' }, tags: [['a', 'b']] })

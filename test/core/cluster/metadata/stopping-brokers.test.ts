@@ -5,11 +5,7 @@ import { replicasChangedRecord } from '../../../../src/core/cluster/metadata/pla
 import { describeCandidates, electLeader } from '../../../../src/core/cluster/metadata/placement/in-sync.ts'
 import { ClusterMachineRig } from './cluster-bench.ts'
 
-function start(brokerCount = 3, level = 13) {
-  const rig = new ClusterMachineRig({}, Array(brokerCount).fill(null))
-  rig.put({ kind: 'feature-level-raised', level, raisedAt: 1 })
-  return rig
-}
+const start = (brokerCount = 3) => new ClusterMachineRig({}, Array(brokerCount).fill(null))
 const stop = (rig, nodeId, brokerEpoch = rig.image.broker(nodeId).brokerEpoch) =>
   rig.submit({ kind: 'mark-stopping', nodeId, brokerEpoch })
 const create = (rig, replicationFactor) =>
@@ -20,11 +16,11 @@ const brokersOf = (rig, pick) =>
 const leadersOf = (rig) => brokersOf(rig, ({ leader }) => leader)
 const hostsOf = (rig) => brokersOf(rig, ({ replicas }) => replicas)
 
-test('a stop is stored once, for the current process, and only from feature level 13', () => {
-  const [rig, older] = [start(), start(3, 12)]
-  for (const one of [rig, rig, older]) stop(one, 2)
+test('a stop is stored once, and only for the current process', () => {
+  const rig = start()
+  for (let i = 0; i < 2; i++) stop(rig, 2)
   for (const nodeId of [3, 9]) stop(rig, nodeId, 999)
-  expect([rig.writes, older.writes, rig.image.broker(2).isStopping]).toEqual([1, 0, true])
+  expect([rig.writes, rig.image.broker(2).isStopping]).toEqual([1, true])
 })
 
 test.each([

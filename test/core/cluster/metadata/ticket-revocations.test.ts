@@ -25,9 +25,9 @@ class Controller {
   access: AccessImage = { ...OPEN_ACCESS_IMAGE, mode: 'required' }
   nowMs = START_MS
 
-  revoke(creator: string, subjects: string[], { by = ADMIN_PRINCIPAL, level = 15 } = {}): string {
+  revoke(creator: string, subjects: string[], { by = ADMIN_PRINCIPAL } = {}): string {
     const command = { kind: 'revoke-tickets', by, creator, subjects } as const
-    const { records, reply } = decideAccessCommand(this.access, level, command, this.nowMs)
+    const { records, reply } = decideAccessCommand(this.access, command, this.nowMs)
     this.access = (records as AccessRecord[]).reduce(applyAccessRecord, this.access)
     return reply.kind === 'access-refused' ? reply.why : reply.kind
   }
@@ -99,12 +99,10 @@ test('a creator that has used its share is refused until the next period, and le
   )
 })
 
-test('the controller refuses a revocation below its level, for an unknown key, and of the tickets of others', () => {
+test('the controller refuses a revocation for an unknown key, and of the tickets of others', () => {
   const controller = new Controller()
-  expect(controller.revoke('*', ['ann'], { level: 14 })).toBe('level-too-low')
   expect(controller.revoke('key:abcdefghijkl', ['ann'])).toBe('unknown-key')
   expect(controller.revoke('*', ['ann'], { by: 'anonymous' })).toBe('not-allowed')
-  // A broker below that level could not read a snapshot with a record about tickets.
   expect([...accessSnapshotRecords(controller.access)].map(({ kind }) => kind)).toEqual(['access-set'])
   expect(controller.revoke('anonymous', ['ann'], { by: 'anonymous' })).toBe('tickets-revoked')
   expect(controller.revoke(ADMIN_PRINCIPAL, ['ann'])).toBe('tickets-revoked')

@@ -65,7 +65,6 @@ test.each([1, 2, 3])(
   'a reset gives a topic with %d replicas the minInSyncReplicas of a new topic',
   (replicationFactor) => {
     const rig = new ClusterMachineRig({ config: { minInSyncReplicas: 3 } })
-    rig.put({ kind: 'feature-level-raised', level: 10, raisedAt: 0 })
     rig.submit({ kind: 'create-topic', name: 't', replicationFactor, config: { minInSyncReplicas: 1 } })
     rig.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: null } })
     expect(rig.image.topicNamed('t')?.config).toEqual({ minInSyncReplicas: replicationFactor })
@@ -84,18 +83,10 @@ test('a topic inherits kafkaProducers from the broker', () => {
 
 test('a reset minInSyncReplicas follows the replication factor until a user sets it', () => {
   const rig = new ClusterMachineRig({ config: { minInSyncReplicas: 3 } })
-  rig.put({ kind: 'feature-level-raised', level: 10, raisedAt: 0 })
   rig.submit({ kind: 'create-topic', name: 't', replicationFactor: 3 })
   rig.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: null } })
   rig.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: 1 })
   expect(rig.image.topicNamed('t')).toMatchObject({ config: { minInSyncReplicas: 1 }, settingMarks: ['min-isr-reset'] })
   rig.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: 1 } })
   expect(rig.image.topicNamed('t')).not.toHaveProperty('settingMarks')
-})
-
-test('below feature level 10, a reset removes minInSyncReplicas', () => {
-  const rig = new ClusterMachineRig({ config: { minInSyncReplicas: 3 } })
-  rig.submit({ kind: 'create-topic', name: 't', config: { minInSyncReplicas: 1 } })
-  rig.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: null } })
-  expect(rig.image.topicNamed('t')?.config).toEqual({})
 })

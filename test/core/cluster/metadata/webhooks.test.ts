@@ -13,23 +13,14 @@ const put = (n: number): WebhookCommand => ({
   settings: { verify: { scheme: 'github', secret: 'signing-secret' } },
 })
 
-function createRig(level: number): ClusterMachineRig {
+function createRig(): ClusterMachineRig {
   const rig = new ClusterMachineRig()
-  rig.put({ kind: 'feature-level-raised', level, raisedAt: 0 })
   rig.submit({ kind: 'create-topic', name: 't' })
   return rig
 }
 
-test('rejects webhooks and the writerHeader setting below feature level 6', () => {
-  const rig = createRig(5)
-  const config = { writerHeader: 'off' }
-  expect(rig.submit(put(1))).toEqual({ kind: 'webhook-refused', why: 'level-too-low' })
-  expect(rig.submit({ kind: 'alter-topic', name: 't', config }).kind).toBe('invalid-topic')
-  expect(rig.submit({ kind: 'create-topic', name: 'u', config }).kind).toBe('invalid-topic')
-})
-
 test('after a webhook URL is rotated, the old URL stays valid for overlapMs, even if the command is repeated and a snapshot is loaded', () => {
-  const rig = createRig(6)
+  const rig = createRig()
   rig.submit(put(1))
   for (let i = 0; i < 2; i++)
     rig.submit({ kind: 'rotate-webhook', topic: 't', name: 'w1', hash: hash(2), overlapMs: 10 })
@@ -40,7 +31,7 @@ test('after a webhook URL is rotated, the old URL stays valid for overlapMs, eve
 })
 
 test('limits the number of webhooks per topic, and deletes the webhooks when their topic is deleted', () => {
-  const rig = createRig(6)
+  const rig = createRig()
   for (let n = 0; n < limits.WEBHOOKS_PER_TOPIC_MAX; n++) rig.submit(put(n))
   expect(rig.submit(put(1_000))).toEqual({ kind: 'webhook-refused', why: 'too-many-webhooks' })
   expect(rig.submit(put(0)).kind).toBe('webhook')
@@ -49,7 +40,7 @@ test('limits the number of webhooks per topic, and deletes the webhooks when the
 })
 
 test('the metadata that is copied to the archive contains no webhook', () => {
-  const rig = createRig(6)
+  const rig = createRig()
   rig.submit(put(1))
   const archived = JSON.stringify([...topicBackupRecords(rig.image)])
   expect(archived).toContain('topic-created')
@@ -57,11 +48,10 @@ test('the metadata that is copied to the archive contains no webhook', () => {
 })
 
 test.each([
-  [6, 2, [2, 3]],
-  [7, 2, [1, 2, 3]],
-  [7, 17, [1, ...Array.from({ length: 16 }, (_, i) => i + 3)]],
-])('at feature level %d, %d rotations with an overlap leave these URLs valid: %j', (level, count, valid) => {
-  const rig = createRig(level)
+  [2, [1, 2, 3]],
+  [17, [1, ...Array.from({ length: 16 }, (_, i) => i + 3)]],
+])('%d rotations with an overlap leave these URLs valid: %j', (count, valid) => {
+  const rig = createRig()
   rig.submit(put(1))
   const rotate = (n: number, overlapMs: number): unknown =>
     rig.submit({ kind: 'rotate-webhook', topic: 't', name: 'w1', hash: hash(n), overlapMs })
@@ -74,11 +64,3 @@ test.each([
   rotate(29, 0)
   expect(validUrls()).toEqual([29])
 })
-
-test.each([{ ratePerS: 5 }, { verify: { scheme: 'slack', secret: 's' } }, { cloudEvents: { origins: ['*'] } }])(
-  'rejects the webhook settings %j below feature level 7',
-  (settings) => {
-    const limited = { ...put(1), settings }
-    expect([6, 7].map((level) => createRig(level).submit(limited).kind)).toEqual(['webhook-refused', 'webhook'])
-  },
-)

@@ -1,9 +1,6 @@
 // Tests how fetches and queues treat records with a TTL.
 
 import { expect, test } from 'bun:test'
-import type { TopicRoutingTable } from '../../../../src/core/data/replicas/index.ts'
-import { validateRecordForTopic } from '../../../../src/core/data/produce/record-refusal.ts'
-import { RecordFieldSpans } from '../../../../src/core/storage/record/index.ts'
 import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../services/queues/queue-rig.ts'
 import { repetitions } from '../../../support/repetitions.ts'
 
@@ -43,17 +40,6 @@ test('after a topic is switched to compaction, an expired record still supersede
     rig.produce('latest', [{ key: 'last', value: `${round}` }])
   }
   expect(rig.values('latest').slice(0, 2)).toEqual(['no key', 'live'])
-})
-
-test('rejects a record with a TTL below feature level 5', () => {
-  const route = startQueueRig().broker.routeOf('jobs') as TopicRoutingTable
-  const record = new RecordFieldSpans()
-  record.ttlMs = MINUTE_MS
-  expect(validateRecordForTopic(route, record, 0, 4)).toMatchObject({
-    kind: 'ttl-unsupported',
-    reason: 'feature-level',
-  })
-  expect(validateRecordForTopic(route, record, 0, 5)).toBeNull()
 })
 
 test('a queue skips records that expire before delivery or while waiting for a retry', () => {

@@ -83,11 +83,10 @@ test('buffers no more than one window, however often a page is repeated', () => 
 })
 
 test.each([
-  ['at the end of the log', 25, {}, 12],
-  ['for a single read', 1, { isPaged: false }, 12],
-  ['below feature level 12', 1, {}, 11],
-])('keeps nothing %s', (_, count, fields, featureLevel) => {
-  const rig = Object.assign(new PagingRig().write(5), { featureLevel })
+  ['at the end of the log', 25, {}],
+  ['for a single read', 1, { isPaged: false }],
+])('keeps nothing %s', (_, count, fields) => {
+  const rig = new PagingRig().write(5)
   rig.page(0, count, fields)
   expect(rig.held).toEqual([0, 0, 0])
 })

@@ -65,11 +65,3 @@ test('reads every partition in turn while stalled readers hold the memory for re
   read(rig, [session], ({ positions }) => positions.every(({ offset }) => offset > 0))
   expect(Math.max(...session.positions.map(({ offset }) => offset))).toBeLessThan(3)
 })
-
-test('opens every fetch with credit below feature level 13', () => {
-  const rig = createBacklog(1)
-  rig.featureLevel = 12
-  subscribe(rig, 2)
-  rig.pass(1_000)
-  expect(rig.reads.usedBytes).toBeGreaterThan(2 * PARTITIONS * BATCH_BYTES)
-})

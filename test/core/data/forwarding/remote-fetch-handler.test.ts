@@ -61,7 +61,6 @@ test('sends a batch that is committed just before the remote fetch starts waitin
       peers: peers as unknown as PeerDataTransport,
       waiting,
       largeHeaders: new LargeBatchHeaders(),
-      featureLevel: () => 0,
       yieldToEventLoop: (run) => queueMicrotask(run),
       onEnd: () => {},
       onFailure: (error) => {
@@ -85,9 +84,8 @@ test('sends a batch that is committed just before the remote fetch starts waitin
   )
   read.start()
   await new Promise((resolve) => setImmediate(resolve))
-  // An earlier version could not decode the notice of a trim.
   read.onTrimmed()
-  expect(sent).toEqual(['placed', 'batches'])
+  expect(sent).toEqual(['placed', 'batches', 'ends'])
   read.end()
   expect(replica.trimListeners.size).toBe(0)
 })

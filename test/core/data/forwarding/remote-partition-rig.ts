@@ -146,8 +146,6 @@ export class RemotePartitionRig {
   readonly failures: unknown[] = []
   /** The leader in the metadata of the requesting broker. Null if there is no leader. */
   leaderId: number | null = LEADER_ID
-  /** Overrides the feature level in the metadata of the requesting broker. */
-  featureLevel: number | null = null
   readonly #pipes: ConstructorParameters<typeof RemoteAppendStream>[0]
   readonly #locator: LeaderLocator
 
@@ -241,7 +239,6 @@ export class RemotePartitionRig {
     const { image } = this.leader.metadata
     const { leaderId } = this
     return {
-      featureLevel: this.featureLevel ?? image.featureLevel,
       topicById: (id: TopicImage['id']) => {
         const topic = image.topicById(id)
         if (topic === null) return null

@@ -49,13 +49,9 @@ test('ignores the routing of another topic with the same name, and does not refu
 })
 
 test.each([
-  [14, true, OFFLINE, true],
-  [13, true, OFFLINE, false],
-  [14, false, OFFLINE, false],
-  [14, true, ONLINE, false],
-])(
-  'refuses a search only if the client can continue without it (%#)',
-  (featureLevel, failsIfOffline, one, expected) => {
-    expect(refusesSearch({ featureLevel }, { failsIfOffline }, topicOf([ONLINE, one]))).toBe(expected)
-  },
-)
+  [true, OFFLINE, true],
+  [false, OFFLINE, false],
+  [true, ONLINE, false],
+])('refuses a search only if the client can continue without it (%#)', (failsIfOffline, one, expected) => {
+  expect(refusesSearch({ failsIfOffline }, topicOf([ONLINE, one]))).toBe(expected)
+})

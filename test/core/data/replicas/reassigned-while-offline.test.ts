@@ -27,7 +27,6 @@ function runBrokerOnce(disk: SimDisk, image: ClusterImage): SimDisk {
     traffic: new BrokerThroughputMetrics(),
     space,
     topicDefaults: {},
-    featureLevel: () => image.featureLevel,
     world: { disk, codec: bunCodec, clock, events, commits: new GroupCommit(disk, clock, meter, fail), space },
     hasLease: () => true,
     isUnclean: false,
@@ -58,7 +57,6 @@ test.each([
   'if a partition was moved off a broker while it was offline, the broker deletes its replica only if the partition has a leader (%s)',
   (_, leader, left) => {
     const bench = new ClusterMachineRig({}, [null, null, null, null])
-    bench.put({ kind: 'feature-level-raised', level: 2, raisedAt: 1 })
     bench.submit({ kind: 'create-topic', name: 't', partitions: 1 })
     const { id } = bench.image.topicNamed('t')!
     const hold = (replicas: number[], led: number | null): void => {

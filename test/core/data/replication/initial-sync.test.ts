@@ -9,9 +9,9 @@ const IN_SYNC = { leader: 1, replicas: [1, 2, 3], isr: [1, 2, 3] }
 const LAGGING = { ...IN_SYNC, isr: [1, 3] }
 
 /** Returns the part of a metadata image that the tracker reads, with one topic. */
-function createImage(partitions: Partial<PartitionImage>[], { isFenced = false, featureLevel = 6 } = {}): ClusterImage {
+function createImage(partitions: Partial<PartitionImage>[], { isFenced = false } = {}): ClusterImage {
   const topic = { id: 'topic', partitions: partitions.map((fields, partition) => ({ ...fields, partition })) }
-  return { featureLevel, broker: () => ({ isFenced }), topics: () => [topic] } as unknown as ClusterImage
+  return { broker: () => ({ isFenced }), topics: () => [topic] } as unknown as ClusterImage
 }
 
 function trackBrokerTwo(corruptPartition: number | null = null): InitialSyncTracker {
@@ -31,10 +31,6 @@ test('a fenced broker is not in sync, even if it has no partitions', async () =>
 test('the initial sync check ignores offline partitions, corrupt replicas and the partitions of other brokers', async () => {
   const image = createImage([LAGGING, { ...LAGGING, leader: null }, { leader: 1, replicas: [1], isr: [1] }])
   expect(await trackBrokerTwo(0).check(image)).toBeNull()
-})
-
-test('the initial sync check ignores followers if the feature level does not support replication', async () => {
-  expect(await trackBrokerTwo().check(createImage([LAGGING], { featureLevel: 1 }))).toBeNull()
 })
 
 test('once a broker has passed the initial sync check, it keeps passing even if it lags later', async () => {

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import type { LocalPartition } from '../../../../src/core/data/replicas/local-partition.ts'
 import { type LogComparisonResult, compareLogs } from '../../../../src/core/data/replication/log-comparison.ts'
-import { type ClusterImage, FEATURE_LEVELS, type PartitionImage } from '../../../../src/core/cluster/metadata/index.ts'
+import { type ClusterImage, type PartitionImage } from '../../../../src/core/cluster/metadata/index.ts'
 import { InSyncReplicaTracker } from '../../../../src/core/storage/partition/in-sync-replica-tracker.ts'
 
 interface ComparisonScenario {
@@ -13,17 +13,10 @@ interface ComparisonScenario {
   /** The offset at which the log resumed after a data loss in epoch 8, or null if it has yet to resume. */
   readonly resumedAt?: number | null
   readonly hasWaited?: boolean
-  readonly featureLevel?: number
 }
 
 /** Compares logs for broker 1, which leads with 50 records of epoch 3. By default, only broker 2 is in the ELR. */
-function compare({
-  reported,
-  elr = [2],
-  resumedAt,
-  hasWaited = false,
-  featureLevel = FEATURE_LEVELS.recovery,
-}: ComparisonScenario): LogComparisonResult {
+function compare({ reported, elr = [2], resumedAt, hasWaited = false }: ComparisonScenario): LogComparisonResult {
   const assignment = { leaderEpoch: 9, partitionEpoch: 9, replicas: [1, 2, 3], isr: [1], minInSync: 2 }
   const inSync = new InSyncReplicaTracker(1, assignment, 50, 0)
   for (const [nodeId, [syncedEnd, divergentEpoch]] of Object.entries(reported)) {
@@ -37,7 +30,7 @@ function compare({
     mayLackTail: false,
     isResuming: resumedAt === null,
   } as unknown as LocalPartition
-  const cluster = { featureLevel, broker: (nodeId: number) => ({ isFenced: !(nodeId in reported) }) }
+  const cluster = { broker: (nodeId: number) => ({ isFenced: !(nodeId in reported) }) }
   const losses = resumedAt === undefined ? [] : [{ epoch: 8, offset: resumedAt }]
   const partition = { ...assignment, leader: 1, adding: [], elr, losses } as unknown as PartitionImage
   return compareLogs(held, partition, cluster as unknown as ClusterImage, hasWaited)
@@ -52,8 +45,6 @@ test.each<[string, ComparisonScenario, LogComparisonResult]>([
     { reported: { 3: [50] }, hasWaited: true },
     { kind: 'wait', required: [2] },
   ],
-  ['waits for a limited time below feature level 6', { reported: {}, featureLevel: 5 }, { kind: 'wait', required: [] }],
-  ['leads after the wait times out below feature level 6', { reported: {}, featureLevel: 5, hasWaited: true }, LEAD],
   [
     'waits for a limited time if no other replica is eligible',
     { reported: {}, elr: [] },

@@ -40,13 +40,11 @@ const follows: ReplicaFetchEntry = {
   startOffset: 2,
   stateBytes: 0,
 }
-const fetchOf = (entries: readonly ReplicaFetchEntry[], isStreamed = false): ReplicaMessage => {
+const fetchOf = (entries: readonly ReplicaFetchEntry[]): ReplicaMessage => {
   return {
     kind: 'fetch',
-    isStreamed,
     session: 1,
     number: 2,
-    lastResponseId: 1,
     brokerEpoch: 7,
     isFullFetch: true,
     entries,
@@ -57,7 +55,7 @@ const answer = {
   kind: 'answer',
   session: 1,
   number: 2,
-  count: 0,
+  count: 1,
   entries: [
     { ...entry, kind: 'batches', ends, pieces: [new Uint8Array(40).fill(1)] },
     { ...entry, kind: 'diverged', epoch: 3, endOffset: 8 },
@@ -65,7 +63,7 @@ const answer = {
     { ...entry, kind: 'refused' },
   ],
 } as const
-const streamed = [fetchOf([{ ...follows, what: 'synced' }], true), { ...answer, count: 3 }]
+const streamed = [fetchOf([{ ...follows, what: 'synced' }]), { ...answer, count: 3 }]
 
 test('decodes a replication message as malformed if it has too many partitions or is truncated inside an entry', () => {
   const largest = concatBytes(

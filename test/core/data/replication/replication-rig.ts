@@ -55,10 +55,8 @@ export class ReplicationRig {
   readonly #links = new Map<number, ReplicaFetcher>()
   readonly #feeds = new Map<number, FollowerFetchSession>()
   readonly #config: Partial<PartitionConfig>
-  readonly #isStreamed: boolean
 
-  constructor(config: Partial<PartitionConfig> = {}, catchUpBytesPerS = 0, isStreamed = true) {
-    this.#isStreamed = isStreamed
+  constructor(config: Partial<PartitionConfig> = {}, catchUpBytesPerS = 0) {
     this.#config = config
     this.pace = new CatchUpThrottle(catchUpBytesPerS)
     this.leader = new ReplicaHost(1, this.world, config)
@@ -105,7 +103,6 @@ export class ReplicationRig {
       random,
       brokerEpoch: () => nodeId,
       localPartition: () => side.held,
-      mayStream: () => this.#isStreamed,
       send: (_, sent) => deliver(sent, (message) => feed.onFetch(message)),
       onInvalidResponse: (_, why) => this.faults.push(why),
       numbersMax: this.numbersMax,

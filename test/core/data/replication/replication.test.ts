@@ -26,14 +26,9 @@ function appendKeyed(rig: ReplicationRig, key: string, value: string | null): vo
   expect(bench.partition.append(batch, {})).toMatchObject({ kind: 'appended' })
 }
 
-describe.each([
-  ['a streamed session', true],
-  ['one response per fetch', false],
-])('replication with %s', (_, isStreamed) => {
-  const rigOf = (config = {}, bytesPerS = 0): ReplicationRig => new ReplicationRig(config, bytesPerS, isStreamed)
-
+describe('replication', () => {
   test('a follower that starts above offset 0 receives a large producer state in parts despite lost responses', () => {
-    const rig = rigOf()
+    const rig = new ReplicationRig()
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
     for (let i = 0; i < 6_000; i++) {
@@ -58,7 +53,7 @@ describe.each([
   })
 
   test('the leader sends a record to a follower only once, even if it is appended during a log read for that follower', () => {
-    const rig = rigOf()
+    const rig = new ReplicationRig()
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
     const { partition } = bench
@@ -85,7 +80,7 @@ describe.each([
   })
 
   test('reads each batch once per follower even if the next batch does not fit in the response', () => {
-    const rig = rigOf()
+    const rig = new ReplicationRig()
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
     const { partition } = bench
@@ -105,7 +100,7 @@ describe.each([
   })
 
   test('confirms a trim once every in-sync replica has the new log start offset', () => {
-    const rig = rigOf()
+    const rig = new ReplicationRig()
     rig.lead([1, 2], [1, 2])
     const { bench } = rig.leader
     const follower = rig.follow(2).bench
@@ -125,7 +120,7 @@ describe.each([
   })
 
   test('confirms a second trim that arrives while a follower is persisting the first', () => {
-    const rig = rigOf()
+    const rig = new ReplicationRig()
     rig.lead([1, 2], [1, 2])
     const { bench } = rig.leader
     const { disk, clock, partition: copy } = rig.follow(2).bench
@@ -152,7 +147,7 @@ describe.each([
     'compaction retains a tombstone only while %s',
     (why) => {
       const isArchived = why.includes('archive')
-      const rig = rigOf(COMPACTED_CONFIG)
+      const rig = new ReplicationRig(COMPACTED_CONFIG)
       rig.lead([1, 2], [1, 2, 3])
       const { bench } = rig.leader
       const [second, third] = [rig.follow(2).bench, rig.follow(3).bench]
@@ -188,7 +183,7 @@ describe.each([
   )
 
   test('if the log of a follower ends inside a range that the leader has compacted, the follower resets its log and then matches the leader', () => {
-    const rig = rigOf(COMPACTED_CONFIG)
+    const rig = new ReplicationRig(COMPACTED_CONFIG)
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
     const follower = rig.follow(2).bench
@@ -211,7 +206,7 @@ describe.each([
 
   test('a follower keeps its idempotency keys if background maintenance runs during a log reset or truncation', () => {
     for (const cuts of [false, true]) {
-      const rig = rigOf()
+      const rig = new ReplicationRig()
       // A third replica is in the ISR but never fetches, so the records to be truncated stay uncommitted.
       rig.lead(cuts ? [1, 3] : [1], [1, 2, 3])
       const { bench } = rig.leader
@@ -238,7 +233,7 @@ describe.each([
   })
 
   test('the catch-up rate limit throttles out-of-sync replicas but not in-sync ones', () => {
-    const rig = rigOf({}, 100_000)
+    const rig = new ReplicationRig({}, 100_000)
     rig.lead([1, 2], [1, 2, 3])
     const { bench } = rig.leader
     const second = rig.follow(2).bench
@@ -267,7 +262,7 @@ describe.each([
   })
 
   test('a follower with a full disk backs off and catches up once space is available', () => {
-    const rig = rigOf()
+    const rig = new ReplicationRig()
     rig.lead([1], [1, 2])
     const { bench } = rig.leader
     const follower = rig.follow(2).bench
@@ -295,7 +290,7 @@ describe.each([
   })
 
   test('a follower receives all records after its link breaks during a read on the leader', () => {
-    const rig = rigOf()
+    const rig = new ReplicationRig()
     rig.lead([1, 2], [1, 2])
     const { bench } = rig.leader
     const { partition } = bench
@@ -352,10 +347,8 @@ test.each([
   const place = { what: 'follows', leaderEpoch: 1, offset: 0, lastEpoch: -1, startOffset: 0, stateBytes: 0 } as const
   feed.onFetch({
     kind: 'fetch',
-    isStreamed: true,
     session: 1,
     number: 1,
-    lastResponseId: 0,
     brokerEpoch: 1,
     isFullFetch: true,
     entries: [0, 1].map((partition) => ({ topicId, partition, ...place })),
@@ -384,10 +377,8 @@ test('a fetch response lists a partition only once if the follower re-adds the p
     const place = { leaderEpoch: 1, offset, lastEpoch: -1, startOffset: 0, stateBytes: 0 }
     feed.onFetch({
       kind: 'fetch',
-      isStreamed: true,
       session: 1,
       number: ++number,
-      lastResponseId: 0,
       brokerEpoch: 1,
       isFullFetch: number === 1,
       entries: [{ topicId: held.topicId, partition: held.partition, what, ...place }],

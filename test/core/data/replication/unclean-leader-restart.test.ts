@@ -111,10 +111,8 @@ function createUncleanLeader(wasTruncatedByRecovery = false): {
     const isWhole = ++number === 1
     const fetch: ReplicaFetchRequest = {
       kind: 'fetch',
-      isStreamed: true,
       session: 5,
       number,
-      lastResponseId: number - 1,
       brokerEpoch: 9,
       isFullFetch: isWhole,
       entries,

@@ -8,8 +8,7 @@ import {
   describePoints,
   openBackup,
 } from '../../../../src/core/services/backup/index.ts'
-import { encodeProgress } from '../../../../src/core/services/backup/tool/documents.ts'
-import { INDEXED, type Interceptor, KEEP_MS, LocationRig, stopAt, UNINDEXED } from './location-rig.ts'
+import { type Interceptor, KEEP_MS, LocationRig, stopAt } from './location-rig.ts'
 
 const PROGRESS = 'naru-backup.progress'
 const HOUR_MS = 3_600_000
@@ -22,10 +21,10 @@ const failAt =
 const formatOf = (rig: LocationRig) =>
   Number(/"format":(\d)/.exec(Buffer.from(rig.store.files.get(MANIFEST)!).toString())![1])
 
-describe.each([UNINDEXED, INDEXED])('at feature level %d', (level) => {
+describe.each([false, true])('a history that has an index: %p', (isIndexed) => {
   /** Each point has only one topic. The next run after half of the duration drops the first point. */
   async function createHistory(): Promise<LocationRig> {
-    const rig = new LocationRig(level)
+    const rig = new LocationRig()
     for (const topic of 'abc') {
       rig.logs.clear()
       await rig
@@ -34,7 +33,7 @@ describe.each([UNINDEXED, INDEXED])('at feature level %d', (level) => {
         .backUp(KEEP_MS)
     }
     expect(rig.warnings).toEqual([])
-    return rig
+    return isIndexed ? rig : rig.useOldFiles('level 10: a history with one topic in each point')
   }
 
   test('a run deletes the files of the dropped points, and no file that a backup has not written', async () => {
@@ -50,22 +49,13 @@ describe.each([UNINDEXED, INDEXED])('at feature level %d', (level) => {
     expect(rig.names().sort()).toEqual([...foreign, MANIFEST, rig.names('batches/c')[0]].sort())
   })
 
-  test('a topic is not reported as dropped while the oldest kept point has it', async () => {
-    const rig = new LocationRig(level).write('a')
-    for (let i = 0; i < 2; i++) await rig.backUp(KEEP_MS)
-    rig.drop('a').pass(KEEP_MS / 2)
-    for (let i = 0; i < 2; i++) await rig.backUp()
-    expect(await rig.pass(KEEP_MS / 2).backUp()).toMatchObject({ points: 4, droppedTopics: [] })
-  })
-
   test('a damaged point loses no data file, and does not stop later runs or its own expiry', async () => {
     const rig = await createHistory()
     const [name] = rig.names('points/')
     rig.store.files.delete(name)
     expect((await describePoints(rig.tool(), await openBackup(rig.tool()))).damaged).toEqual([`${name} is missing`])
-    rig.featureLevel = INDEXED
     await rig.backUp()
-    expect([rig.names('batches/').length, rig.warnings.length]).toEqual([3, level === INDEXED ? 0 : 1])
+    expect([rig.names('batches/').length, rig.warnings.length]).toEqual([3, isIndexed ? 0 : 1])
     await rig.pass(KEEP_MS / 2).backUp()
     await rig.expectIntact()
     expect([rig.names('batches/').length, formatOf(rig)]).toEqual([2, 3])
@@ -122,34 +112,22 @@ describe.each([UNINDEXED, INDEXED])('at feature level %d', (level) => {
     expect(await run.resume()).toHaveProperty('message', expect.stringContaining('has disappeared'))
     expect(rig.names('points/')).toHaveLength(3)
   })
-
-  test('a run that drops nothing reads no earlier point but the previous and the oldest', async () => {
-    const rig = new LocationRig(level).write('b')
-    for (let i = 0; i < 6; i++) await rig.write('a').backUp(KEEP_MS)
-    if (level === INDEXED) rig.drop('b')
-    const operations: string[] = []
-    await rig.backUp(undefined, (operation) => operations.push(operation))
-    expect(operations.filter((one) => / points\/./.test(one)).map((one) => one.split(' ')[0])).toEqual([
-      'read',
-      'read',
-      'put',
-    ])
-  })
 })
 
-test('a location gains the index only at its feature level, and then keeps it', async () => {
+test.each([
+  ['one point', 0, 1, 2],
+  ['a history', KEEP_MS, 2, 4],
+])('%s without an index gains one, and keeps its points', async (kind, keepMs, format, points) => {
   const rig = new LocationRig()
-  for (const [level, keepMs, format] of [
-    [UNINDEXED, 0, 1],
-    [UNINDEXED, KEEP_MS, 2],
-    [INDEXED, KEEP_MS, 3],
-    [UNINDEXED, KEEP_MS, 3],
-  ]) {
-    rig.featureLevel = level
-    await rig.drop('b').write('a', 'b').backUp(keepMs)
-    expect([formatOf(rig), rig.names('manifests/').length]).toEqual([format, format === 3 ? 1 : 0])
-  }
-  expect(await rig.expectIntact()).toHaveLength(4)
+  const grow = (): LocationRig => rig.drop('b').write('a', 'b')
+  for (let i = 0; i < 3; i++)
+    await grow()
+      .pass(KEEP_MS / 2)
+      .backUp(keepMs)
+  expect(formatOf(rig.useOldFiles(`level 10: ${kind} of a growing topic`))).toBe(format)
+  await grow().backUp(KEEP_MS)
+  expect([formatOf(rig), rig.names('manifests/').length]).toEqual([3, 1])
+  expect(await rig.expectIntact()).toHaveLength(points)
 })
 
 test('a point, the progress file and the index do not repeat the files of earlier points', async () => {
@@ -269,14 +247,6 @@ describe('with another run', () => {
     await first.resume()
     expect(await second.resume()).toBeInstanceOf(Error)
     await rig.expectIntact()
-  })
-
-  test('a run that takes the location from an older version deletes nothing', async () => {
-    const rig = await createPoint()
-    const progress = { id: '0'.repeat(16), clusterId: rig.clusterId, partitions: [] }
-    rig.store.files.set(PROGRESS, encodeProgress(rig.tool().codec, progress))
-    await rig.backUp()
-    expect(rig.names('batches/a')).toHaveLength(1)
   })
 
   test('a lost manifest is not replaced with the copy of a killed run', async () => {
@@ -441,4 +411,25 @@ describe('a run and its cluster', () => {
       expect.stringContaining('To keep earlier points'),
     ])
   })
+})
+
+test('a topic is not reported as dropped while the oldest kept point has it', async () => {
+  const rig = new LocationRig().write('a')
+  for (let i = 0; i < 2; i++) await rig.backUp(KEEP_MS)
+  rig.drop('a').pass(KEEP_MS / 2)
+  for (let i = 0; i < 2; i++) await rig.backUp()
+  expect(await rig.pass(KEEP_MS / 2).backUp()).toMatchObject({ points: 4, droppedTopics: [] })
+})
+
+test('a run that drops nothing reads no earlier point but the previous and the oldest', async () => {
+  const rig = new LocationRig().write('b')
+  for (let i = 0; i < 6; i++) await rig.write('a').backUp(KEEP_MS)
+  rig.drop('b')
+  const operations: string[] = []
+  await rig.backUp(undefined, (operation) => operations.push(operation))
+  expect(operations.filter((one) => / points\/./.test(one)).map((one) => one.split(' ')[0])).toEqual([
+    'read',
+    'read',
+    'put',
+  ])
 })

@@ -1,7 +1,7 @@
 // Runs the backup tool against a model of a cluster, and can stop a command at any of its file operations.
 
 import { expect } from 'bun:test'
-import { FEATURE_LEVELS, type TopicConfigPatch } from '../../../../src/core/cluster/metadata/index.ts'
+import { NEWEST_FEATURE_LEVEL, type TopicConfigPatch } from '../../../../src/core/cluster/metadata/index.ts'
 import { concatBytes, type TopicId } from '../../../../src/core/foundation/base/index.ts'
 import {
   type BackupCluster,
@@ -19,10 +19,9 @@ import { bunCodec } from '../../../../src/edge/host/index.ts'
 import { SimClock } from '../../../sim/clock.ts'
 import { createToolContext, MemoryBackupFiles } from '../../../sim/cluster/backup/tool.ts'
 import { SimRandom } from '../../../sim/random.ts'
+import { readOldBackup } from '../../../support/old-data/index.ts'
 
 export const KEEP_MS = 60_000
-export const INDEXED: number = FEATURE_LEVELS.mergedBackupFiles
-export const UNINDEXED = FEATURE_LEVELS.backupIndex - 1
 
 /** Runs before each file operation, such as "put naru-backup.manifest". It can delay the operation, or fail it. */
 export type Interceptor = (operation: string) => unknown
@@ -49,8 +48,6 @@ export class LocationRig {
   readonly #cuts = new Map<string, Logs>()
   #written = 0
 
-  constructor(public featureLevel = INDEXED) {}
-
   /** Topics are named with one letter. */
   write(...topics: string[]): this {
     for (const topic of topics) {
@@ -69,6 +66,13 @@ export class LocationRig {
 
   pass(ms: number): this {
     this.clock.wallOffsetMs += ms
+    return this
+  }
+
+  /** Replaces the location with one of old-data/recipes.ts.txt, whose recipe has taken the same steps as this rig. */
+  useOldFiles(name: string): this {
+    this.store.files.clear()
+    for (const [file, bytes] of readOldBackup(name)) this.store.files.set(file, bytes)
     return this
   }
 
@@ -134,7 +138,7 @@ export class LocationRig {
       address: 'model',
       updateLease: async () => {},
       reportCompletion: async () => {},
-      restore: async () => ({ warnings: [] }),
+      restore: async () => ({ warnings: [], target: { hasArchive: false, hasKafkaListener: false, brokerCount: 1 } }),
       takeCut: async (backup) => {
         this.#cuts.set(
           backup,
@@ -161,7 +165,7 @@ export class LocationRig {
             },
           ],
         }))
-        const { clusterId, featureLevel } = this
+        const [{ clusterId }, featureLevel] = [this, NEWEST_FEATURE_LEVEL]
         const createdAt = this.clock.now() + this.brokerOffsetMs
         return { clusterId, featureLevel, createdAt, nextEpoch: 2, topicDefaults: {}, metadata: [], topics }
       },

@@ -227,11 +227,6 @@ test.each<[TopicConfigPatch, number]>([
   expect(rig.names('batches/')).toHaveLength(count)
 })
 
-test('a cluster that can still return to version 0.7.0 gets no merged files', async () => {
-  const rig = await addPoints(Object.assign(createRig(2), { featureLevel: 11 }), 2)
-  expect(rig.names('batches/')).toHaveLength(2)
-})
-
 test('a run keeps every file that a restore of the previous point may be reading', async () => {
   const rig = await addPoints(new LocationRig(), 40)
   expect(rig.names('batches/')).toHaveLength(40)

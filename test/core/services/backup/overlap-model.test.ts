@@ -11,31 +11,31 @@ import {
   openBackup,
   readStoredTopic,
 } from '../../../../src/core/services/backup/index.ts'
-import { INDEXED, type Interceptor, KEEP_MS, LocationRig, stopAt, UNINDEXED } from './location-rig.ts'
+import { type Interceptor, KEEP_MS, LocationRig, stopAt } from './location-rig.ts'
 
 const STOPS_TWICE = process.env['NARU_OVERLAP_STOPS'] === '2'
 
 interface Scenario {
-  /** The durations of the history and the feature levels: of the existing points, and then of the overlapping runs. */
+  /** The durations of the history: of the existing points, and then of the overlapping runs. */
   readonly keepMs: readonly [before: number | null, after: number]
-  readonly levels: readonly [before: number, after: number]
+  /** The name of the old files that take the place of the existing points. */
+  readonly oldFiles?: string
   /** Whether the overlapping runs merge files, and split a merged file of a trimmed topic. */
   readonly merges?: true
 }
 
 const SCENARIOS: Record<string, Scenario> = {
-  'a history': { keepMs: [KEEP_MS, KEEP_MS], levels: [INDEXED, INDEXED] },
-  'a history without an index': { keepMs: [KEEP_MS, KEEP_MS], levels: [UNINDEXED, UNINDEXED] },
-  'a history that gains an index': { keepMs: [KEEP_MS, KEEP_MS], levels: [UNINDEXED, INDEXED] },
-  'a history that begins': { keepMs: [0, KEEP_MS], levels: [INDEXED, INDEXED] },
-  'a history that ends': { keepMs: [KEEP_MS, 0], levels: [INDEXED, INDEXED] },
-  'a single point': { keepMs: [0, 0], levels: [UNINDEXED, UNINDEXED] },
-  'a history that merges files': { keepMs: [KEEP_MS, KEEP_MS], levels: [INDEXED, INDEXED], merges: true },
-  'a single point that merges files': { keepMs: [0, 0], levels: [INDEXED, INDEXED], merges: true },
-  'an empty location': { keepMs: [null, KEEP_MS], levels: [INDEXED, INDEXED] },
+  'a history': { keepMs: [KEEP_MS, KEEP_MS] },
+  'a history that gains an index': { keepMs: [KEEP_MS, KEEP_MS], oldFiles: 'level 10: a history of a growing topic' },
+  'a history that begins': { keepMs: [0, KEEP_MS] },
+  'a history that ends': { keepMs: [KEEP_MS, 0] },
+  'a single point that gains an index': { keepMs: [0, 0], oldFiles: 'level 10: one point of a growing topic' },
+  'a history that merges files': { keepMs: [KEEP_MS, KEEP_MS], merges: true },
+  'a single point that merges files': { keepMs: [0, 0], merges: true },
+  'an empty location': { keepMs: [null, KEEP_MS] },
 }
 
-describe.each(Object.entries(SCENARIOS))('in %s', (_, { keepMs, levels, merges }) => {
+describe.each(Object.entries(SCENARIOS))('in %s', (_, { keepMs, oldFiles, merges }) => {
   /** Topic `a` grows. The log of `b` is replaced, so each point has a file that goes when the point is dropped. */
   const change = (rig: LocationRig): LocationRig =>
     rig
@@ -69,11 +69,12 @@ describe.each(Object.entries(SCENARIOS))('in %s', (_, { keepMs, levels, merges }
     stops: readonly number[],
     isConditional: boolean,
   ): Promise<boolean[]> {
-    const rig = new LocationRig(levels[0])
+    const rig = new LocationRig()
     if (merges) rig.filesPerMerge = 2
     for (let i = 0; keepMs[0] !== null && i < 3; i++) await change(rig).backUp(keepMs[0])
     if (merges) rig.startOffsets.set('a', 1)
-    Object.assign(rig, { featureLevel: levels[1], hasConditionalWrites: isConditional })
+    if (oldFiles !== undefined) rig.useOldFiles(oldFiles)
+    rig.hasConditionalWrites = isConditional
     const check = async (): Promise<string[]> =>
       keepMs[0] === null && !rig.store.files.has(BACKUP_MANIFEST_FILE_NAME) ? [] : rig.expectIntact()
     const first = await stopAt(stops[0], (intercept) => commands[names[0]](rig, intercept))

@@ -1,12 +1,7 @@
 // Tests when a topic inherits `protected=data` from a topic whose dead letters or results it has.
 
 import { expect, test } from 'bun:test'
-import {
-  CopySources,
-  FEATURE_LEVELS,
-  type TopicImage,
-  type TopicReply,
-} from '../../../../src/core/cluster/metadata/index.ts'
+import { CopySources, type TopicImage, type TopicReply } from '../../../../src/core/cluster/metadata/index.ts'
 import type { TopicId } from '../../../../src/core/foundation/base/index.ts'
 import type { Usage } from '../../../../src/core/services/changes/effect.ts'
 import { ChangeService } from '../../../../src/core/services/changes/index.ts'
@@ -26,7 +21,6 @@ function start(usage: Usage, protection = 'data'): ChangeService {
     sources: ['plain', 'safe'],
   } as const
   const image = {
-    featureLevel: FEATURE_LEVELS.protectedData,
     topics: () => topics,
     topicNamed: (name: string) => topics.find((one) => one.name === name) ?? null,
     copySources: CopySources.empty.apply(entry),

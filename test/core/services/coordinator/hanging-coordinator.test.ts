@@ -44,7 +44,7 @@ test.each([
     timers: new Timers(clock),
     retrier: createRetrier(new Timers(clock)),
     routes: {
-      image: { featureLevel: 5, topicNamed: () => topic },
+      image: { topicNamed: () => topic },
       checkLocalLeadership: () => ({ kind: 'not-leader', leader }),
     },
     callCoordinator: ({ leader: asked }: { leader: typeof HANGING_BROKER }) =>
@@ -78,7 +78,7 @@ test.each([
     timers: new Timers(clock),
     retrier: createRetrier(new Timers(clock)),
     routes: {
-      image: { featureLevel: 5, topicNamed: () => ({ nextPartition: 1, partitions: [] }) },
+      image: { topicNamed: () => ({ nextPartition: 1, partitions: [] }) },
       checkLocalLeadership: () => ({ kind: 'not-leader', leader: NEXT_COORDINATOR }),
     },
     callCoordinator: async () => ({ kind: replies.shift() ?? 'coordinator-loading' }),

@@ -85,7 +85,7 @@ function createContext(given: World): ErasureContext {
     topics: () => topics,
     topicNamed: (name: string) => topics.find((one) => one.name === name) ?? null,
     copySources: world.hasUnknownSources ? CopySources.empty.apply(entry) : CopySources.empty,
-    erasureLevelAt: LEVEL_RAISED_AT,
+    hasFeatureSince: () => LEVEL_RAISED_AT,
   }
   const fetchPath = {
     statuses: async ({ name }: TopicImage) => new Map([[0, { endOffset: world.records[name].length }]]),

@@ -118,8 +118,7 @@ class Rig {
       topicById: find,
       losses: () => this.losses,
       copySources,
-      featureLevel: 14,
-      erasureLevelAt: 0,
+      hasFeatureSince: () => 0,
       erasures: { inForce: () => this.otherErasures },
     }
     return {
@@ -135,6 +134,8 @@ class Rig {
       ) => {
         if (kind === 'erasure-queues')
           return { kind: 'erasure-queue-list', queues: topicId === 'r' ? [] : [{ queue: 'q' }] }
+        if (kind === 'erasure-schedules')
+          return this.replies[kind] ?? { kind: 'erasure-schedule-list', names: [], count: 0 }
         this.actions.push(`stop ${topicId} ${jobs.map(({ offset }) => offset).join()}`)
         return this.replies[kind] ?? { kind: 'erasure-count', count: jobs.length }
       },

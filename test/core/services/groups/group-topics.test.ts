@@ -51,7 +51,7 @@ test.each([
     isStandalone,
     topicDefaults: { config: {} },
     replicas: { route: () => served, localPartition: (_, partition) => (open.includes(partition) ? {} : null) },
-    metadata: { image: { featureLevel: 11, topicNamed: () => topic, topicById: () => topic } },
+    metadata: { image: { topicNamed: () => topic, topicById: () => topic } },
   })
   expect(createGroupTopicLookup(routes, 1).topicNamed('t').partitions).toEqual(assigned)
 })

@@ -1,8 +1,6 @@
 // With `countAllAttempts`, `attemptsMax` limits the requests that reach the endpoint for each job.
 
 import { expect, test } from 'bun:test'
-import { PUSH_SETTINGS } from '../../../../src/core/services/queues/index.ts'
-import { requiredFeatureLevel } from '../../../../src/core/services/queues/machine/stored/setting-table.ts'
 import { PushRig, response, UNREACHABLE } from './push-rig.ts'
 
 const FAILURES = [
@@ -29,10 +27,4 @@ test.each([
   push.put({ countAllAttempts }, { attemptsMax: 2 })
   push.produce(20, 3_600_000)
   expect(push.rig.states()[0]).toEndWith('dead 0')
-})
-
-test('the setting requires feature level 13 only if it is on', () => {
-  expect([false, true].map((countAllAttempts) => requiredFeatureLevel(PUSH_SETTINGS, { countAllAttempts }))).toEqual([
-    0, 13,
-  ])
 })

@@ -191,9 +191,3 @@ test('a push queue serves its levels in order, merges across them, and obeys the
   expect(rig.describe().totals).toMatchObject({ completed: 5, merged: 3, failed: 2 })
   expect(rig.values('jobs.q.dead')).toEqual(['failing'])
 })
-
-test('refuses the options below feature level 14', () => {
-  const rig = new QueueRig({ settings: { raisePolicy: 'hold' } }).startAtLevel(13).create('jobs')
-  expect(send(rig, { attemptsMax: 1 })).toMatchObject({ reason: 'feature-level' })
-  expect(rig.submit({ kind: 'alter-topic', name: 'jobs', config: { priorities: 3 } })).toBe('invalid-topic')
-})

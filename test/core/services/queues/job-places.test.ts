@@ -187,16 +187,18 @@ test.each([{}, { debounce: 'd' }])('the retry of a cancelled delayed job is reje
   expect(rig.scheduled).toMatchObject({ kind: 'scheduled-ended', id: 'named', isCancelledInQueue: true })
 })
 
-describe.each([10, 11])('at feature level %d, a record with the schedule id of a cancelled job', (featureLevel) => {
-  const start = (): JobRig =>
-    new JobRig({ settings: { raisePolicy: 'hold' } })
-      .startAtLevel(featureLevel)
-      .create('jobs')
-      .create('results', 1, { keyIndex: 'on' })
-      .put({ results: 'results' })
+describe.each(['today', 'at level 10'])('a record with the schedule id of a job that was cancelled %s', (when) => {
+  /** Returns the job's delivery time too. With `isAbsolute`, the job has a time instead of a delay. */
+  function startCancelled(isAbsolute = false): { rig: JobRig; deliverAt: number } {
+    const rig = new JobRig()
+    if (when === 'today') {
+      rig.start().create('jobs').create('results', 1, { keyIndex: 'on' }).put({ results: 'results' })
+      rig.send(WAIT_MS, 'named', isAbsolute ? { deliverAt: Math.floor(rig.broker.nowMs()) + 9 * WAIT_MS } : {}).cancel()
+    } else rig.startOnOldFolder(`level 10: a cancelled job with a ${isAbsolute ? 'time in 180' : 'delay of 20'} s`)
+    return { rig, deliverAt: rig.find().delayed!.deliverAt }
+  }
   const resend = (delayMs: number, options: SendOptions = {}): JobRig => {
-    const rig = start().send(WAIT_MS, 'named')
-    rig.cancel()
+    const { rig } = startCancelled()
     rig.restart().send(delayMs, 'named', options).pass(delayMs)
     return rig
   }
@@ -215,7 +217,7 @@ describe.each([10, 11])('at feature level %d, a record with the schedule id of a
   })
 
   test('runs if it has another delay', () => {
-    expect(resend(WAIT_MS + (featureLevel === 10 ? 61_000 : 1)).drain()).toBe(1)
+    expect(resend(WAIT_MS + (when === 'today' ? 1 : 61_000)).drain()).toBe(1)
   })
 
   test('is rejected if only its trace context differs', () => {
@@ -223,9 +225,7 @@ describe.each([10, 11])('at feature level %d, a record with the schedule id of a
   })
 
   test.each(['time', 'remaining delay'])('is rejected if a late retry gives the same %s', (form) => {
-    const rig = start()
-    const deliverAt = Math.floor(rig.broker.nowMs()) + 9 * WAIT_MS
-    rig.send(WAIT_MS, 'named', { deliverAt }).cancel()
+    const { rig, deliverAt } = startCancelled(true)
     rig.pass(61_000)
     // `send` first lets 5 ms pass.
     rig.send(deliverAt - Math.floor(rig.broker.nowMs()) - 5, 'named', form === 'time' ? { deliverAt } : {})
@@ -233,10 +233,8 @@ describe.each([10, 11])('at feature level %d, a record with the schedule id of a
   })
 
   test.each([0, 61_000])('runs only if its delivery time has moved, by %d ms', (movedMs) => {
-    const rig = start()
-    const deliverAt = rig.broker.nowMs() + WAIT_MS
-    rig.send(WAIT_MS, 'named', { deliverAt }).cancel()
-    rig.send(WAIT_MS, 'named', { deliverAt: deliverAt + movedMs }).pass(movedMs)
+    const { rig, deliverAt } = startCancelled(true)
+    rig.send(WAIT_MS, 'named', { deliverAt: deliverAt + movedMs }).pass(8 * WAIT_MS + movedMs)
     expect(rig.drain()).toBe(Number(movedMs > 0))
   })
 })

@@ -59,12 +59,10 @@ test('a push queue sends one request for each key', () => {
   expect([push.sent.length, push.rig.describe().totals!.completed]).toEqual([3, 300])
 })
 
-test('merging needs key order and feature level 14', () => {
+test('merging needs key order', () => {
   const put = (rig: QueueRig, settings: Partial<QueueSettings>) =>
     rig.run(rig.broker.queues.put({ ...JOBS_QUEUE, settings, deadLetterIfNew: null, from: { kind: 'earliest' } }))
   expect(put(new QueueRig().start().create('jobs'), { merge: true })).toMatchObject({ kind: 'merge-conflict' })
-  const old = new QueueRig({ settings: { raisePolicy: 'hold' } }).startAtLevel(13).create('jobs')
-  expect(JSON.stringify(put(old, MERGE))).toContain('14')
   const rig = start()
   expect(rig.run(rig.broker.queues.setOrder(JOBS_QUEUE, 'none'))).toMatchObject({ kind: 'order-fixed', why: 'merge' })
 })

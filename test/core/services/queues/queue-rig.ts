@@ -29,13 +29,6 @@ export class QueueRig extends BrokerRig {
     return this
   }
 
-  /** Starts a broker whose `raisePolicy` is `hold` at a feature level. */
-  startAtLevel(level: number): this {
-    this.start().run(this.broker.member.upgrade({ kind: 'upgrade-cluster', level, isDryRun: false }))
-    if (this.broker.image.featureLevel !== level) throw new Error(`the broker is not at level ${level}`)
-    return this
-  }
-
   /** Adds jobs whose value is their key. */
   add(count: number, keyOf: (i: number) => string = () => 'job'): this {
     this.produce(

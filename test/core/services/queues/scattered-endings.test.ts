@@ -11,7 +11,6 @@ import { loseAllUnsynced } from '../../../sim/disk.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { withLimits } from '../../../sim/small-limits.ts'
 import { CAPACITIES } from '../../../../src/core/health/capacities.ts'
-import { FEATURE_LEVELS } from '../../../../src/core/cluster/metadata/index.ts'
 import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from './queue-rig.ts'
 import type { EndingRange } from '../../../../src/core/services/queues/machine/stored/ending-ranges.ts'
 import type { QueueState } from '../../../../src/core/services/queues/machine/state/queue.ts'
@@ -138,8 +137,8 @@ test.each([
     })
     let writtenBytes = 0
     const encode = queueRecordCodec.encode.bind(queueRecordCodec)
-    queueRecordCodec.encode = (record, isPacked) => {
-      const stored = encode(record, isPacked)
+    queueRecordCodec.encode = (record) => {
+      const stored = encode(record)
       if (record.kind === 'ended' || record.kind === 'endings')
         writtenBytes += stored.key!.length + stored.value!.length
       return stored
@@ -194,12 +193,10 @@ test('the jobs that reuse the offsets of a lost tail do not inherit its endings'
   expect(stateOf(rig).endingPageBytes).toBe(0)
 })
 
-test('stores no page below feature level 14, and later keeps the unknown jobs unknown', () => {
-  const rig = new QueueRig({ settings: { raisePolicy: 'hold' } }).startAtLevel(FEATURE_LEVELS.endingPages - 1)
-  runJobs(rig.create('jobs').put(), everyTenth(2_000))
+test('keeps the jobs unknown whose endings overflowed before feature level 14', () => {
+  const rig = new QueueRig().startOnOldFolder('level 13: every tenth of 2,000 jobs is discarded')
   const before = [0, 1, 1_990].map((offset) => lookUp(rig, offset))
   expect([stateOf(rig).endingPageBytes, before]).toEqual([0, ['overflow', 'overflow', 'discarded']])
-  rig.run(rig.broker.member.upgrade({ kind: 'upgrade-cluster', level: FEATURE_LEVELS.endingPages, isDryRun: false }))
   runJobs(rig, everyTenth(2_000), 2_000)
   expect([0, 1, 1_990, 2_000, 2_001].map((offset) => lookUp(rig, offset))).toEqual([
     ...before,

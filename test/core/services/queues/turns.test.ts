@@ -59,10 +59,11 @@ test.each([
   [8, 0, 0],
   [8, HOUR_MS - 1, 0],
   [8, HOUR_MS, 1],
-  [9, 0, 1],
+  [15, 0, 1],
 ])('an hourly limit from level %d, loaded %d ms after the upgrade, allows %d jobs', (featureLevel, ms, count) => {
-  const rig = Object.assign(new QueueMachineRig(), { featureLevel, nowMs: 100 * HOUR_MS })
-  rig.put({ fair: true, ratePerKeyPerS: HOURLY }).featureLevel = 9
+  const rig = Object.assign(new QueueMachineRig(), { nowMs: 100 * HOUR_MS })
+  if (featureLevel === 8) rig.loadOldLog('level 8: an hourly limit for each key')
+  else rig.put({ fair: true, ratePerKeyPerS: HOURLY })
   rig.put({ leaseMs: HOUR_MS }).ask({ kind: 'refresh' })
   const limiter = new RateLimiter(rig.machine.queue(TEST_QUEUE_NAME)!, 'ratePerKeyPerS')
   limiter.restore(rig.nowMs + ms, 0)

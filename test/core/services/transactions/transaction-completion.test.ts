@@ -40,7 +40,7 @@ function createCoordinator(clock: SimClock, replica: FakeReplica, tell: () => Pr
       events: { info: () => {}, warn: () => {}, error: () => {} },
       producerIds: { next: () => Promise.resolve({ producerId: nextId++, producerEpoch: 0 }) },
       notCoordinator: () => ({ kind: 'not-coordinator', leader: null }),
-      machine: { countsRows: () => true, storesResultPartitions: () => true, lossesOf: () => [] },
+      machine: { lossesOf: () => [] },
       markerWriter: { notifyParticipants: tell },
     } as unknown as TransactionCoordinatorContext,
   )

@@ -187,7 +187,7 @@ test('a request of several batches replaces each record and reports each changed
   expect(rig.values('t')).toEqual(Array(2_000).fill('2'))
 })
 
-test('rejects invalid debounce fields, and any debounce id below feature level 7, without creating the topic', () => {
+test('rejects invalid debounce fields without creating the topic', () => {
   const rig = new BrokerRig().start()
   const invalid = [
     ...['', 'a/b', 'x'.repeat(201), 7, null].map((debounce) => [{ debounce }]),
@@ -203,8 +203,5 @@ test('rejects invalid debounce fields, and any debounce id below feature level 7
         records.map((fields) => ({ value: 1, ...SETTINGS, ...fields })),
       ),
     ).toMatchObject({ code: 'invalid' })
-  const older = { codec: bunCodec, nowMs: () => 1e12, image: { featureLevel: 6, topicNamed: () => null } }
-  const refused = send(rig, [{ value: 1, ...SETTINGS }], undefined, older)
-  expect(refused).toMatchObject({ code: 'unsupported', detail: expect.stringContaining('requires feature level 7') })
   expect(rig.broker.image.topicNamed('t')).toBeNull()
 })

@@ -8,7 +8,7 @@ import { keyOrderFindings } from '../../../../src/core/health/index.ts'
 import { HashSlotToPartitionTable } from '../../../../src/core/storage/record/index.ts'
 import { buildIdempotencyKey } from '../../../support/broker-rig.ts'
 import { encodeBatch } from '../../../support/kafka/batches.ts'
-import { errorOf, KafkaRig, override } from './kafka-rig.ts'
+import { errorOf, KafkaRig } from './kafka-rig.ts'
 import kafkajs from 'kafkajs'
 
 const PARTITIONS = [0, 1, 2, 3, 4, 5]
@@ -93,7 +93,7 @@ test('a retry stores nothing again, whether its first attempt came before or aft
   ])
 })
 
-test('the default partitioner applies to the topics that Kafka clients create, from feature level 10', () => {
+test('the default partitioner applies to the topics that Kafka clients create', () => {
   const rig = start().listen({ partitioner: 'murmur2' })
   const create = (name: string) => rig.send('Metadata', { topics: [{ name }], allowAutoTopicCreation: true })
   create('auto')
@@ -103,13 +103,9 @@ test('the default partitioner applies to the topics that Kafka clients create, f
     ],
   })
   rig.send('AlterConfigs', { resources: [{ resourceType: 2, resourceName: 'own', configs: [] }] })
-  using _ = override(rig.broker.image, { featureLevel: 9 })
-  expect(alter(rig, 'crc32')).toBe('invalid-topic')
-  create('old')
-  expect(['auto', 'own', 'old', 't'].map((name) => rig.broker.image.topicNamed(name)!.partitioner)).toEqual([
+  expect(['auto', 'own', 't'].map((name) => rig.broker.image.topicNamed(name)!.partitioner)).toEqual([
     'murmur2',
     'crc32',
-    undefined,
     undefined,
   ])
 })

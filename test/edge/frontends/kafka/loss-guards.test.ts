@@ -39,11 +39,8 @@ describe('leadership', () => {
       expect(() => rig.send(api, {})).toThrow(DisconnectedError)
   })
 
-  test.each([
-    ['member', { isWithdrawn: true }],
-    ['image', { featureLevel: 8 }],
-  ] as const)('a broker whose %s has %j refuses connections', (part, state) => {
-    using _ = override(rig.broker[part], state)
+  test('a broker that has withdrawn refuses connections', () => {
+    using _ = override(rig.broker.member, { isWithdrawn: true })
     expect(rig.listener.connect().isClosed).toBe(true)
   })
 

@@ -3,7 +3,7 @@
 import { beforeEach, expect, test } from 'bun:test'
 import { TIMESTAMP_TYPE_CHANGES_MAX } from '../../../../src/core/cluster/metadata/kafka-topic-fields.ts'
 import { decodeBatches, encodeBatch } from '../../../support/kafka/batches.ts'
-import { KafkaRig, override } from './kafka-rig.ts'
+import { KafkaRig } from './kafka-rig.ts'
 
 let rig: KafkaRig
 beforeEach(() => void (rig = new KafkaRig().start().create('t', 1)))
@@ -56,10 +56,4 @@ test('the first records keep their type when the list of changes overflows', () 
   const last = write(2)
   rig.crash()
   expect(readTimes()).toEqual([1, last])
-})
-
-test('below feature level 11, no change is stored', () => {
-  using _ = override(rig.broker.image, { featureLevel: 10 })
-  setType('LogAppendTime')
-  expect(rig.broker.image.topicNamed('t')).not.toHaveProperty('timestampTypeChanges')
 })

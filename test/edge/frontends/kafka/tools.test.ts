@@ -61,16 +61,12 @@ test('durability, retention and sizes read back as enforced, and too large a rec
 })
 
 test.each([
-  [11, 1_048_588, 1_048_576, false],
-  [11, 5_000_000, 5_000_000, false],
-  [11, 10_485_772, 10_485_760, false],
-  [11, 2_147_483_647, 10_485_760, true],
-  [10, 5_000_000, 1_048_576, true],
-])('at level %d, max.message.bytes=%d allows records of %d bytes', (featureLevel, declared, bytes, isClamped) => {
-  {
-    using _ = override(rig.broker.image, { featureLevel })
-    create({ 'max.message.bytes': String(declared) })
-  }
+  [1_048_588, 1_048_576, false],
+  [5_000_000, 5_000_000, false],
+  [10_485_772, 10_485_760, false],
+  [2_147_483_647, 10_485_760, true],
+])('max.message.bytes=%d allows records of %d bytes', (declared, bytes, isClamped) => {
+  create({ 'max.message.bytes': String(declared) })
   // Neither the new level nor a change of another setting raises the limit.
   rig.send('IncrementalAlterConfigs', { resources: [{ ...resource, configs: [{ name: 'flush.ms', value: '1' }] }] })
   expect(readOwnSettings()['max.message.bytes']).toBe(String(isClamped ? bytes : declared))
@@ -112,19 +108,6 @@ test('a name with two underscores is ordinary, unless it is internal', () => {
   rig.actAs('connect', [{ actions: ['create', 'read', 'write'], topics: ['__*'] }])
   expect([create({}, name), rig.write(name, ['x']), rig.broker.image.names]).toEqual([null, 0, [name]])
   for (const internal of INTERNAL_TOPICS) expect(create({}, internal)).toBe('TOPIC_AUTHORIZATION_FAILED')
-})
-
-test('below feature level 10, nothing is stored that an older broker would misread', () => {
-  using _ = override(rig.broker.image, { featureLevel: 9 })
-  expect([
-    create({}, '__mine'),
-    create({ 'message.timestamp.type': 'LogAppendTime' }),
-    create({ 'naru.partitioner': 'crc32' }),
-  ]).toEqual(['INVALID_TOPIC_EXCEPTION', 'INVALID_CONFIG', 'INVALID_CONFIG'])
-  expect([create({ 'compression.type': 'lz4' }), rig.broker.image.topicNamed('t')!.kafkaSettings]).toEqual([
-    null,
-    undefined,
-  ])
 })
 
 test('a producer continues after it has given up a first batch that was too large', () => {

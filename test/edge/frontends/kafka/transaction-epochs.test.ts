@@ -96,13 +96,6 @@ test('a write adds only the partitions that the caller may write in a transactio
   expect([...rig.broker.transactions.all()][0].partitions).toHaveLength(1)
 })
 
-test('below feature level 10, the new versions keep the older protocol', () => {
-  const session = rig.transact('t', ['a'], 'leave open')
-  using _ = override(rig.broker.image, { featureLevel: 9 })
-  expect(end(session, true)).toMatchObject({ errorCode: 0, producerId: -1 })
-  expect(write(session, 'b', 1)).toBe('TRANSACTION_ABORTABLE')
-})
-
 test('an operator terminates the transaction of another key, and then sees it as aborted', () => {
   for (let round = 0; round < 2; round++) {
     const open = rig.actAs('app', WRITER).transact('t', ['x'], 'leave open')

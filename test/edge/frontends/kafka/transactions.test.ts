@@ -183,8 +183,6 @@ test('new names evict unused ones at the limit, but not one with an open transac
 test('a name gets a new producer id before its epoch overflows, and the old id is fenced', () => {
   const machine = new TransactionMachine({
     tokenOf: () => '',
-    countsRows: () => true,
-    storesResultPartitions: () => true,
     lossesOf: () => [],
   })
   const start = (producerId: number, replaces: { producerId: number; epoch: number } | null = null) => {

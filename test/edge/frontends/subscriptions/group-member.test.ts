@@ -186,16 +186,6 @@ test.each([
   expect(upgrade.mock.calls).toMatchObject([[request, { data: { isProxied } }]])
 })
 
-test('a member with keepMember leaves at once below feature level 12', () => {
-  const rig = createTwoPartitionRig()
-  const ann = joinGroup(rig, 'ann', { keepMember: true })
-  const image = Object.create(rig.broker.image, { featureLevel: { value: 11 } })
-  Object.defineProperty(rig.broker, 'image', { value: image })
-  ann.hangUp(1000)
-  rig.settle()
-  expect(memberNames(rig)).toEqual([])
-})
-
 test('a kept member that reconnects has its partitions and its own session timeout again', () => {
   const rig = createTwoPartitionRig()
   const first = joinGroup(rig, 'ann', { keepMember: true })

@@ -1,4 +1,4 @@
-// The metadata of an erasure (feature level 14). docs/internals/erasure.md describes its steps.
+// The metadata of an erasure. docs/internals/erasure.md describes its steps.
 //
 // An erasure names its keys only by salted fingerprints. Each of its orders tells the replicas of one topic which
 // records to remove. An order covers only records that existed when it was given, so it is safe to repeat at any time.

@@ -1,4 +1,4 @@
-// Remembers which brokers have no room for a moving partition (feature level 9). Only the controller keeps this, in
+// Remembers which brokers have no room for a moving partition. Only the controller keeps this, in
 // memory: the brokers repeat their reports, so its successor learns it again.
 
 import type { TopicId } from '../../../foundation/base/index.ts'

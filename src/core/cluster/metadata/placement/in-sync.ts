@@ -1,4 +1,4 @@
-// ISR changes and leader election from feature level 2 on. See partitions.ts for lower levels.
+// ISR changes and leader election. See partitions.ts for lower levels.
 //
 // `isr` lists the replicas that the leader waits for before it acknowledges a write. None of them is fenced. `elr`
 // lists replicas that left the ISR while it was below the minimum. The high watermark does not advance in that state,
@@ -193,8 +193,8 @@ export function transferLeadershipToFitter(
 
 /**
  * Makes a member of the ELR the leader although the ISR is not empty. An ELR exists only while the ISR is below its
- * minimum, so the current leader cannot commit. The members of the old ISR move to the ELR. Requires feature level 7,
- * from which a new leader waits for the lease of its predecessor to expire.
+ * minimum, so the current leader cannot commit. The members of the old ISR move to the ELR. The new
+ * leader waits for the lease of its predecessor to expire.
  */
 export function transferLeadershipToElr(
   partition: PartitionImage,

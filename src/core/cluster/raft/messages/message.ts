@@ -14,7 +14,7 @@ export interface RaftEnvelope {
 }
 
 export type RaftMessageBody =
-  /** `voters` is the newest voter set in the sender's log. It is sent from feature level 12. */
+  /** `voters` is the newest voter set in the sender's log. */
   | {
       readonly kind: 'pre-vote'
       readonly lastIndex: number
@@ -66,7 +66,7 @@ export type RaftMessageBody =
   | { readonly kind: 'follow'; readonly lastIndex: number; readonly mending: boolean }
   | { readonly kind: 'leader-hint'; readonly leader: ReplicaId | null }
   /**
-   * Lets voters detect that a data folder was rolled back. Sent with term 0, from feature level 6 on. `stored` is the
+   * Lets voters detect that a data folder was rolled back. Sent with term 0. `stored` is the
    * last committed entry on the sender's disk. `seen` is the latest `stored` value that the sender got from the
    * receiver.
    */

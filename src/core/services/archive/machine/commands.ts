@@ -15,8 +15,7 @@ export type ArchivedLogCommand =
   /**
    * Registers an object before it is written, so that it is tracked even if the upload fails. Abandons the partition's
    * previous upload, if any. The first object of an archive sets its start offset. `followsPart` states that the object
-   * is not the first, so that an index that was emptied by a data loss does not mark the earlier records as deleted. It
-   * requires feature level 7.
+   * is not the first, so that an index that was emptied by a data loss does not mark the earlier records as deleted.
    */
   | (LeaderCommandFields & {
       readonly kind: 'begin-upload'
@@ -31,15 +30,15 @@ export type ArchivedLogCommand =
    * parts. Their objects are deleted later.
    */
   | (LeaderCommandFields & { readonly kind: 'raise-archive'; readonly startOffset: number })
-  /** Stores the end of the finished jobs, and deletes nothing. It requires feature level 10. */
+  /** Stores the end of the finished jobs, and deletes nothing. */
   | (LeaderCommandFields & { readonly kind: 'mark-finished'; readonly offset: number })
-  /** Like `begin-upload`, for an object that is to replace the part at `baseOffset` (level 14). */
+  /** Like `begin-upload`, for an object that is to replace the part at `baseOffset`. */
   | (LeaderCommandFields & { readonly kind: 'begin-rewrite'; readonly baseOffset: number; readonly attempt: string })
-  /** Publishes that object in place of the part with the same offsets, whose object is deleted later (level 14). */
+  /** Publishes that object in place of the part with the same offsets, whose object is deleted later. */
   | (LeaderCommandFields & { readonly kind: 'replace-part'; readonly part: ArchivedObjectMetadata })
-  /** Stores the progress of an erasure, and abandons the partition's upload, if any (level 14). */
+  /** Stores the progress of an erasure, and abandons the partition's upload, if any. */
   | (LeaderCommandFields & { readonly kind: 'mark-erased'; readonly mark: ErasedMark })
-  /** Returns that progress, and a dead object that begins below `beforeOffset` (level 14). */
+  /** Returns that progress, and a dead object that begins below `beforeOffset`. */
   | (ArchivedPartitionId & { readonly kind: 'read-erased'; readonly beforeOffset: number })
   /**
    * Registers the archived objects of a lost cluster during a restore, before the partition has a leader. `parts` are

@@ -69,9 +69,9 @@ const LOG_SCHEMA = {
   /** The highest leader epoch that has written to this archive. Commands with a lower epoch are rejected. */
   leaderEpoch: isCount,
   upload: nullable(strictObject(UPLOAD_SCHEMA)),
-  /** A new queue starts here (level 10). The mark may lie past the end of the archive. */
+  /** A new queue starts here. The mark may lie past the end of the archive. */
   finished: optional(isFinishedMark),
-  /** Absent until an erasure covers the partition (level 14). */
+  /** Absent until an erasure covers the partition. */
   erased: optional(isErasedMark),
 }
 

@@ -19,10 +19,9 @@ export const ATTEMPT_COMMAND_SCHEMAS = {
     partition: optional(isPartitionNumber),
     offset: optional(isCount),
     isDelivered: optional(isBoolean),
-    /** Needs feature level 13. */
     subject: optional(schema.isString),
   },
-  /** Removes the texts that a worker or an endpoint has supplied from the entries of some jobs. Needs feature level 15. */
+  /** Removes the texts that a worker or an endpoint has supplied from the entries of some jobs. */
   'erase-attempt-texts': {
     streams: nonEmptyListOf(isStreamName, 3),
     jobs: listOf(strictObject({ partition: isPartitionNumber, offset: isCount }), BATCH_ENTRIES_MAX),

@@ -52,14 +52,14 @@ export const STREAM_KINDS = {
   successes: { pool: 'failures', bytesMax: limits.ATTEMPT_SAMPLE_BYTES_MAX, bytesPerS: 8 << 10 },
   /** Rejected webhook deliveries. */
   rejections: { pool: 'failures', bytesMax: limits.ATTEMPT_SAMPLE_BYTES_MAX, bytesPerS: 4 << 10 },
-  /** Jobs that completed in their first attempt. This kind and the following ones need feature level 13. */
+  /** Jobs that completed in their first attempt. */
   completions: { pool: 'completions', bytesMax: limits.ATTEMPT_HISTORY_BYTES_MAX / 2, bytesPerS: 8 << 10 },
   /** Jobs that completed in a later attempt. They have their own stream, so that a busy queue keeps them longer. */
   recoveries: { pool: 'completions', bytesMax: limits.ATTEMPT_HISTORY_BYTES_MAX / 4, bytesPerS: 8 << 10 },
   /** Administrative changes that remove something. They have their own stream, so that settings do not evict them. */
   deletions: { pool: 'changes', bytesMax: limits.CHANGE_HISTORY_BYTES_MAX, bytesPerS: 64 << 10 },
   changes: { pool: 'changes', bytesMax: limits.CHANGE_HISTORY_BYTES_MAX, bytesPerS: 64 << 10 },
-  /** Offsets that a client has set from outside their group. A program may do that all day. Needs feature level 14. */
+  /** Offsets that a client has set from outside their group. A program may do that all day. */
   commits: { pool: 'changes', bytesMax: limits.CHANGE_HISTORY_BYTES_MAX / 4, bytesPerS: 64 << 10 },
 } as const
 

@@ -65,10 +65,10 @@ export interface BackupCluster {
   reportCompletion(backup: string, createdAt: number): Promise<void>
   /** Reads at least one batch, with verified checksums. Rejects with `BackupError` if the cut has expired. */
   read(request: BackupReadRequest): Promise<BackupReadResult>
-  /** Runs a restore step. Brokers before version 0.7.0 omit `target`. */
+  /** Runs a restore step. */
   restore(
     step: Pick<RestoreStep, 'backup'> & Partial<RestoreStep>,
-  ): Promise<{ readonly warnings: readonly string[]; readonly target?: TargetCluster | undefined }>
+  ): Promise<{ readonly warnings: readonly string[]; readonly target: TargetCluster }>
   /** Appends batches, if any. Resolves to the partition's end offset, or to null if it needs no batches. */
   append(request: RestoreAppendRequest): Promise<number | null>
 }

@@ -97,7 +97,7 @@ function stateOf(topic: TopicDefinition, defaults: TopicConfigPatch): TopicState
 export function withoutDeleteDone({ key, value }: StoredRecord, topicIds: ReadonlySet<TopicId>): StoredRecord | null {
   const record = queueRecordCodec.decode({ key, value })
   if (record.kind !== 'queue' || !record.settings.deleteDone || !topicIds.has(record.topicId)) return null
-  // The stored form is edited, so that it gains no field of a higher feature level.
+  // The stored form is edited, so that its other fields stay as they are.
   const stored = JSON.parse(decoder.decode(value!)) as { settings: object }
   const edited = { ...stored, settings: { ...stored.settings, deleteDone: false } }
   return { key: new Uint8Array(key!), value: encoder.encode(JSON.stringify(edited)) }

@@ -403,7 +403,7 @@ export type GroupReply =
       kind: 'polled'
       positions: readonly AssignedPosition[]
       undecided: readonly PartitionWithPendingOffset[]
-      /** The unread offsets of removed partitions that no member has been told about. Requires feature level 8. */
+      /** The unread offsets of removed partitions that no member has been told about. */
       missed?: readonly MissedOffsets[]
     } & Membership)
   | { kind: 'touched' }

@@ -65,7 +65,7 @@ const OUTCOME_SCHEMA = {
    */
   partition: nullable(isCount),
   offset: nullable(isCount),
-  /** The epoch of the latest data loss in `partition` before the delivery, if there was one (feature level 7). */
+  /** The epoch of the latest data loss in `partition` before the delivery, if there was one. */
   lossEpoch: optional(isCount),
 }
 
@@ -81,7 +81,7 @@ const TARGET_SCHEMA = {
   sequence: isCount,
   /** Log positions of the records that are assigned to this partition but not yet confirmed as delivered. */
   places: listOf(isCount),
-  /** The epoch of the latest data loss in this log before the producer id was first used (feature level 7). */
+  /** The epoch of the latest data loss in this log before the producer id was first used. */
   lossEpoch: optional(isCount),
 }
 

@@ -53,7 +53,7 @@ const SESSION_SCHEMA = {
   isUnused: isBoolean,
   /** The previous session, if its producer may claim this one. Null once a transaction has begun. */
   replaces: nullable(strictObject({ producerId: isCount, epoch: isCount })),
-  /** True if the producer of `replaces` has ended that session with a commit (feature level 10). */
+  /** True if the producer of `replaces` has ended that session with a commit. */
   followsCommit: optional(isBoolean),
 }
 
@@ -72,7 +72,7 @@ const TRANSACTION_SCHEMA = {
   /** The actor or event that ended the transaction, or null while it is open. */
   by: nullable(oneOf('holder', 'successor', 'time-out', 'operator', 'broker-gone')),
   partitions: arePartitions,
-  /** The epoch of the latest data loss in `partitions` before they were added, if there was one (feature level 7). */
+  /** The epoch of the latest data loss in `partitions` before they were added, if there was one. */
   partitionsLossEpoch: optional(isCount),
   groups: listOf(isGroupName),
   startedAt: isCount,
@@ -84,9 +84,9 @@ const TRANSACTION_SCHEMA = {
   /** The first epoch of the current rate-limiting window, which began at `stretchAt`. See `EPOCHS_PER_STRETCH`. */
   stretchEpoch: isCount,
   stretchAt: isCount,
-  /** The epoch of the latest data loss in this log before the producer id was first used (feature level 7). */
+  /** The epoch of the latest data loss in this log before the producer id was first used. */
   lossEpoch: optional(isCount),
-  /** Present if the name is a Kafka transactional id (feature level 9). See `sessions.ts`. */
+  /** Present if the name is a Kafka transactional id. See `sessions.ts`. */
   session: optional(strictObject(SESSION_SCHEMA)),
 }
 
@@ -102,7 +102,7 @@ const REQUEST_SCHEMA = {
   producerEpoch: isCount,
   /** The result to return for retries, or null if the transaction has not committed. */
   result: nullable(isString),
-  /** The partitions that hold the records of `result`, as in the transaction's record (feature level 7). */
+  /** The partitions that hold the records of `result`, as in the transaction's record. */
   partitions: optional(arePartitions),
   partitionsLossEpoch: optional(isCount),
 }

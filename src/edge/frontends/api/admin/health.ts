@@ -101,7 +101,6 @@ async function getHealth(path: ControlPathDeps, call: ControlRequestContext): Pr
   const responses = await fanOutToBrokers<HealthReportView>(path, call)
   const respondedAtMs = path.broker.nowMs()
   for (const { broker, status, view } of responses) {
-    if (status === 404) versions.set(broker, 'an older version')
     if (view !== null) {
       versions.set(broker, view.version)
       const aheadMs = clockAheadMs({ requestedAtMs, respondedAtMs }, view.now)
@@ -143,14 +142,13 @@ function unansweredFinding(nodeId: number, broker: number, isConnected: boolean)
 
 /**
  * Estimates how far another broker's clock is ahead of the local clock (negative if it lags). That broker read `now`
- * between the local times of the request and the response. Returns 0 if the skew is within the tolerance, or if the
- * broker runs an older version that omits `now`.
+ * between the local times of the request and the response. Returns 0 if the skew is within the tolerance.
  */
 function clockAheadMs(
   { requestedAtMs, respondedAtMs }: { requestedAtMs: number; respondedAtMs: number },
-  now: string | undefined,
+  now: string,
 ): number {
-  const theirMs = Date.parse(now ?? '')
+  const theirMs = Date.parse(now)
   if (theirMs - respondedAtMs > CLOCK_SKEW_MAX_MS) return theirMs - respondedAtMs
   return requestedAtMs - theirMs > CLOCK_SKEW_MAX_MS ? theirMs - requestedAtMs : 0
 }

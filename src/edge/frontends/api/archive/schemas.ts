@@ -39,8 +39,7 @@ export const ArchiveStatusSchema = z
             .optional()
             .describe(
               'Committed records that are not archived yet. A restore from the archive would not include these ' +
-                'records. Covers the partitions that the broker leads, including their active segments. Absent if the ' +
-                'broker runs an older version.',
+                'records. Covers the partitions that the broker leads, including their active segments.',
             ),
         }),
       )

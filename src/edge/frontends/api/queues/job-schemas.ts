@@ -42,13 +42,13 @@ const JobSchema = FetchedRecordSchema.extend({
   id: z
     .string()
     .optional()
-    .describe(
-      'The `job-id` header, the id of an SQS message, or else `PARTITION-OFFSET-APPENDEDAT`. Omitted by brokers before 0.4.0.',
-    ),
+    .describe('The `job-id` header, the id of an SQS message, or else `PARTITION-OFFSET-APPENDEDAT`.'),
   failedAt: z
     .int()
     .optional()
-    .describe('Time when a dead job failed for the last time, in Unix milliseconds. Stored from feature level 8.'),
+    .describe(
+      'Time when a dead job failed for the last time, in Unix milliseconds. Absent if that was before version 0.4.0.',
+    ),
   leasedAt: z.int().optional().describe('Time when `receiver` got a job in flight, in Unix milliseconds.'),
 })
 
@@ -100,7 +100,7 @@ export const JobSearchSchema = z
         isCancelled: z.boolean().describe('True if this queue has cancelled the job.'),
       })
       .optional()
-      .describe('The newest job with this id that is not due yet, if there is one. Requires feature level 10.'),
+      .describe('The newest job with this id that is not due yet, if there is one.'),
     result: z
       .object({
         status: z.enum(['completed', 'failed']).describe('Outcome of the job.'),

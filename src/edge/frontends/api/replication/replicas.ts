@@ -1,5 +1,5 @@
-// Operations on replicas and their brokers: reassign partitions, move leadership, and drain or remove brokers. All
-// require feature level 2. The controller decides each change, and the corresponding GET route reports the progress of
+// Operations on replicas and their brokers: reassign partitions, move leadership, and drain or remove brokers.
+// The controller decides each change, and the corresponding GET route reports the progress of
 // long-running ones.
 
 import type { PartitionStatus } from '../../../../core/storage/partition/index.ts'

@@ -25,11 +25,10 @@ export const TopicVerificationSchema = z
         z.object({
           broker: z.int().describe('Id of the broker that hosts the replica.'),
           state: z
-            .enum(['ok', 'corrupt', 'rebuilding', 'unavailable', 'unsupported'])
+            .enum(['ok', 'corrupt', 'rebuilding', 'unavailable'])
             .describe(
               '`ok`: no corruption is known. `corrupt`: corruption remains after the repair attempt. `rebuilding`: the ' +
-                'replica is being copied from the leader. `unavailable`: the broker did not respond. `unsupported`: ' +
-                'replicas on other brokers can be verified only at feature level 6 or higher.',
+                'replica is being copied from the leader. `unavailable`: the broker did not respond.',
             ),
           bytes: z.int().describe('Bytes verified by this request.'),
           repaired: z.int().describe('Number of corrupt ranges repaired during this request.'),

@@ -219,7 +219,7 @@ export class PartitionFetch {
     this.#offset = this.#knownGaps.skipDeleted(this.#offset, this.replica.startOffset)
     const config = broker.route(this.#topic.id)?.config
     // Compaction and sparse cleaning could remove a record of a shared range.
-    // Below feature level 11, a change of the timestamp type would outdate it.
+    // A topic that uses append times is not shared either.
     this.#shares = config?.cleanup === 'delete' && config.keep === 'recent' && !usesAppendTime(this.#topic)
     this.#isFollowed = this.#shares && context.converted.noteReader(this.replica, this.#call.session, this.#offset)
     const session = await broker.openFetch({

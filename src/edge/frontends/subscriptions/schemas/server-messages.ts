@@ -36,7 +36,6 @@ const partitionFields = {
 
 const CaughtUp = z.boolean().describe('True if the subscription has reached the high watermark of every partition.')
 
-/** Optional, because brokers before version 0.8.0 omit it. */
 const position = { cursor: Cursor, caughtUp: CaughtUp.optional() }
 
 const records = {

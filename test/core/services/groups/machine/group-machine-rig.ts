@@ -201,7 +201,6 @@ export class GroupMachineRig {
     const machine: GroupMachine = new GroupMachine({
       topics: this.topics,
       groupCount: () => machine.count,
-      canStoreStartTime: () => true,
       ...this.#options,
     })
     return machine

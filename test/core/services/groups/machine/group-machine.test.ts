@@ -82,7 +82,7 @@ describe('group rebalance that exceeds the batch size limit', () => {
 
 describe('group record format', () => {
   test('stores member and group records in the released format', () => {
-    const rig = new GroupMachineRig({ canStoreStartTime: () => false })
+    const rig = new GroupMachineRig()
     rig.topics.create('orders', 4)
     rig.join('a', { static: 'first', tags: ['x'] })
     rig.join('b', { sessionMs: 10_000 })
@@ -108,7 +108,7 @@ describe('group record format', () => {
         'group/g',
         '{"epoch":2,"plannedEpoch":2,"isCut":false,"lastGeneration":2,' +
           '"settings":{"from":"earliest","delivery":"at-least-once","tags":["x"],"assignor":"sticky"},' +
-          '"leader":"a","planMs":60000,"emptySince":null}',
+          '"leader":"a","planMs":60000,"emptySince":null,"begunAt":1790000000000}',
       ],
     ])
     expect(rig.log.slice(5).map(({ key, value }) => [text(key), value])).toContainEqual(['member/g/b', null])

@@ -23,11 +23,13 @@ interface Job {
 let idCount = 0
 
 class Sequence {
-  readonly id = `id${idCount++}`
   readonly jobs: Job[] = []
   #cancelledAt = 0
 
-  constructor(readonly rig = new QueueRig().start().create('jobs').put({})) {}
+  constructor(
+    readonly rig = new QueueRig().start().create('jobs').put({}),
+    readonly id = `id${idCount++}`,
+  ) {}
 
   send(delayMs: number, topic = 'jobs'): this {
     const { rig } = this
@@ -134,13 +136,17 @@ test('a job that was cancelled by its position spares an earlier delayed job, bu
   expect([sequence.cancel().job?.offset, sequence.send(60_000).cancel().job]).toEqual([0, null])
 })
 
-test('a cancellation whose order is forgotten, or was made at level 10, reports the delayed job that it leaves', () => {
+test('a cancellation from before level 11, which has no order, reports the delayed job that it leaves', () => {
+  const sequence = new Sequence(new QueueRig().startOnOldFolder('level 10: a cancelled job'), 'target')
+  expect(sequence.send(60_000).cancel().leavesDelayed).toBe(true)
+})
+
+test('a cancellation whose order is forgotten reports the delayed job that it leaves', () => {
   withLimits({ QUEUE_ORDERED_CANCELLATIONS_MAX: 2 }, () => {
     const { rig } = new Sequence()
-    const older = new QueueRig({ settings: { raisePolicy: 'hold' } }).startAtLevel(10).create('jobs').put({})
-    const sequences = [older, rig, rig, rig].map((one) => new Sequence(one).send(0))
+    const sequences = [rig, rig, rig].map((one) => new Sequence(one).send(0))
     for (const one of sequences) one.cancel()
-    expect(sequences.map((one) => one.send(60_000).cancel().leavesDelayed ?? false)).toEqual([true, true, false, false])
+    expect(sequences.map((one) => one.send(60_000).cancel().leavesDelayed ?? false)).toEqual([true, false, false])
   })
 })
 

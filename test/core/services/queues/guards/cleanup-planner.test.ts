@@ -53,7 +53,6 @@ class Scene {
     replica: this.leader,
   }
   deletedEnd = 0
-  featureLevel = 10
   isBackingUp = false
   isAnswered = true
   unfinished: object | null = { hasUncounted: false }
@@ -67,7 +66,6 @@ class Scene {
     events: { warn: (event: string) => this.events.push(event) },
     halt: (why: string) => this.events.push(why),
     image: () => ({
-      featureLevel: this.featureLevel,
       topicById: () => this.topic,
       isDeleted: () => false,
       losses: () => this.partition.losses,
@@ -355,19 +353,7 @@ test.each<[string, Change, isForced: boolean, string[]]>([
     true,
     [],
   ],
-  ['a new leader at level 9', (s) => (s.featureLevel = 9), false, ['marked 60']],
-  ['a deferring leader at level 9', all(DEFERS, (s) => (s.featureLevel = 9)), false, []],
-  ['a leader at level 9 whose queue is deleted', (s) => (s.featureLevel = 9), true, []],
   ['a remote leader', (s) => (s.partition.leader = 2), true, ['complete-cleanup to 2']],
-  [
-    'a remote leader at level 9',
-    all(
-      (s) => (s.partition.leader = 2),
-      (s) => (s.featureLevel = 9),
-    ),
-    false,
-    ['plan-cleanup to 2'],
-  ],
 ])('a change of the queues waits for the finished jobs of %s', (_, change, isForced, expected) => {
   const { clock, planner, leader, live, events } = new Scene(all(change, (s) => (s.planner.start = () => {})))
   const mark = async (end: number): Promise<void> => {
@@ -393,11 +379,9 @@ test.each<[string, Change, number]>([
   expect(scene.deletedEnd).toBe(end)
 })
 
-test('deleteDone is announced to the other replicas once they understand it', () => {
+test('deleteDone is announced to the other replicas', () => {
   const scene = new Scene()
   scene.partition.isr.push(2)
-  const results = [0, 10].map((featureLevel) =>
-    Object.assign(scene, { featureLevel }).planner.announceDeleting('t' as never),
-  )
-  expect([results, scene.events]).toEqual([[false, true], ['plan-cleanup to 2']])
+  const result = scene.planner.announceDeleting('t' as never)
+  expect([result, scene.events]).toEqual([true, ['plan-cleanup to 2']])
 })

@@ -1,6 +1,7 @@
 // Tests the gate for deletion, and where a new queue starts after finished jobs.
 
 import { afterEach, expect, mock, spyOn, test } from 'bun:test'
+import { readOldFolder } from '../../../../support/old-data/index.ts'
 import { measureQueueProgress } from '../../../../../src/core/services/queues/cleanup/queue-progress.ts'
 import { withUnclaimed } from '../../../../../src/core/services/queues/cleanup/unclaimed-records.ts'
 import type { UnfinishedRecords } from '../../../../../src/core/storage/log/index.ts'
@@ -148,17 +149,21 @@ function backlogOfNewQueue(rig: QueueRig): unknown {
   return 'kind' in put ? put : put.queue.places[0].backlog
 }
 
-for (const featureLevel of [9, 10])
-  test.each([0, 11_000])(
-    `at level ${featureLevel}, a queue that is added %d ms after a restart skips the finished jobs`,
-    (ms) => {
-      const rig = new ArchiveRig(null, {}, 'hold').startAtLevel(featureLevel)
-      rig.create('jobs', 1, { archive: 'copy', keep: 'unfinished' }).put().add(4).receive(3, { isDone: true })
-      rig.pass(11_000)
-      rig.restart().pass(ms)
-      expect([rig.broker.image.featureLevel, backlogOfNewQueue(rig)]).toEqual([featureLevel, 1])
-    },
-  )
+test.each([0, 11_000])('a queue that is added %d ms after a restart skips the finished jobs', (ms) => {
+  const rig = new ArchiveRig().start()
+  rig.create('jobs', 1, { archive: 'copy', keep: 'unfinished' }).put().add(4).receive(3, { isDone: true })
+  rig.pass(11_000)
+  rig.restart().pass(ms)
+  expect(backlogOfNewQueue(rig)).toBe(1)
+})
+
+test.each([0, 11_000])('a queue that is added %d ms after an upgrade from level 9 skips the finished jobs', (ms) => {
+  const name = 'level 9: three of four archived jobs are finished'
+  const rig = new ArchiveRig()
+  for (const [object, bytes] of readOldFolder(name).archive) rig.archive.objects.set(object, bytes)
+  rig.startOnOldFolder(name).pass(ms)
+  expect(backlogOfNewQueue(rig)).toBe(1)
+})
 
 test('two queues that start together on a new topic both get its first jobs', () => {
   const rig = startArchived().add(4)

@@ -47,7 +47,6 @@ const DEFAULTS = {
   tags: [] as string[],
   constantTags: undefined as string[] | undefined,
   deadLetterExpired: false,
-  hasFeatures: true,
   stateLossEpoch: 0,
   hasDeferred: false,
   /** What the queue stores for offset 1. */
@@ -56,21 +55,14 @@ const DEFAULTS = {
 type Given = Partial<typeof DEFAULTS>
 
 function queueWith(given: Given = {}): QueueState {
-  const {
-    ranges,
-    nextOffset,
-    retaggedUntil,
-    constantTags,
-    hasFeatures,
-    stateLossEpoch,
-    hasDeferred,
-    job,
-    ...settings
-  } = { ...DEFAULTS, ...given }
+  const { ranges, nextOffset, retaggedUntil, constantTags, stateLossEpoch, hasDeferred, job, ...settings } = {
+    ...DEFAULTS,
+    ...given,
+  }
   const queue = new QueueState(
     {} as never,
     {
-      has: (feature: string) => hasFeatures && feature !== 'endingPages',
+      freeBytes: () => 0,
       stateLossEpoch: () => stateLossEpoch,
     } as never,
   )
@@ -142,7 +134,6 @@ const storedBy = (queue: QueueState, decision: object) =>
 test.each<[Given, object, string | null, number?]>([
   [{}, moveTo(9), null],
   [{}, { records: [{ kind: 'block', partition: 1 }], departures: departuresOf('3-3:purged') }, null],
-  [{ ranges: null, hasFeatures: false }, moveTo(10), null],
   [{ ranges: null }, moveTo(10), '0-9:upgrade'],
   [{}, moveTo(1, 2), ''],
   [{ ranges: '1-5:moved 6-7:moved', retaggedUntil: 8 }, moveTo(3), '1-3:moved', 3],
@@ -168,11 +159,11 @@ test.each<[Given, object, string | null, number?]>([
 test.each([
   [1, 9_000, 128],
   [128, 65, 64],
-])('limits the ranges of %d partitions with %d exits each to %d', (partitions, each, kept) => {
+])('limits the ranges of %d partitions with %d long exits each to %d', (partitions, each, kept) => {
   const exits = Array.from({ length: partitions * each }, (_, i) => ({
     partition: i % partitions,
-    from: 2 * i,
-    until: 2 * i + 1,
+    from: 100_000 * i,
+    until: 100_000 * i + 50_000,
     cause: 'moved',
   }))
   expect(storedBy(queueWith(), { departures: exits })[0].ranges).toHaveLength(kept)

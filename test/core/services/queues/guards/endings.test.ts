@@ -120,12 +120,9 @@ test('forgets the endings of offsets that new records reuse', () => {
   expect(answers(rig, 1)).toEqual(['unavailable'])
 })
 
-test('stores no endings below feature level 13, and leaves none to a successor of the queue', () => {
-  const rig = new QueueRig({ settings: { raisePolicy: 'hold' } }).startAtLevel(12).create('jobs').put().add(2)
-  rig.receive(1, { isDone: true })
-  rig.put({ tags: ['a'] }).put({ tags: [] })
+test('knows no endings from before feature level 13, and leaves none to a successor of the queue', () => {
+  const rig = new QueueRig().startOnOldFolder('level 12: one of two jobs is finished')
   expect([stateOf(rig).partitions.get(0)!.endings, stateOf(rig).record!.constantTags]).toEqual([null, undefined])
-  rig.run(rig.broker.member.upgrade({ kind: 'upgrade-cluster', level: 13, isDryRun: false }))
   rig.settle(rig.receive(1))
   expect(answers(rig, 0, 1)).toEqual(['upgrade', 'completed'])
   rig.run(rig.broker.queues.delete(JOBS_QUEUE))
@@ -302,10 +299,6 @@ test.each([
 
 test('does not guess whether a job had expired before a purge whose time is forgotten', () =>
   withLimits({ QUEUE_ENDINGS_MAX: 1 }, () => {
-    const rig = new QueueRig({ settings: { raisePolicy: 'hold' } }).startAtLevel(13).create('jobs').put().add(1)
-    rig.receive(1)
-    rig.produce('jobs', [{ value: 'v', ttlMs: 1_000 }])
-    purge(rig)
-    rig.pass(2_000)
+    const rig = new QueueRig().startOnOldFolder('level 13: a purge whose time is forgotten')
     expect(answers(rig, 0, 1)).toEqual(['purged', 'overflow'])
   }))

@@ -2,7 +2,7 @@
 // nothing that a redrive has outdated.
 
 import { afterEach, expect, mock, spyOn, test } from 'bun:test'
-import { FEATURE_LEVELS } from '../../../../../src/core/cluster/metadata/index.ts'
+import { FinalJobHolder } from '../../../../../src/core/services/queues/delivery/final-job-holder.ts'
 import type { QueueSettings } from '../../../../../src/core/services/queues/index.ts'
 import type { TestRecordInput } from '../../../../support/broker-rig.ts'
 import { decodeDelivery, JOBS_QUEUE } from '../queue-rig.ts'
@@ -19,9 +19,10 @@ function finalJob(deadlineMs = 2_000): TestRecordInput {
   return { value: 'final', headers: { 'naru-job-after': JSON.stringify(batch) } }
 }
 
-/** The queue is below the level at which it would hold a final job. */
+/** The broker delivers every final job, as it does once it holds as many as it may. The worker then postpones it. */
 function startUnheld(): GuardRig {
-  return new GuardRig({ settings: { raisePolicy: 'hold' } }).startAtLevel(FEATURE_LEVELS.heldFinalJobs - 1)
+  spyOn(FinalJobHolder.prototype, 'findWaiting').mockReturnValue(undefined as never)
+  return new GuardRig().start()
 }
 
 function start(settings: Partial<QueueSettings>, ...records: (TestRecordInput | string)[]): GuardRig {
@@ -76,7 +77,7 @@ test.each(SCHEDULERS.flatMap((settings) => ['new', 'keyed', 'retrying'].map((job
     expect(final.value).toBe('final')
     rig.settle([final], postponeBy(1_000))
     rig.settle(failing, FAIL)
-    rig.pass(1_000)
+    rig.pass(1_001)
     const check = rig.receive(3)
     for (const job of check) rig.settle([job], job.value === 'final' ? postponeBy(1_000) : { kind: 'ack' })
     rig.settle(rig.receive(1))

@@ -97,25 +97,20 @@ test.each<[string, object[], object[], number[]]>([
 })
 
 test.each([
-  [10, 'copy', 1, 0],
-  [10, 'off', 1, 0],
-  [9, 'copy', 0, 0],
-  [9, 'off', 0, 1],
-])(
-  'at level %d with archive %s, a remote leader gets %d deletions and %d trims',
-  async (featureLevel, archive, deletions, trims) => {
-    const route = {
-      topic: { partitions: [{ partition: 0, leader: 2 }] },
-      config: { archive, cleanup: 'delete' },
-      replica: () => null,
-    }
-    const [trim, callBroker] = [mock(() => LOADING), mock(() => LOADING)]
-    const routes = { image: { featureLevel, topicById: () => route.topic }, metadataRouteOf: () => route }
-    const deleter = new FinishedRecordDeleter({ routes, fetchPath: { trim }, callBroker } as never)
-    expect(await deleter.delete('t' as never, 0, 5)).toBe(false)
-    expect([callBroker.mock.calls.length, trim.mock.calls.length]).toEqual([deletions, trims])
-  },
-)
+  ['copy', 1, 0],
+  ['off', 1, 0],
+])('with archive %s, a remote leader gets %d deletions and %d trims', async (archive, deletions, trims) => {
+  const route = {
+    topic: { partitions: [{ partition: 0, leader: 2 }] },
+    config: { archive, cleanup: 'delete' },
+    replica: () => null,
+  }
+  const [trim, callBroker] = [mock(() => LOADING), mock(() => LOADING)]
+  const routes = { image: { topicById: () => route.topic }, metadataRouteOf: () => route }
+  const deleter = new FinishedRecordDeleter({ routes, fetchPath: { trim }, callBroker } as never)
+  expect(await deleter.delete('t' as never, 0, 5)).toBe(false)
+  expect([callBroker.mock.calls.length, trim.mock.calls.length]).toEqual([deletions, trims])
+})
 
 test('a survey adds up the queues of all coordinators, and lets groups claim a topic without queues', async () => {
   const [deleting, idle] = [
@@ -211,7 +206,7 @@ test('the queue that lacks deleteDone is reported until it has the setting', asy
 test.each([true, false])('a deletion is complete only if a leader says so: %p', async (isComplete) => {
   const topic = { partitions: [1, 2, null].map((leader, partition) => ({ partition, leader })) }
   const route = { replica: (partition: number) => (partition === 0 ? { deleteFinished: () => isComplete } : null) }
-  const image = { featureLevel: 10, topicById: (id: string) => (id === 't' ? topic : null) }
+  const image = { topicById: (id: string) => (id === 't' ? topic : null) }
   const callBroker = mock(() => ({ kind: 'finished-deleted', isComplete }))
   const routes = { image, metadataRouteOf: () => route, route: () => route }
   const deleter = new FinishedRecordDeleter({ routes, callBroker } as never)

@@ -4,6 +4,7 @@ import { expect, test } from 'bun:test'
 import type { QueueSettlement } from '../../../../../src/core/services/queues/index.ts'
 import { queueRecordCodec } from '../../../../../src/core/services/queues/machine/stored/records.ts'
 import { SimRandom } from '../../../../sim/random.ts'
+import { withLimits } from '../../../../sim/small-limits.ts'
 import { QueueMachineRig, TEST_QUEUE_NAME } from './queue-machine-rig.ts'
 
 const JOBS = 130
@@ -37,10 +38,11 @@ test.each([1, 2, 3, 4, 5])(
   (seed) => {
     const random = new SimRandom(seed, 'patches')
     const keys = Array.from({ length: JOBS }, () => random.int(0, 2 * seed))
-    const rigs = [8, 9].map((featureLevel) =>
-      Object.assign(new QueueMachineRig(), { featureLevel, keyOf: (offset: number) => keys[offset] }),
-    )
-    const [whole, patched] = rigs
+    const patched = Object.assign(new QueueMachineRig(), { keyOf: (offset: number) => keys[offset] })
+    const whole = Object.assign(new QueueMachineRig(), { keyOf: patched.keyOf })
+    const rigs = [whole, patched]
+    const ask = whole.ask.bind(whole)
+    whole.ask = (command) => withLimits({ QUEUE_PATCH_SAVING_MIN: Infinity }, () => ask(command))
     for (const rig of rigs) rig.put({ fair: true }).take(JOBS, { recordsMax: 0 })
     for (let step = 0; step < 8 * seed; step++) {
       const offsets = [...new Set(Array.from({ length: random.int(1, 12) }, () => random.int(0, JOBS - 1)))]

@@ -15,7 +15,7 @@ import {
   type QueueSettlement,
 } from '../../../../../src/core/services/queues/index.ts'
 import { QueueTurns } from '../../../../../src/core/services/queues/scheduling/queue-turns.ts'
-import { hasFeature, NEWEST_FEATURE_LEVEL } from '../../../../../src/core/cluster/metadata/index.ts'
+import { readOldQueueLog } from '../../../../support/old-data/index.ts'
 
 export const TEST_TOPIC_ID = 'o'.repeat(20) as TopicId
 export const TEST_QUEUE_NAME = { topicId: TEST_TOPIC_ID, queue: 'q' }
@@ -33,7 +33,6 @@ export class QueueMachineRig {
   losses: PartitionLoss[] = []
   machine = this.#create()
   nowMs = 0
-  featureLevel: number = NEWEST_FEATURE_LEVEL
   readonly #timers = new Map<string, PendingTimer>()
   #order = 0
   #leases = 0
@@ -42,7 +41,7 @@ export class QueueMachineRig {
     const { records, reply, timers = [] } = this.machine.decide(command, this.nowMs)
     let bytes = 0
     for (const record of records) {
-      const stored = queueRecordCodec.encode(record, hasFeature(this, 'queueBlocks'))
+      const stored = queueRecordCodec.encode(record)
       const decoded = queueRecordCodec.decode(stored)
       expect(decoded).toEqual(record)
       this.log.push(stored)
@@ -189,6 +188,15 @@ export class QueueMachineRig {
     for (const stored of this.log) this.#set(this.machine.apply(queueRecordCodec.decode(stored)))
   }
 
+  /** Loads a log of old-data/recipes.ts.txt, at the time at which it was written. */
+  loadOldLog(name: string): this {
+    const { nowMs, log } = readOldQueueLog(name)
+    this.nowMs = nowMs
+    this.log.push(...log)
+    this.reload()
+    return this
+  }
+
   #create(): QueueMachine {
     const machine: QueueMachine = new QueueMachine({
       topics: {
@@ -198,7 +206,6 @@ export class QueueMachineRig {
         isRemoved: (_, partition) => this.removed.has(partition),
       },
       queueCount: () => machine.count,
-      has: (feature) => hasFeature(this, feature),
       freeBytes: () => 0,
       now: () => this.nowMs,
     })

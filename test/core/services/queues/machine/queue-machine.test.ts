@@ -173,14 +173,8 @@ describe('dead and unacknowledged queue records', () => {
   })
 })
 
-test('below feature level 7, a failover preserves the queue state and restarts lease and backoff timers', () => {
-  const rig = new QueueMachineRig().put({ backoffMs: [0, 1_000], attemptsMax: 3 })
-  rig.featureLevel = 6
-  const [a, b, c, d] = rig.take(200, { leaseMs: 20_000 })
-  rig.ack([a])
-  rig.nack([b, c])
-  rig.nack(rig.take(0).slice(0, 1))
-  rig.nack([d], { isDead: true })
+test('loads unpacked blocks without due times, and restarts their lease and backoff timers', () => {
+  const rig = new QueueMachineRig().loadOldLog('level 6: jobs in every state')
   const before = rig.state()
   rig.pass(900)
   rig.compact()
@@ -232,15 +226,6 @@ test('discards the queue state of removed partitions and deleted topics', () => 
   rig.deleted.add(TEST_TOPIC_ID)
   rig.get({ kind: 'refresh' }, 'refreshed')
   expect([rig.machine.count, rig.timerCount]).toEqual([0, 0])
-})
-
-test.each([true, false])('stores the details of a failure only if the feature level allows it: %p', (isAllowed) => {
-  const rig = new QueueMachineRig().put()
-  rig.featureLevel = isAllowed ? 7 : 6
-  rig.take(1)
-  rig.pass(30_000)
-  const stored = rig.log.map(({ value }) => Buffer.from(value ?? []).toString()).join()
-  expect([stored.includes('dueAt'), stored.includes('unexplainedCount')]).toEqual([isAllowed, isAllowed])
 })
 
 test('an extension without a duration restarts each lease with its own duration', () => {

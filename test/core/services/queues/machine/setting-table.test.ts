@@ -2,7 +2,6 @@ import { expect, test } from 'bun:test'
 import { schema } from '../../../../../src/core/foundation/base/index.ts'
 import { queueRecordCodec } from '../../../../../src/core/services/queues/index.ts'
 import {
-  requiredFeatureLevel,
   storedSettings,
   storedSettingsSchema,
   withDefaults,
@@ -11,16 +10,15 @@ import { settingRequestFields, settingsView } from '../../../../../src/edge/wire
 import { TEST_TOPIC_ID } from './queue-machine-rig.ts'
 
 const TABLE = {
-  flag: { kind: 'boolean', default: true, featureLevel: 4, about: 'A flag.' },
-  delays: { kind: 'integers', default: [1], min: 0, max: 9, itemsMax: 2, featureLevel: 5, about: 'A list.' },
-  target: { kind: 'topic', default: null, featureLevel: 6, about: 'A topic.' },
-  until: { kind: 'time', default: null, featureLevel: 7, about: 'A time.' },
+  flag: { kind: 'boolean', default: true, isOptional: true, about: 'A flag.' },
+  delays: { kind: 'integers', default: [1], min: 0, max: 9, itemsMax: 2, isOptional: true, about: 'A list.' },
+  target: { kind: 'topic', default: null, isOptional: true, about: 'A topic.' },
+  until: { kind: 'time', default: null, isOptional: true, about: 'A time.' },
 } as const
 
-test('stores nothing and requires no feature level for default values', () => {
+test('stores nothing for default values', () => {
   const given = { flag: true, delays: [1], target: null, until: null }
   expect(storedSettings(TABLE, given)).toEqual({})
-  expect(requiredFeatureLevel(TABLE, given)).toBe(0)
 })
 
 test.each([
@@ -28,11 +26,10 @@ test.each([
   ['delays', [0, 9], [10]],
   ['target', 'results', 'a/b'],
   ['until', '2030-01-31T08:00:00.000Z', '2030-02-30T08:00:00Z'],
-])('validates, gates, stores and returns the setting %s', (name, valid, invalid) => {
+])('validates, stores and returns the setting %s', (name, valid, invalid) => {
   const field = settingRequestFields(TABLE)[name]
   expect(field.safeParse(invalid).success).toBe(false)
   const given = { [name]: field.parse(valid) }
-  expect(requiredFeatureLevel(TABLE, given)).toBe(TABLE[name].featureLevel)
   const stored = JSON.parse(JSON.stringify(storedSettings(TABLE, withDefaults(TABLE, given))))
   expect(stored).toEqual(given)
   expect(schema.strictObject(storedSettingsSchema(TABLE))(stored)).toBe(true)

@@ -340,11 +340,4 @@ describe('a data loss in a partition', () => {
     rig.losses.set(0, [{ epoch: 3, offset: 0 }])
     expect(rig.begin({ request })).toEqual({ kind: 'request-lost', lossEpoch: 3 })
   })
-
-  test('adds no field to a record that an earlier version must read', () => {
-    const rig = Object.assign(new TransactionMachineRig(), { storesResultPartitions: false })
-    rig.end(rig.begun({ request, partitions: [ordersPartition(0)] }), true, 'done')
-    expect(rig.log.get(`key/${request.keyHash}`)).not.toHaveProperty('partitions')
-    expect(JSON.stringify([...rig.log.values()])).not.toContain('LossEpoch')
-  })
 })

@@ -23,7 +23,6 @@ export class TransactionMachineRig {
   readonly log = new Map<string, TransactionLogRecord>()
   /** The accepted data losses of the partitions to which transactions write, by partition number. */
   readonly losses = new Map<number, PartitionLoss[]>()
-  storesResultPartitions = true
   #machine = newMachine(this)
   readonly #timers = new Map<string, PendingTimer>()
   #nextId = 100
@@ -102,8 +101,6 @@ export class TransactionMachineRig {
 function newMachine(rig: TransactionMachineRig, lossEpoch = 0): TransactionMachine {
   return new TransactionMachine({
     tokenOf: (secret, id, epoch) => `${secret}.${id}.${epoch}`,
-    countsRows: () => true,
-    storesResultPartitions: () => rig.storesResultPartitions,
     lossesOf: (_, partition) => rig.losses.get(partition) ?? [],
     lossEpoch,
   })

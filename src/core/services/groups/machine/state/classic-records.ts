@@ -1,4 +1,4 @@
-// The stored state of classic membership. Requires feature level 9.
+// The stored state of classic membership.
 
 import { schema } from '../../../../foundation/base/index.ts'
 import type { ClassicAssignment, ClassicMember } from '../view.ts'

@@ -22,7 +22,7 @@ export interface GroupTopicLookup {
    * deleted.
    */
   isDeleted(topicId: TopicId): boolean
-  /** Whether the topic has the setting `keep`, which implies feature level 9. */
+  /** Whether the topic has the setting `keep`. */
   keepsUnfinished?(topicId: TopicId): boolean
   hasPartition(topicId: TopicId, partition: number): boolean
   /** Returns the data losses that an operator has accepted in the partition. */

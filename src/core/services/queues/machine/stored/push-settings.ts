@@ -33,7 +33,7 @@ export const PUSH_SETTINGS = {
   pauseOnGone: {
     kind: 'boolean',
     default: false,
-    featureLevel: 7,
+    isOptional: true,
     about: 'If true, a response with status 410 (Gone) pauses the queue and does not count as a failed attempt.',
     help: 'pause the queue if the endpoint responds with 410 (Gone)',
     negatedHelp: 'treat status 410 like any other failure',
@@ -41,7 +41,7 @@ export const PUSH_SETTINGS = {
   countAllAttempts: {
     kind: 'boolean',
     default: false,
-    featureLevel: 13,
+    isOptional: true,
     about:
       'If true, every request that reaches the endpoint counts as an attempt, also during an outage. `attemptsMax` then ' +
       'limits how often the endpoint runs a job, but a long outage can make jobs dead.',

@@ -222,7 +222,7 @@ export type QueueRecord =
   | (QueueId & { readonly kind: 'place-removed'; readonly partition: number })
   | (QueueId & { readonly kind: 'block-removed'; readonly partition: number; readonly block: number })
 
-/** Builds a position record. It has no `deferred` field if the list is empty, so that earlier versions can read it. */
+/** Builds a position record. It has no `deferred` field if the list is empty. */
 export function queuePositionRecord(
   { topicId, queue }: QueueId,
   partition: number,
@@ -247,9 +247,8 @@ const PACKED_PREFIX = encoder.encode('{"packed"')
 const NUMBER = /^\d{1,15}$/
 
 export const queueRecordCodec = {
-  /** `isPacked` selects the compact form of blocks, which requires feature level 8. */
-  encode(record: QueueRecord, isPacked = false): StoredRecord {
-    return { key: encoder.encode(keyOf(record)), value: valueOf(record, isPacked) }
+  encode(record: QueueRecord): StoredRecord {
+    return { key: encoder.encode(keyOf(record)), value: valueOf(record) }
   },
 
   /** Decodes a stored record. Throws `UnreadableRecordError` if its key or value is invalid. */
@@ -389,7 +388,7 @@ function keyOf(record: QueueRecord): string {
   }
 }
 
-function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
+function valueOf(record: QueueRecord): Uint8Array | null {
   switch (record.kind) {
     case 'queue-removed':
     case 'totals-removed':
@@ -453,7 +452,7 @@ function valueOf(record: QueueRecord, isPacked: boolean): Uint8Array | null {
       return encoder.encode(JSON.stringify({ nextOffset, deferred, lossEpoch, epoch, cancelledEpoch }))
     }
     case 'block':
-      return encoder.encode(JSON.stringify(isPacked ? packRuns(record.runs) : { runs: record.runs }))
+      return encoder.encode(JSON.stringify(packRuns(record.runs)))
   }
 }
 

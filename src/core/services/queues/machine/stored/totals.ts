@@ -43,17 +43,17 @@ export const QUEUE_TOTALS_SCHEMA = {
   deadLost: optional(isCount),
   /** The time at which `lost` last increased for another cause than compaction. */
   lostAt: nullable(isCount),
-  /** Set if an accepted data loss caused that increase. Requires feature level 7. */
+  /** Set if an accepted data loss caused that increase. */
   lostBy: optional(oneOf('recovery')),
-  /** The time of the latest removal of a partition that `lost` includes. Requires feature level 8. */
+  /** The time of the latest removal of a partition that `lost` includes. */
   lastRemovalAt: optional(isCount),
-  /** The latest bulk operations that took more than one step. Requires feature level 8. */
+  /** The latest bulk operations that took more than one step. */
   operations: optional(listOf(strictObject(BULK_OPERATION_SCHEMA))),
-  /** The redriven jobs whose failures and progress have yet to be deleted. Requires feature level 8. */
+  /** The redriven jobs whose failures and progress have yet to be deleted. */
   staleFailures: optional(listOf(strictObject({ partition: isCount, offsets: listOf(isCount) }))),
   /**
    * The offsets from the first to the last final job that an operation has redriven in a partition, oldest operation first.
-   * The deadlines of the final jobs in that span count from `at`. Requires feature level 14.
+   * The deadlines of the final jobs in that span count from `at`.
    */
   redrivenFinals: optional(
     listOf(strictObject({ operation: isString, partition: isCount, from: isCount, until: isCount, at: isCount })),
