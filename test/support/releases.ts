@@ -25,8 +25,8 @@ export const RELEASES: readonly Release[] = [
   { version: '0.11.0', commit: '62ea6ae6', featureLevel: 15 },
 ]
 
-/** The release that predates feature levels, replication and queues. */
-export const FIRST_RELEASE = RELEASES[0]
 export const LATER_RELEASES = RELEASES.slice(1)
 /** The only release whose programs this build supports, and from which a running cluster is upgraded. */
 export const LATEST_RELEASE = RELEASES.at(-1)!
+/** The newest release that cannot run in one cluster with this build. */
+export const TOO_OLD_RELEASE = RELEASES.find(({ version }) => version === '0.10.0')!

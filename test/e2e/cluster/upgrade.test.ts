@@ -1,147 +1,196 @@
-// Tests rolling upgrades and downgrades between this executable and the release that predates feature levels. Every
-// step is reversible until the feature level is raised. After that, the older executable exits with an explanation.
+// Tests how this executable meets folders and running brokers below its oldest feature level. The golden folders cover
+// the stopped brokers of every release, and test/compat/rolling-upgrade.test.ts covers an upgrade under load.
 
 import { expect } from 'bun:test'
 import { join } from 'node:path'
-import { NEWEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
+import { NEWEST_FEATURE_LEVEL, OLDEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
-import { releasedBinary, stopReleasedBroker } from '../../support/released.ts'
-import { FIRST_RELEASE } from '../../support/releases.ts'
+import { releasedBinary } from '../../support/released.ts'
+import { LATEST_RELEASE, TOO_OLD_RELEASE } from '../../support/releases.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
-import { SKIPS_REPETITIONS } from '../../support/repetitions.ts'
 
 const WAIT_TIMEOUT_MS = 90_000
-let olderBinary = ''
+const HOLD = ['--feature-level', 'hold']
+const IDS = [1, 2, 3]
 
 const { beforeAll, test } = suiteRequiring('git history')
+let latest = ''
+let tooOld = ''
 
 beforeAll(async () => {
-  olderBinary = await releasedBinary(FIRST_RELEASE.commit)
+  latest = await releasedBinary(LATEST_RELEASE.commit)
+  tooOld = await releasedBinary(TOO_OLD_RELEASE.commit)
 })
 
-interface UpgradeResponse {
-  status: number
-  body: {
-    code?: string
-    featureLevel: number
-    was: number
-    brokers?: { broker: number; featureLevel: number | null }[]
-  }
-}
+const until = (condition: () => boolean | Promise<boolean>) =>
+  pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => condition())
+const levelOf = async (broker: BrokerProcess) =>
+  (await broker.call<{ featureLevel: number }>('GET', '/v1/cluster')).featureLevel
 
-async function upgrade(broker: BrokerProcess, body: object = {}): Promise<UpgradeResponse> {
-  const init = {
-    method: 'POST',
-    body: JSON.stringify(body),
-    headers: { 'content-type': 'application/json' },
-    proxy: '',
-  }
-  const response = await fetch(`${broker.url}/v1/cluster/upgrade`, init)
-  return { status: response.status, body: (await response.json()) as UpgradeResponse['body'] }
-}
+/** Three brokers that hold their level, and the values that they have acknowledged. */
+class OldCluster extends ClusterProcesses {
+  readonly #values: string[] = []
 
-// test/compat/rolling-upgrade.test.ts does this with a released executable.
-test.skipIf(SKIPS_REPETITIONS)(
-  'a rolling upgrade and downgrade loses no records, and the old version is rejected once the feature level is raised',
-  async () => {
-    const cluster = new ClusterProcesses()
-    const kept: string[] = []
+  static async at(level: number, binary: string): Promise<OldCluster> {
+    const cluster = new OldCluster(HOLD)
     try {
-      await cluster.startBroker(1, [], olderBinary)
-      await Promise.all([cluster.startBroker(2, [], olderBinary), cluster.startBroker(3, [], olderBinary)])
+      await cluster.startBroker(1, [], binary)
+      if (level > 0) await cluster.broker(1).call('POST', '/v1/cluster/upgrade', { level })
+      await Promise.all([2, 3].map((id) => cluster.startBroker(id, [], binary)))
       await cluster.settled(3)
-      await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 2 })
-      const produce = async (): Promise<void> => {
-        for (const id of cluster.up) {
-          const value = `${kept.length} through ${id}`
-          // The topic's leader may be the broker that is restarting, so retry as a client would.
-          await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-            const init = { method: 'POST', body: value, headers: { 'idempotency-key': value }, proxy: '' }
-            return (await fetch(`${cluster.urlOf(id)}/v1/topics/t/records`, init)).ok
-          })
-          kept.push(value)
-        }
-      }
-      const runsOlder = new Set([1, 2, 3])
-      const replace = async (id: number, binary?: string): Promise<void> => {
-        await (runsOlder.has(id) ? stopReleasedBroker(cluster.broker(id)) : cluster.stop(id))
-        await cluster.startBroker(id, [], binary)
-        if (binary === olderBinary) runsOlder.add(id)
-        else runsOlder.delete(id)
-        await cluster.settled(3)
-        await produce()
-      }
-      await produce()
-      await replace(3)
-      await replace(3, olderBinary)
-      for (const id of [3, 2]) await replace(id)
-
-      const early = await upgrade(cluster.broker(3))
-      // A controller on the older version does not support the upgrade command, so the request times out.
-      if ((await cluster.controller()) === 1) expect(early.status).toBe(504)
-      else expect(early).toMatchObject({ status: 409, body: { code: 'upgrade-conflict', brokers: [{ broker: 1 }] } })
-
-      await replace(1)
-      await pollUntilTrue(
-        Date.now() + WAIT_TIMEOUT_MS,
-        async () => (await upgrade(cluster.broker(2), { dryRun: true })).status === 200,
-      )
-      expect((await cluster.broker(2).call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel).toBe(0)
-      expect(await upgrade(cluster.broker(2))).toMatchObject({
-        status: 200,
-        body: { featureLevel: NEWEST_FEATURE_LEVEL, was: 0 },
-      })
-      for (const id of cluster.up) {
-        await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => {
-          return (
-            (await cluster.broker(id).call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel ===
-            NEWEST_FEATURE_LEVEL
-          )
-        })
-      }
-      await produce()
-
-      await cluster.broker(3).stop()
-      const refused = cluster.spawn(3, [], olderBinary)
-      expect(await refused.exited).not.toBe(0)
-      expect(refused.output).toContain('run the same version of naru')
-      await cluster.startBroker(3)
-      await cluster.settled(3)
-
-      const { records } = await cluster.broker(3).call<{ records: { value: string }[] }>('GET', '/v1/topics/t/records')
-      expect(records.map(({ value }) => value).sort()).toEqual(kept.toSorted())
-    } finally {
+      await cluster.broker(1).setUp('PUT', '/v1/topics/t', { partitions: 3 })
+      await cluster.produce()
+      return cluster
+    } catch (error) {
       await cluster.end()
+      throw error
     }
+  }
+
+  /** Writes one record through each running broker, and retries as a client would. */
+  async produce(): Promise<void> {
+    for (const id of this.up) {
+      const value = `${this.#values.length} through ${id}`
+      const init = { method: 'POST', body: value, headers: { 'idempotency-key': value }, proxy: '' }
+      await until(async () => (await fetch(`${this.urlOf(id)}/v1/topics/t/records`, init)).ok)
+      this.#values.push(value)
+    }
+  }
+
+  /** Checks that every running broker is at `level`, accepts a write, and returns each acknowledged record once. */
+  async expectWhole(level: number): Promise<void> {
+    await this.produce()
+    for (const id of this.up) {
+      const broker = this.broker(id)
+      let values: string[] = []
+      await until(async () => {
+        const { records } = await broker.call<{ records: { value: string }[] }>('GET', '/v1/topics/t/records')
+        values = records.map(({ value }) => value)
+        return values.length >= this.#values.length
+      })
+      expect([await levelOf(broker), values.sort()]).toEqual([level, this.#values.toSorted()])
+    }
+  }
+
+  async stopAll(): Promise<void> {
+    await Promise.all(this.up.map((id) => this.stop(id)))
+  }
+
+  /** Starts a broker that must refuse to run, and returns its output. */
+  async refusalOf(id: number, binary?: string): Promise<string> {
+    const broker = this.spawn(id, [], binary)
+    try {
+      expect(
+        await Promise.race([
+          broker.exited,
+          broker.ready(WAIT_TIMEOUT_MS).then(
+            () => 0,
+            () => broker.exited,
+          ),
+        ]),
+      ).not.toBe(0)
+      return broker.output
+    } finally {
+      await broker.kill()
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.end()
+  }
+}
+
+test.each([0, 14])('a standalone folder at level %d is raised when it is opened, even with hold', async (level) => {
+  await using cleanup = new AsyncDisposableStack()
+  const data = join(cleanup.adopt(createScratchFolder('levels'), ({ remove }) => remove()).folder, 'data')
+  const visit = async (value: number, flags: string[], binary?: string) => {
+    const broker = cleanup.adopt(await BrokerProcess.start({ data, flags, binary }), (one) => one.kill())
+    if (value === 1 && level > 0) await broker.call('POST', '/v1/cluster/upgrade', { level })
+    await broker.call('POST', '/v1/topics/t/records', { value })
+    const { records } = await broker.call<{ records: unknown[] }>('GET', '/v1/topics/t/records')
+    const seen = [await levelOf(broker), records.length]
+    await broker.stop()
+    return seen
+  }
+  expect(await visit(1, HOLD, latest)).toEqual([level, 1])
+  expect(await visit(2, HOLD)).toEqual([OLDEST_FEATURE_LEVEL, 2])
+  expect(await visit(3, [], latest)).toEqual([OLDEST_FEATURE_LEVEL, 3])
+  expect(await visit(4, [])).toEqual([NEWEST_FEATURE_LEVEL, 4])
+  const late = cleanup.adopt(BrokerProcess.spawn({ data, binary: latest }), (one) => one.kill())
+  expect(await late.exited).not.toBe(0)
+  expect(late.output).toContain('Upgrade Naru on this broker')
+})
+
+test('a stopped cluster at level 0 is raised with all its records', async () => {
+  await using cluster = await OldCluster.at(0, latest)
+  await cluster.stopAll()
+  await Promise.all(IDS.map((id) => cluster.startBroker(id)))
+  await cluster.expectWhole(OLDEST_FEATURE_LEVEL)
+})
+
+test('two brokers raise a stopped cluster, and the third joins only once it is upgraded', async () => {
+  await using cluster = await OldCluster.at(TOO_OLD_RELEASE.featureLevel, tooOld)
+  // A broker that stops first is not needed to elect a leader.
+  await cluster.stop(3)
+  await cluster.produce()
+  await cluster.stopAll()
+  await Promise.all([1, 2].map((id) => cluster.startBroker(id)))
+  await cluster.expectWhole(OLDEST_FEATURE_LEVEL)
+  expect(await cluster.refusalOf(3, tooOld)).toContain('supports only levels up to 14. Upgrade Naru on this broker')
+  await cluster.startBroker(3)
+  await cluster.expectWhole(OLDEST_FEATURE_LEVEL)
+})
+
+test.each([0, 14])(
+  'the first upgraded broker raises a running cluster from level %d, and can go back',
+  async (level) => {
+    await using cluster = await OldCluster.at(level, latest)
+    for (const [id, binary] of [[3], [3, latest], [3], [2], [1]] as const) {
+      await cluster.stop(id)
+      await cluster.startBroker(id, [], binary)
+      await cluster.expectWhole(OLDEST_FEATURE_LEVEL)
+    }
+    await until(() =>
+      cluster
+        .broker(2)
+        .call('POST', '/v1/cluster/upgrade', {})
+        .then(() => true),
+    )
+    await cluster.expectWhole(NEWEST_FEATURE_LEVEL)
   },
 )
 
-test('a standalone broker upgrades to the newest feature level at startup unless --feature-level is hold', async () => {
-  const { folder, remove } = createScratchFolder('levels')
-  const data = join(folder, 'data')
-  const levelOf = async (broker: BrokerProcess): Promise<number> =>
-    (await broker.call<UpgradeResponse['body']>('GET', '/v1/cluster')).featureLevel
-  try {
-    const first = await BrokerProcess.start({ data, binary: olderBinary })
-    await first.call('POST', '/v1/topics/t/records', { value: 1 })
-    await first.stop()
-    const holding = await BrokerProcess.start({ data, flags: ['--feature-level', 'hold'] })
-    expect(await levelOf(holding)).toBe(0)
-    await holding.call('POST', '/v1/topics/t/records', { value: 2 })
-    await holding.stop()
-    const back = await BrokerProcess.start({ data, binary: olderBinary })
-    await back.call('POST', '/v1/topics/t/records', { value: 3 })
-    await back.stop()
-    const raised = await BrokerProcess.start({ data })
-    expect(await levelOf(raised)).toBe(NEWEST_FEATURE_LEVEL)
-    const { records } = await raised.call<{ records: { value: number }[] }>('GET', '/v1/topics/t/records')
-    expect(records.map(({ value }) => value)).toEqual([1, 2, 3])
-    await raised.stop()
-    const late = BrokerProcess.spawn({ data, binary: olderBinary })
-    expect(await late.exited).not.toBe(0)
-    expect(late.output).toContain('feature-level-raised')
-  } finally {
-    remove()
-  }
+test('a broker among brokers that are too old names one, and its former version starts again', async () => {
+  await using cluster = await OldCluster.at(TOO_OLD_RELEASE.featureLevel, tooOld)
+  await cluster.stop(3)
+  expect(await cluster.refusalOf(3)).toMatch(/broker [12] runs a version before 0\.11\.0.*Upgrade each broker/)
+  await cluster.startBroker(3, [], tooOld)
+  await cluster.expectWhole(TOO_OLD_RELEASE.featureLevel)
+})
+
+test('a controller names a broker that is too old, and leaves the level alone', async () => {
+  await using cluster = await OldCluster.at(TOO_OLD_RELEASE.featureLevel, tooOld)
+  // Broker 1 misses a change of the metadata, so only broker 2 can be elected by the two of them.
+  await cluster.stop(1)
+  await cluster.broker(2).setUp('PUT', '/v1/topics/later', {})
+  await cluster.stop(3)
+  await cluster.kill(2)
+  const first = cluster.startBroker(1, [], tooOld)
+  expect(await cluster.refusalOf(2)).toContain('broker 1 runs a version before 0.11.0')
+  await Promise.all([first, ...[2, 3].map((id) => cluster.startBroker(id, [], tooOld))])
+  await cluster.expectWhole(TOO_OLD_RELEASE.featureLevel)
+})
+
+test('a broker that waits for the raise names the stopped broker that blocks it', async () => {
+  await using cluster = await OldCluster.at(14, latest)
+  await cluster.startBroker(4, [], latest)
+  await cluster.stop(4)
+  // A new controller has no report from the stopped broker.
+  const id = (await cluster.controller())!
+  await cluster.stop(id)
+  const waiting = cluster.startBroker(id)
+  await until(() => /"waiting-for-brokers".*"brokers":"4".*start these brokers/.test(cluster.broker(id).output))
+  await Promise.all([waiting, cluster.startBroker(4, [], latest)])
+  await cluster.expectWhole(OLDEST_FEATURE_LEVEL)
 })
