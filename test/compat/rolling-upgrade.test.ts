@@ -96,7 +96,7 @@ async function upgradeFrom(startLevel: number): Promise<void> {
     }
 
     await runRounds()
-    const releasedSettingNames = await settingNamesAt(1)
+    let releasedSettingNames: string[] | undefined
     for (const [id, binary] of [[3], [2], [3, released], [1], [3]] as [number, string?][]) {
       await cluster.stop(id)
       await cluster.startBroker(id, [], binary)
@@ -104,7 +104,8 @@ async function upgradeFrom(startLevel: number): Promise<void> {
       await runRounds()
       // The first upgraded broker raises a lower level to that of the release, which can therefore still return.
       expect(await levelAt(id)).toBe(LATEST_RELEASE.featureLevel)
-      // A program may copy a topic's settings through a broker of the release.
+      // A program may copy a topic's settings through a broker of the release, which broker 1 is after the first restart.
+      releasedSettingNames ??= await settingNamesAt(1)
       expect(await settingNamesAt(id)).toEqual(releasedSettingNames)
     }
 
@@ -125,7 +126,7 @@ async function upgradeFrom(startLevel: number): Promise<void> {
   }
 }
 
-test.each([LATEST_RELEASE.featureLevel])(
+test.each([LATEST_RELEASE.featureLevel, LATEST_RELEASE.featureLevel - 1])(
   `loses no acknowledged record under load during a rolling upgrade from ${LATEST_RELEASE.version} at feature level %d, a rollback of one broker and a feature level upgrade`,
   upgradeFrom,
   2 * TEST_TIMEOUT_MS,

@@ -72,7 +72,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
   kafka('clients', 3),
   kafka('failover', 2),
   shortSuite('cluster', 2, 'test/e2e/soak.ts'),
-  shortSuite('upgrades', 3, 'test/compat'),
+  shortSuite('upgrades', 5, 'test/compat'),
   shortSuite('kept_jobs', 3, 'test/nightly/kept-jobs.test.ts'),
   {
     ...wholeSuite('job_features', 1, 'test/nightly/job-features.test.ts'),
