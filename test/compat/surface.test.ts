@@ -33,6 +33,12 @@ const DELIBERATE_BREAKS: readonly DeliberateBreak[] = [
     reason: 'Each producer metric and type has one name. The manual did not teach these aliases.',
     step: 'The deprecated names of the TypeScript client are gone',
   },
+  {
+    difference:
+      /\.replicas\[\]\.state: value "unsupported" was removed$|^event (protection-unavailable|session-timeout-deferred): was removed$/,
+    reason: 'They occurred only below feature level 15, so programs have fewer cases to handle.',
+    step: 'The log events `protection-unavailable` and `session-timeout-deferred`',
+  },
 ]
 
 test(`the public interfaces of release ${LATEST_RELEASE.version} break only where that is listed`, async () => {

@@ -7,4 +7,9 @@ export interface Correction {
   readonly note: string
 }
 
-export const CORRECTIONS: readonly Correction[] = []
+export const CORRECTIONS: readonly Correction[] = [
+  {
+    difference: /warnings\.0: "Each priority level .* became ".* Kafka clients give their records arbitrary levels\."$/,
+    note: 'The warnings of a change no longer name clients before 0.11.0',
+  },
+]
