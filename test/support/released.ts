@@ -5,7 +5,6 @@ import { $ } from 'bun'
 import { existsSync, mkdirSync, renameSync, rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import manifest from '../../package.json'
-import type { BrokerProcess } from './broker-process.ts'
 
 const REPOSITORY = join(import.meta.dir, '../..')
 
@@ -38,18 +37,4 @@ export async function buildBinaryWithVersion(version: string, folder: string): P
   await $`ln -s ${join(REPOSITORY, 'node_modules')} ${folder}`
   await $`bun ${join(folder, 'scripts/build.ts')}`.cwd(folder).quiet()
   return join(folder, 'dist/naru')
-}
-
-const HALT_DURING_SHUTDOWN_PATTERN =
-  /"event":"stopping"[^]*"why":"the vote could not be saved","error":"Error: the state file is open"\}\s*$/
-
-/**
- * Stops a broker of a released version with SIGTERM, and throws unless it exits cleanly. One failure is tolerated: the
- * release before feature levels halts if it receives a vote request during shutdown, because it has already closed its
- * Raft state file. All acknowledged data is synced by then.
- */
-export async function stopReleasedBroker(broker: BrokerProcess): Promise<void> {
-  const code = await broker.stop()
-  if (code === 0 || (code === 70 && HALT_DURING_SHUTDOWN_PATTERN.test(broker.output))) return
-  throw new Error(`a broker exited with ${code}:\n${broker.output}`)
 }

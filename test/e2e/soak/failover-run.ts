@@ -7,7 +7,6 @@
 
 import { pollUntilTrue } from '../../support/broker-process.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
-import { stopReleasedBroker } from '../../support/released.ts'
 import { tryProduceRecord, SteadyProduceLoad } from './steady-load.ts'
 
 export const FAILOVER_LATENCY_TARGETS = {
@@ -131,7 +130,7 @@ async function measureRollingUpgrade(older: string, name: string): Promise<numbe
     await waitUntilHealthy(cluster, NODES.length)
     const longestMs = await measureUnderLoad(cluster, acknowledged, name, async () => {
       for (const id of NODES) {
-        await stopReleasedBroker(cluster.broker(id))
+        await cluster.stop(id)
         await cluster.startBroker(id)
         await waitUntilHealthy(cluster, NODES.length)
       }
