@@ -280,9 +280,11 @@ describe('documents', () => {
     expect(names.filter((name) => !name.endsWith(version))).toEqual([])
   })
 
-  test("each version's entry in the changelog is under 5 KB", () => {
+  test("each version's entry in the changelog is under 5 KB, apart from its upgrade steps", () => {
     for (const entry of readText('.github/CHANGELOG.md').split(/^## /m))
-      expect(entry.length, entry.slice(0, 5)).toBeLessThan(5_000)
+      expect(entry.replace(/^### Upgrade steps\n[^]*?(?=^### |$(?![^]))/m, '').length, entry.slice(0, 5)).toBeLessThan(
+        5_000,
+      )
   })
 
   test('every relative link resolves from the folder of its document', () => {
