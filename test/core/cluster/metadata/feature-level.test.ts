@@ -54,7 +54,8 @@ describe('raising the feature level', () => {
     const { writes } = bench
     expect(bench.submit({ ...raise, able: [] })).toEqual({ kind: 'level-raised', level: NEWEST, was: NEWEST })
     expect(bench.submit({ ...raise, level: OLDEST, able })).toMatchObject({ kind: 'level-refused', was: NEWEST })
-    expect(bench.submit({ ...raise, level: NEWEST + 1, able })).toMatchObject({ kind: 'level-refused' })
+    const newer = able.map((one) => ({ ...one, level: NEWEST + 1 }))
+    expect(bench.submit({ ...raise, level: NEWEST + 1, able: newer })).toMatchObject({ kind: 'level-refused' })
     expect(bench.writes).toBe(writes)
   })
 
