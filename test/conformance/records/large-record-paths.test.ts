@@ -43,10 +43,10 @@ forEachTarget(
       await send('POST', `${TOPIC}/partitions/0/records`, [{ value: LARGE }])
     })
 
-    test('the plan for raising the limit names the uses and older backup tools, in notes that --strict accepts', async () => {
+    test('the plan for raising the limit names the uses, in notes that --strict accepts', async () => {
       expect(new Set(effects.map(({ kind }) => kind))).toEqual(new Set(['note']))
       expect(effects.map(({ subject }) => subject.kind)).toContainValues(['sqs', 'webhook'])
-      expect(effects[0].message).toContain('`naru backup` of version 0.6.0')
+      expect(effects[0].message).toContain('WebSocket frames and CSV rows stay limited')
       await send('PUT', '/v1/topics/tiny', { config: { recordBytesMax: 100 } })
       expect(
         (await send('PATCH', '/v1/topics/tiny?dryRun=true', { config: { recordBytesMax: null } })).effects,
