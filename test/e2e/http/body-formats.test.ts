@@ -153,6 +153,12 @@ describe('media types', () => {
 })
 
 describe('text encodings and line ends', () => {
+  test.each(['latin-1', 'utf-32'])('split=lines refuses the unknown charset %s', async (charset) => {
+    const init = { method: 'POST', body: 'a\nb', headers: { 'content-type': `text/plain; charset=${charset}` } }
+    const response = await fetch(`${broker.url}/v1/topics/unknown-charset/records?split=lines`, init)
+    expect([response.status, (await response.json()).detail]).toEqual([415, expect.stringContaining(charset)])
+  })
+
   test.each<[string, string, Buffer]>([
     ['UTF-16LE with a byte order mark', 'text/plain', utf16('\ufeffeins ä\r\nzwei\r\n')],
     ['UTF-16BE with a byte order mark', 'text/plain; charset=utf-16', utf16('\ufeffeins ä\nzwei').swap16()],

@@ -106,6 +106,8 @@ export function parsePointerParam(query: QueryParams, name: string): JsonPointer
 }
 
 const VALUE_FORMAT = createFormat('value')
+/** The charset that `file --mime` reports for bytes that are not text. */
+const NO_CHARSET = 'binary'
 
 function selectFormat(query: QueryParams, mediaKind: ProduceBodyKind, contentType?: string): BodyFormat | Problem {
   const format = PRODUCE_QUERY.format.parse(query, 'format')
@@ -126,7 +128,12 @@ function selectFormat(query: QueryParams, mediaKind: ProduceBodyKind, contentTyp
     if (format === undefined) return DEFAULT_BODY_FORMATS[mediaKind]
     return format === 'value' ? VALUE_FORMAT : DEFAULT_BODY_FORMATS[format === 'raw' ? 'raw' : 'json']
   }
-  const encoding = mediaKind === 'typed' ? findEncoding(charsetOf(contentType) ?? '') : null
+  const charset = (mediaKind === 'typed' ? charsetOf(contentType) : undefined) ?? NO_CHARSET
+  const encoding = findEncoding(charset)
+  if (encoding === null && charset !== NO_CHARSET) {
+    const remedy = 'Name a standard one, such as utf-8 or windows-1252, or omit it to store the bytes unchanged.'
+    return new Problem('unsupported-media-type', `The charset ${charset.slice(0, 32)} is not known. ${remedy}`)
+  }
   if (format === 'record') return { ...createFormat('ndjson', 'records'), encoding }
   if (format === 'value' || isNdjson || (format === undefined && mediaKind === 'json'))
     return { ...createFormat('ndjson', 'values'), encoding }
