@@ -2,7 +2,7 @@
 
 import type { BufferFreeing, MemoryBudgets, StateBudgets } from '../foundation/base/index.ts'
 import type { SkipIndexShape } from '../storage/log/index.ts'
-import type { TopicDefaults } from '../cluster/metadata/index.ts'
+import type { ClusterImage, TopicDefaults } from '../cluster/metadata/index.ts'
 import type { BrokerClusterOptions, FeatureUpgradePolicy } from '../cluster/membership/index.ts'
 import type {
   Clock,
@@ -89,4 +89,9 @@ export interface BrokerSettings {
    * the cluster or is its only member.
    */
   raisePolicy?: FeatureUpgradePolicy
+  /**
+   * Returns the reason why the host will refuse to serve with this metadata, or null. The broker asks before it raises
+   * the level at startup, so that a refused start leaves the data folder usable by its former version.
+   */
+  findStartRefusal?: (image: ClusterImage) => string | null
 }

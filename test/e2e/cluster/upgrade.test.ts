@@ -2,6 +2,7 @@
 // the stopped brokers of every release, and test/compat/rolling-upgrade.test.ts covers an upgrade under load.
 
 import { expect } from 'bun:test'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { NEWEST_FEATURE_LEVEL, OLDEST_FEATURE_LEVEL } from '../../../src/core/cluster/metadata/index.ts'
 import { BrokerProcess, createScratchFolder, pollUntilTrue } from '../../support/broker-process.ts'
@@ -121,6 +122,25 @@ test.each([0, 14])('a standalone folder at level %d is raised when it is opened,
   expect(await late.exited).not.toBe(0)
   expect(late.output).toContain('Upgrade Naru on this broker')
 })
+
+test.each(['latest', 'too old'])(
+  'a start that is refused for its settings leaves the folder to the %s release',
+  async (release) => {
+    await using cleanup = new AsyncDisposableStack()
+    const { folder } = cleanup.adopt(createScratchFolder('levels'), ({ remove }) => remove())
+    const [data, binary] = [join(folder, 'data'), release === 'latest' ? latest : tooOld]
+    const start = async () => cleanup.adopt(await BrokerProcess.start({ data, binary }), (one) => one.kill())
+    const first = await start()
+    await first.call('POST', '/v1/topics/t/records', { value: 1 })
+    writeFileSync(join(folder, 'admin.key'), await Bun.$`${binary} key new`.quiet().text(), { mode: 0o600 })
+    await first.stop()
+    const flags = ['--admin-key-file', join(folder, 'admin.key')]
+    const refused = cleanup.adopt(BrokerProcess.spawn({ data, flags }), (one) => one.kill())
+    expect(await refused.exited).not.toBe(0)
+    expect(refused.output).toContain('--admin-key-file is set, but authentication is off')
+    expect(await (await start()).call('GET', '/v1/topics/t/records')).toMatchObject({ records: [{ value: 1 }] })
+  },
+)
 
 test('a stopped cluster at level 0 is raised with all its records', async () => {
   await using cluster = await OldCluster.at(0, latest)

@@ -153,6 +153,7 @@ export class MetadataBroker implements ScaleBroker {
       events,
       forms: !joins && !isUsed,
       raisePolicy: 'lone',
+      findStartRefusal: () => null,
       damaged: () => [],
       uncleanFlush: null,
     })

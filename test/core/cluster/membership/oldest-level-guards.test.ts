@@ -15,10 +15,13 @@ class Cluster {
   isImageOfCurrentTerm = true
   /** Replaces the controller's successful raise. */
   failure = null
+  conflict = null
   readonly raises = []
   readonly warnings = []
   readonly raiser = new OldestLevelRaiser({
+    nodeId: 3,
     metadata: this,
+    findStartRefusal: () => this.conflict,
     levels: { decide: async (command) => this.#raise(command, { kind: 'decided' }) },
     submit: async (command) => this.#raise(command, { kind: 'level-raised' }),
     events: { warn: (event, { brokers }) => this.warnings.push(`${event} ${brokers}`) },
@@ -94,9 +97,19 @@ test('a member waits for the brokers that have not reported, and logs each new s
   expect(cluster.warnings).toEqual(['waiting-for-brokers 2,3', 'waiting-for-brokers 3'])
 })
 
+test('a broker whose settings will be refused neither decides nor asks for the raise', async () => {
+  const [controller, member] = [0, 1].map(() => Object.assign(new Cluster(), { conflict: 'a conflict' }))
+  expect([await controller.decide(LOOK), await member.raiser.raiseAsMember()]).toEqual([NOT_YET, false])
+  for (const { raises, raiser } of [controller, member])
+    expect([raises, raiser.startupRefusal]).toEqual([[], 'a conflict'])
+})
+
 test('a member gives up if the controller reports a broker that is too old', async () => {
   const cluster = new Cluster()
   cluster.failure = { kind: 'level-refused', unable: [{ nodeId: 1, level: OLDEST - 1 }] }
   expect(await cluster.raiser.raiseAsMember()).toBe(false)
-  expect([cluster.warnings, cluster.raiser.startupRefusal]).toEqual([[], expect.stringMatching(/^broker 1 runs/)])
+  expect([cluster.warnings, cluster.raiser.startupRefusal]).toEqual([
+    [],
+    expect.stringMatching(/^broker 1 runs.*cluster forget 3/),
+  ])
 })
