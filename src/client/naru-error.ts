@@ -31,7 +31,6 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `progress-unavailable`: the progress of a job cannot be stored or read. This code is used only for warnings.
  * - `shared-flush`: calls of `flush` overlap, so one can succeed although its caller's record has failed. This code is
  *   used only for warnings.
- * - `ticket-unfiltered`: a new ticket has no keys or tags, probably by mistake. This code is used only for warnings.
  * - `unreachable`: no broker responded.
  * - `value-incomplete`: an object such as a `Map` was stored as `{}`. This code is used only for warnings.
  */
@@ -50,7 +49,6 @@ export type ClientCode =
   | 'missing-polyfill'
   | 'progress-unavailable'
   | 'shared-flush'
-  | 'ticket-unfiltered'
   | 'unreachable'
   | 'value-incomplete'
 

@@ -35,8 +35,6 @@ class _Admin:
         check_integer("timeout_ms", timeout_ms)
         self._brokers = Brokers(brokers, key, ssl)
         self._timeout_ms = timeout_ms
-        # A backend would repeat a warning about its tickets for every page.
-        self._ticket_warnings: set[str] = set()
 
     def _request(
         self,
@@ -122,7 +120,7 @@ class _Admin:
         ttl_ms: int | None = None,
         unfiltered: bool = False,
     ) -> Operation[Ticket]:
-        """Creates a ticket for the topics, which `keys` or `tags` can limit to some records."""
+        """Creates a ticket for the topics, limited to `keys` or `tags`, or with `unfiltered=True` for every record."""
         body = {
             "topics": to_list(topics),
             "actions": to_filter("actions", actions),
@@ -136,9 +134,6 @@ class _Admin:
 
         async def create() -> Ticket:
             created = await creating
-            for message in set(created.get("warnings", ())) - self._ticket_warnings:
-                self._ticket_warnings.add(message)
-                warn("ticket-unfiltered", message)
             return Ticket(created["ticket"], created["url"], created["expiresAt"])
 
         return create()

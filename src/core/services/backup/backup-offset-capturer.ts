@@ -195,7 +195,7 @@ function defineTopic(topic: TopicImage): TopicDefinition {
     ...((protection === 'on' || protection === 'data') && { isProtected: true }),
     ...(protection === 'data' && { isDataProtected: true }),
     ...(priorities !== undefined && priorities > 1 && { priorities }),
-    ...(tickets === 'filtered' && { hasFilteredTickets: true }),
+    ...(tickets !== undefined && { hasFilteredTickets: tickets === 'filtered' }),
     ...(topic.sqs && { sqs: topic.sqs }),
     ...kafkaFieldsOf(topic),
   }

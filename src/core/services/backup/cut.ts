@@ -59,7 +59,7 @@ export const TOPIC_DEFINITION_SCHEMA = {
   isDataProtected: optional(schema.isBoolean),
   /** The setting `priorities`, for the same reason. */
   priorities: optional(integerBetween(2, limits.PRIORITY_LEVELS_MAX)),
-  /** Whether the setting `tickets` is `filtered`, for the same reason. */
+  /** Whether the setting `tickets` is `filtered`, for the same reason. Absent if the topic does not store it. */
   hasFilteredTickets: optional(schema.isBoolean),
   createdAt: isCount,
   sqs: optional(isSqsQueueMetadata),

@@ -91,8 +91,8 @@ function buildSnippets(topic: string): readonly Snippet[] {
     ...(needsKey
       ? [
           {
-            title: 'Create a ticket for a web page',
-            text: buildJsonCurlCommand('POST', 'v1/tickets', { topics: [topic] }),
+            title: 'Create a ticket that reads every record',
+            text: buildJsonCurlCommand('POST', 'v1/tickets', { topics: [topic], unfiltered: true }),
           },
         ]
       : []),
