@@ -152,7 +152,7 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       kafka: values.kafka || values['kafka-only'] || options.bug === 'timeout-without-fencing',
       filters: values.filters,
       erasures: values.erasures,
-      tickets: values.tickets || options.bug === 'revoke-unconfirmed',
+      tickets: values.tickets || options.bug === 'revoke-unconfirmed' || options.bug === 'revoke-other-topics',
       resizes: values.resizes || options.bug === 'create-before-sealing' || options.bug === 'ignore-deferred-keys',
       impairments: values.impairments,
       cuts: values.cuts || options.bug === 'keep-cut-off-leader',

@@ -97,6 +97,7 @@ const SIMULATION_BY_BUG = {
   'abort-unknown-commit': 'cluster',
   'allow-without-lease': 'cluster',
   'revoke-unconfirmed': 'cluster',
+  'revoke-other-topics': 'cluster',
   'remove-last-admin': 'cluster',
   'trust-restored-folder': 'cluster',
   'keep-cut-off-leader': 'cluster',

@@ -143,7 +143,7 @@ class _Admin:
     ) -> Operation[dict[str, Any]]:
         """Ends the tickets of up to 100 users, and closes their connections. Later tickets are valid.
 
-        Without the `access` permission, it ends only the tickets that this client's principal has created.
+        Without the `access` permission, it ends only the tickets that name a topic which this client may read or write.
         """
         body = without_none({"subjects": to_list(subjects), "creator": creator})
         return self._request("POST", "/v1/tickets/revoke", body, idempotent=True)

@@ -103,8 +103,8 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     atLimit: 'Revocations of other users are rejected until the next period.',
     remedy: 'Revoke only when a user loses access. To end all tickets of an API key, rotate that key.',
     *measure(broker) {
-      for (const { creator, used, max } of revocationShares(broker.image.access.revocations, broker.nowMs()))
-        yield { used, max, principal: creator }
+      for (const { principal, used, max } of revocationShares(broker.image.access.revocations, broker.nowMs()))
+        yield { used, max, principal }
     },
   },
   webhooksMax: {

@@ -20,7 +20,7 @@ export function addTicketCommand(program: Command): void {
     .description(`end the tickets of up to ${limits.REVOCATION_SUBJECTS_MAX} users, and close their connections`)
     .option(
       '--creator <principal>',
-      'who has created the tickets, such as key:ID (default: everyone if you have the access permission, otherwise you)',
+      'end only the tickets that this principal has created, such as key:ID',
     )
   addConnectionOptions(command)
     .option('--json', 'print JSON')
@@ -33,6 +33,7 @@ async function revokeTickets(subjects: string[], options: RevokeOptions): Promis
   const result = await new ApiClient(options).call<TicketRevocation>('POST', '/v1/tickets/revoke', request)
   if (options.json === true) return printJson(result)
   const creator = result.creator === '*' ? 'anyone' : result.creator
+  const topics = result.topics === undefined ? '' : ` for ${result.topics.join(', ')}`
   for (const subject of result.subjects)
-    await print(`revoked the tickets of ${escapeControlChars(subject)} that ${creator} has created\n`)
+    await print(`revoked the tickets of ${escapeControlChars(subject)} that ${creator} has created${topics}\n`)
 }

@@ -11,3 +11,8 @@ test('the simulation detects a revocation that does not wait for the other broke
   const options = { tickets: true, alone: true, bug: 'revoke-unconfirmed' } as const
   expect(runClusterSim(1, options).failure).toContain('accepts a revoked ticket')
 })
+
+test('the simulation detects a revocation that ends a ticket for the topics of others', () => {
+  const options = { tickets: true, alone: true, bug: 'revoke-other-topics' } as const
+  expect(runClusterSim(1, options).failure).toContain('which no revocation covers')
+})

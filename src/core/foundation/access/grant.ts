@@ -47,13 +47,15 @@ export const ALL_GRANTS: readonly Grant[] = [
 export function isTopicActionAllowed(grants: readonly Grant[], action: TopicAction, topic: string): boolean {
   if (isInternalName(topic)) return isClusterActionAllowed(grants, 'operate')
   return grants.some(
-    ({ actions, topics }) => topics !== undefined && covers(actions, action, TOPIC_ACTIONS) && matches(topics, topic),
+    ({ actions, topics }) =>
+      topics !== undefined && covers(actions, action, TOPIC_ACTIONS) && matchesPattern(topics, topic),
   )
 }
 
 export function isGroupActionAllowed(grants: readonly Grant[], action: GroupAction, group: string): boolean {
   return grants.some(
-    ({ actions, groups }) => groups !== undefined && covers(actions, action, GROUP_ACTIONS) && matches(groups, group),
+    ({ actions, groups }) =>
+      groups !== undefined && covers(actions, action, GROUP_ACTIONS) && matchesPattern(groups, group),
   )
 }
 
@@ -68,6 +70,12 @@ export function isAllowedOnAnyTopic(grants: readonly Grant[], action: TopicActio
   return grants.some(({ actions, topics = [] }) => topics.length > 0 && covers(actions, action, TOPIC_ACTIONS))
 }
 
+/** Returns the patterns of the topics for which the grants allow creating tickets, sorted and without repetition. */
+export function ticketTopicsOf(grants: readonly Grant[]): string[] {
+  const usable = grants.filter(({ actions }) => actions.includes('read') || actions.includes('write'))
+  return [...new Set(usable.flatMap(({ topics = [] }) => topics))].sort()
+}
+
 /** Returns true if `actions` include `action`. Any action on a topic or group implies `describe`, and `consume` implies `work`. */
 function covers(actions: readonly Action[], action: Action, resourceActions: readonly Action[]): boolean {
   if (action === 'work' && actions.includes('consume')) return true
@@ -76,7 +84,7 @@ function covers(actions: readonly Action[], action: Action, resourceActions: rea
   )
 }
 
-function matches(patterns: readonly string[], name: string): boolean {
+export function matchesPattern(patterns: readonly string[], name: string): boolean {
   return patterns.some((pattern) => (pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern))
 }
 

@@ -17,6 +17,8 @@ export {
   isAllowedOnAnyTopic,
   isTopicActionAllowed,
   GRANT_PATTERNS_MAX,
+  matchesPattern,
+  ticketTopicsOf,
   TOPIC_ACTIONS,
   type TopicAction,
 } from './grant.ts'

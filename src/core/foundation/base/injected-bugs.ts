@@ -201,6 +201,8 @@ type BrokerBug =
   | 'abort-unknown-commit'
   /** A broker keeps accepting cached credentials after its controller lease has expired. */
   | 'allow-without-lease'
+  /** A revocation on the topics of its caller also ends the tickets that name none of them. */
+  | 'revoke-other-topics'
   /** A revocation of tickets returns before the other brokers have applied it or lost their leases. */
   | 'revoke-unconfirmed'
   /** The last key with the `access` permission can be removed. */

@@ -25,8 +25,12 @@ class Controller {
   access: AccessImage = { ...OPEN_ACCESS_IMAGE, mode: 'required' }
   nowMs = START_MS
 
-  revoke(creator: string, subjects: string[], { by = ADMIN_PRINCIPAL } = {}): string {
-    const command = { kind: 'revoke-tickets', by, creator, subjects } as const
+  revoke(
+    creator: string,
+    subjects: string[],
+    { by = ADMIN_PRINCIPAL, topics }: { by?: string; topics?: string[] } = {},
+  ): string {
+    const command = { kind: 'revoke-tickets', by, creator, subjects, ...(topics && { topics }) } as const
     const { records, reply } = decideAccessCommand(this.access, command, this.nowMs)
     this.access = (records as AccessRecord[]).reduce(applyAccessRecord, this.access)
     return reply.kind === 'access-refused' ? reply.why : reply.kind
@@ -37,7 +41,8 @@ test('a ticket stays revoked for ever, and one that can still be valid is revoke
   const step = fc.record({
     creator: fc.constantFrom(APP, OTHER),
     subjectHash: fc.constantFrom('ann', 'bob'),
-    revokes: fc.constantFrom('nothing', 'own', 'all'),
+    topics: fc.subarray(['chat', 'shop.a', 'shop.b'], { minLength: 1 }),
+    revokes: fc.constantFrom('nothing', 'own', 'all', 'chat', 'shop.*', 'shop.a'),
     passMs: fc.constantFrom(0, 1, 600_000, HOUR_MS, 30 * HOUR_MS),
     isBackward: fc.nat(40).map((draw) => draw === 7),
   })
@@ -46,11 +51,19 @@ test('a ticket stays revoked for ever, and one that can still be valid is revoke
       const controller = new Controller()
       const tickets: (RevocableTicket & { isRevoked: boolean; createdAtMs: number })[] = []
       const isClockSteady = steps.every(({ isBackward }) => !isBackward)
-      for (const { creator, subjectHash, revokes, passMs, isBackward } of steps) {
+      for (const { creator, subjectHash, topics, revokes, passMs, isBackward } of steps) {
         const before = controller.access.revocations
-        tickets.push({ creator, subjectHash, sequence: before.latest, isRevoked: false, createdAtMs: controller.nowMs })
+        tickets.push({
+          creator,
+          subjectHash,
+          topics,
+          sequence: before.latest,
+          isRevoked: false,
+          createdAtMs: controller.nowMs,
+        })
         controller.nowMs += isBackward ? -passMs : passMs
-        if (revokes !== 'nothing') controller.revoke(revokes === 'own' ? creator : '*', [subjectHash])
+        if (revokes === 'own' || revokes === 'all') controller.revoke(revokes === 'own' ? creator : '*', [subjectHash])
+        else if (revokes !== 'nothing') controller.revoke(creator, [subjectHash], { by: creator, topics: [revokes] })
         const { revocations } = controller.access
         const reloaded = [...accessSnapshotRecords(controller.access)].reduce(applyAccessRecord, OPEN_ACCESS_IMAGE)
         expect(reloaded.revocations).toMatchObject({ latest: revocations.latest, horizon: revocations.horizon })
@@ -58,7 +71,9 @@ test('a ticket stays revoked for ever, and one that can still be valid is revoke
         for (const ticket of tickets) {
           ticket.isRevoked ||=
             ticket.subjectHash === subjectHash &&
-            (revokes === 'all' || (revokes === 'own' && ticket.creator === creator))
+            (revokes === 'all' ||
+              (revokes === 'own' && ticket.creator === creator) ||
+              ticket.topics.some((topic) => topic.startsWith(revokes.replace('*', ''))))
           const isRevoked = isTicketRevoked(revocations, ticket)
           if (ticket.isRevoked || (isClockSteady && controller.nowMs - ticket.createdAtMs <= HOUR_MS))
             expect(isRevoked).toBe(ticket.isRevoked)
@@ -86,7 +101,7 @@ test('a creator that has used its share is refused until the next period, and le
   expect(controller.revoke(OTHER, ['two-more'])).toBe('tickets-revoked')
   expect(
     Object.fromEntries(
-      [...revocationShares(controller.access.revocations, START_MS)].map(({ creator, max }) => [creator, max]),
+      [...revocationShares(controller.access.revocations, START_MS)].map(({ principal, max }) => [principal, max]),
     ),
   ).toEqual({ [APP]: share - 1, [OTHER]: share / 2 })
   expect(controller.revoke(APP, ['one-more'])).toBe('too-many-revocations')
@@ -94,9 +109,9 @@ test('a creator that has used its share is refused until the next period, and le
   expect(controller.revoke(APP, ['user-7'])).toBe('tickets-revoked')
   controller.nowMs += REVOCATION_PERIOD_MS
   expect(controller.revoke(APP, ['one-more'])).toBe('tickets-revoked')
-  expect(isTicketRevoked(controller.access.revocations, { creator: APP, subjectHash: 'user-0', sequence: 0 })).toBe(
-    true,
-  )
+  expect(
+    isTicketRevoked(controller.access.revocations, { creator: APP, subjectHash: 'user-0', sequence: 0, topics: [] }),
+  ).toBe(true)
 })
 
 test('the controller refuses a revocation for an unknown key, and of the tickets of others', () => {
@@ -106,4 +121,32 @@ test('the controller refuses a revocation for an unknown key, and of the tickets
   expect([...accessSnapshotRecords(controller.access)].map(({ kind }) => kind)).toEqual(['access-set'])
   expect(controller.revoke('anonymous', ['ann'], { by: 'anonymous' })).toBe('tickets-revoked')
   expect(controller.revoke(ADMIN_PRINCIPAL, ['ann'])).toBe('tickets-revoked')
+})
+
+test('the controller refuses a revocation on a topic that the key may neither read nor write', () => {
+  const controller = new Controller()
+  const [id, hash] = ['abcdefghijkl', 'a'.repeat(64)]
+  const grants = [
+    { actions: ['write'], topics: ['chat'] },
+    { actions: ['alter'], topics: ['shop'] },
+  ] as const
+  const key = { id, name: '', grants, expiresAt: null, createdAt: 0, createdBy: '', secrets: [{ hash, until: null }] }
+  controller.access = applyAccessRecord(controller.access, { kind: 'key-put', ...key })
+  const revoke = (...topics: string[]) => controller.revoke(`key:${id}`, ['ann'], { by: `key:${id}`, topics })
+  expect([revoke('chat', 'shop'), revoke('*'), revoke('chat')]).toEqual([
+    'not-allowed',
+    'not-allowed',
+    'tickets-revoked',
+  ])
+})
+
+test('a snapshot stores the topics of many revocations once for each hundred users, and loses none', () => {
+  const controller = new Controller()
+  const users = Array.from({ length: 250 }, (_, index) => `user-${index}`)
+  for (const user of users) controller.revoke(APP, [user], { by: APP, topics: ['chat'] })
+  const records = [...accessSnapshotRecords(controller.access)]
+  expect(records.flatMap((record) => ('revoked' in record ? record.revoked.length : []))).toEqual([100, 100, 50])
+  const { revocations } = records.reduce(applyAccessRecord, OPEN_ACCESS_IMAGE)
+  const ticket = { creator: OTHER, sequence: 0, topics: ['chat'] }
+  expect(users.filter((subjectHash) => !isTicketRevoked(revocations, { ...ticket, subjectHash }))).toEqual([])
 })
