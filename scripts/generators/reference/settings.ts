@@ -1,6 +1,7 @@
 // The reference pages for the settings of the server, of topics and of queues.
 
 import { TOPIC_SETTINGS } from '../../../src/core/cluster/metadata/index.ts'
+import { GUARDS } from '../../../src/edge/cli/apply/guards.ts'
 import { settingFlagName, SETTINGS, settingEnvVarName } from '../../../src/edge/config.ts'
 import { routes } from '../../../src/edge/server/index.ts'
 import { generateOpenApiDocument } from '../openapi/openapi-document.ts'
@@ -35,11 +36,15 @@ export function renderServerSettingsPage(): string {
   )
 }
 
+function nameOf(kind: 'topic' | 'queue', name: string): string {
+  return `${inlineCode(name)}${GUARDS[kind].includes(name) ? ' †' : ''}`
+}
+
 export function renderTopicAndQueueSettingsPage(): string {
   const topicRows = Object.entries(TOPIC_SETTINGS).map(([name, setting]) => {
     if (setting.kind === 'choice') {
       return [
-        inlineCode(name),
+        nameOf('topic', name),
         inlineCode(setting.default),
         setting.choices.map(inlineCode).join(', '),
         toMarkdownSentence(setting.about),
@@ -47,12 +52,13 @@ export function renderTopicAndQueueSettingsPage(): string {
     }
     const { unit, min, max, orNone, about } = setting
     const range = `${formatWithUnit(min, unit)} to ${formatWithUnit(max, unit)}${orNone ? ', or -1' : ''}`
-    return [inlineCode(name), formatWithUnit(setting.default, unit), range, toMarkdownSentence(about)]
+    return [nameOf('topic', name), formatWithUnit(setting.default, unit), range, toMarkdownSentence(about)]
   })
   const { properties } = (JSON.parse(generateOpenApiDocument(routes)) as OpenApiDocument).components.schemas['QueuePut']
-  const queueRows = Object.entries(properties).map(([name, { description }]) => [inlineCode(name), description])
+  const queueRows = Object.entries(properties).map(([name, { description }]) => [nameOf('queue', name), description])
   return joinMarkdownBlocks(
     '# Topic and queue settings',
+    'A setting marked † guards data, order or access, and keeps its value if a [manifest](manifest-rules.md#omitted-settings) omits it.',
     '## Topic settings',
     'Pass these settings in `config` when you create a topic with `PUT /v1/topics/{topic}` or change it with `PATCH`. ' +
       '`naru serve --topic-defaults` changes the defaults.',

@@ -59,7 +59,7 @@ async function callSqs(action: string, body: object) {
   return (await response.json()) as { QueueUrl: string; Attributes: Record<string, string> }
 }
 
-test('applies a file once, exports it for another broker, and resets the settings that are removed', async () => {
+test('applies a file once, exports it for another broker, and resets the removed settings that guard nothing', async () => {
   expect(await apply(MANIFEST, ['--dry-run'])).toMatchObject({ code: 6, err: '6 to change, 0 unchanged\n' })
   expect(await apply(MANIFEST, ['--secrets-dir', folder])).toMatchObject({ code: 0, err: '6 changed, 0 unchanged\n' })
   expect(statSync(join(folder, 'orders/notify.secret')).mode & 0o777).toBe(0o600)
@@ -81,7 +81,16 @@ test('applies a file once, exports it for another broker, and resets the setting
   await copy.kill()
   expect(copied).toBe(exported)
 
-  const bare = 'topics: {orders: {queues: {charge: {}, notify: {}}, webhooks: {github: {}}}}'
+  const omitting = await apply(MANIFEST.replace('tags: [b, a], ', '').replace(/verify: .*?\}\}, /, ''), ['--strict'])
+  expect(omitting).toMatchObject({ code: 0, err: expect.stringContaining('0 changed') })
+  expect(omitting.out.replaceAll(/ \(.*/g, '')).toBe(
+    '= queue orders/charge\n    tags: stays ["b","a"]\n= webhook orders/github\n    verify.scheme: stays "github"\n',
+  )
+
+  const bare = `topics: {orders: {
+    config: {retentionMs: null, writerHeader: null},
+    queues: {charge: {tags: [], deadLetter: orders.charge.dead, results: null}, notify: {}},
+    webhooks: {github: {verify: null, tagHeader: null}}}}`
   writeFileSync(file, bare)
   const refused = await runCli(['serve', '--port', '0', '--data', join(folder, 'copy'), '--apply', file])
   expect(refused).toMatchObject({ code: 78, err: expect.stringContaining('config.retentionMs may delete') })
@@ -152,9 +161,13 @@ test('a deleting change on a terminal warns and continues at once', async () => 
   expect([shown.includes('The queue "q"'), shown.includes('Ctrl-C')]).toEqual([true, false])
 })
 
-test('warns when a file that omits order turns off key order', async () => {
+test('keeps key order if a file omits it, and warns when a file turns it off', async () => {
   await apply('topics: {ordered: {queues: {q: {order: key}}}}')
-  expect(await apply('topics: {ordered: {queues: {q: {}}}}')).toMatchObject({
+  expect(await apply('topics: {ordered: {queues: {q: {}}}}', ['--json'])).toMatchObject({
+    out: '[]\n',
+    err: expect.stringContaining('order stays "key"'),
+  })
+  expect(await apply('topics: {ordered: {queues: {q: {order: none}}}}')).toMatchObject({
     code: 0,
     err: expect.stringContaining('no longer run in order'),
   })
@@ -166,15 +179,15 @@ test('a harmful change needs --yes only with --strict, and a dry run lists its e
   expect((await apply(manifest('tags: [a],'), ['--strict'])).code).toBe(0)
   await broker.produce('tenants', [{ key: 'k', value: 1 }])
   const warned = expect.stringContaining('will receive every record')
-  expect(await apply(manifest(''), [], { NARU_STRICT: 'true' })).toMatchObject({ code: 1, err: warned })
-  expect(await apply(manifest(''))).toMatchObject({ code: 0, err: warned })
+  expect(await apply(manifest('tags: [],'), [], { NARU_STRICT: 'true' })).toMatchObject({ code: 1, err: warned })
+  expect(await apply(manifest('tags: [],'))).toMatchObject({ code: 0, err: warned })
 
   const compact = (...options: string[]) =>
     broker.cli('topic', 'alter', 'tenants', ...options, '--config', 'cleanup=compact')
   expect(await compact('--dry-run')).toMatchObject({ code: 0, out: expect.stringContaining('deletes: The queue "a"') })
   expect(await compact('--strict')).toMatchObject({ code: 1, err: expect.stringContaining('Pass --yes') })
   expect((await broker.cli('topic', 'describe', 'tenants')).out).toMatch(
-    /cleanup +delete.*\nprotected +off +default\npriorities +1 +default\ntickets +any +default\n$/s,
+    /cleanup +delete.*\nprotected +off +default\npriorities +1 +default\ntickets +filtered +default\n$/s,
   )
   const admin = new Admin({ brokers: broker.url })
   expect(await admin.alterTopic('tenants', { config: { cleanup: 'compact' } }, { dryRun: true })).toMatchObject({
@@ -231,7 +244,7 @@ test.each(['jobs', 'jobs.fifo'])(
   },
 )
 
-test('warns of lines that do not do what they suggest, and removes a setting that equals its default', async () => {
+test('warns of lines that do not do what they suggest, and accepts the omission of a setting that equals its default', async () => {
   await apply('topics: {odd: {config: {retentionMs: 7d, flush: group, cleanup: delete}, queues: {q: {}}}}')
   const queue = `{paused: true, push: {url: "${endpoint.url}", headers: {Authorization: Bearer $TOKEN}}}`
   const { code, err } = await apply(`topics: {odd: {config: {minInSyncReplicas: 2}, queues: {q: ${queue}}}}`)
@@ -294,7 +307,7 @@ test('a manifest is applied before a waiting client can create its topic, and a 
     /charge: could not compare results\n.*notify: could not compare deadLetter, .*push.url/,
   )
   for (const secrets of [{}, SECRETS]) expect(await check(MANIFEST, secrets)).toEqual({ code: 0, out: '', err: listed })
-  expect((await check(MANIFEST.replace(', results: paid', ''))).code).toBe(6)
+  expect((await check(MANIFEST.replace('results: paid', 'results: null'))).code).toBe(6)
 })
 
 test('serves the schema with the ranges of the topic and queue settings', async () => {

@@ -76,10 +76,10 @@ test.each([
   ['config: {retentionMs: 5000}', 'config: {retentionMs: 4000}', true],
   ['config: {retentionMs: 5000}', 'config: {retentionMs: 6000}', false],
   ['config: {retentionMs: 5000}', 'config: {retentionMs: -1}', false],
-  ['config: {retentionMs: -1}', '', true],
+  ['config: {retentionMs: -1}', 'config: {retentionMs: null}', true],
   ['config: {archiveRetentionBytes: -1}', 'config: {archiveRetentionBytes: 9}', true],
-  ['config: {cleanup: compact}', '', true],
-  ['config: {archive: copy}', '', true],
+  ['config: {cleanup: compact}', 'config: {cleanup: null}', true],
+  ['config: {archive: copy}', 'config: {archive: null}', true],
   ['queues: {q: {}}', '', true],
   ['', 'queues: {q: {deleteDone: true}}', true],
   ['', 'queues: {q: {tags: [a], keepDead: false}}', false],
@@ -89,11 +89,11 @@ test.each([
   ['webhooks: {w: {}}', '', true],
   ['schedules: {s: {every: 1h, record: {value: 1}}}', '', false],
   ['partitions: 3', 'partitions: 2', false],
-  ['config: {idempotencyMs: 5000}', '', true],
-  ['config: {keyIndex: on}', '', true],
+  ['config: {idempotencyMs: 5000}', 'config: {idempotencyMs: null}', true],
+  ['config: {keyIndex: on}', 'config: {keyIndex: null}', true],
   ['', 'config: {keyIndex: on}', false],
-  ['queues: {q: {deadLetterExpired: true}}', 'queues: {q: {}}', true],
-  ['queues: {q: {results: u}}', 'queues: {q: {}}', true],
+  ['queues: {q: {deadLetterExpired: true}}', 'queues: {q: {deadLetterExpired: false}}', true],
+  ['queues: {q: {results: u}}', 'queues: {q: {results: null}}', true],
   ['queues: {q: {}}', 'queues: {q: {results: u, deadLetterExpired: true}}', false],
 ])('a change from %j to %j needs a confirmation: %p', (before, after, expected) => {
   expect(
@@ -102,14 +102,14 @@ test.each([
 })
 
 test.each([
-  ['webhooks: {w: {verify: {scheme: github, secret: {env: MANIFEST_TEST_SECRET}}}}', 'webhooks: {w: {}}'],
-  ['webhooks: {w: {idHeader: X-Id}}', 'webhooks: {w: {}}'],
+  ['webhooks: {w: {verify: {scheme: github, secret: {env: MANIFEST_TEST_SECRET}}}}', 'webhooks: {w: {verify: null}}'],
+  ['webhooks: {w: {idHeader: X-Id}}', 'webhooks: {w: {idHeader: null}}'],
   ['webhooks: {w: {ratePerS: 5}}', 'webhooks: {w: {}}'],
   ['replicationFactor: 3', 'replicationFactor: 1'],
   ['config: {minInSyncReplicas: 2}', 'config: {minInSyncReplicas: 1}'],
   ['config: {flush: group}', 'config: {flush: os}'],
   ['config: {idempotencyMs: 5000}', 'config: {idempotencyMs: 4000}'],
-  ['config: {writerHeader: on}', ''],
+  ['config: {writerHeader: on}', 'config: {writerHeader: null}'],
   ['config: {protected: on}', 'config: {protected: off}'],
   ['config: {archiveCaching: none}', 'config: {archiveCaching: public}'],
   ['queues: {q: {}}', 'queues: {q: {deadLetter: null}}'],
@@ -133,15 +133,34 @@ test.each([
   ['recordBytesMax: 5MiB', 'recordBytesMax: 1MiB', { recordBytesMax: 1 << 20 }],
   ['recordBytesMax: 1MiB', '', {}],
   ['recordBytesMax: 100', '', {}],
-  ['retentionBytes: 5GiB', '', {}],
+  ['retentionBytes: 5GiB', '', { retentionBytes: 5 * 2 ** 30 }],
+  ['retentionBytes: 5GiB', 'retentionBytes: null', {}],
+  ['segmentMs: 1h', '', {}],
+  ['tickets: any', '', { tickets: 'any' }],
+  ['archiveCaching: none', '', { archiveCaching: 'none' }],
+  ['archiveCaching: public', '', {}],
   ['protected: on', '', { protected: 'on' }],
-  ['protected: off', '', {}],
+  ['protected: off', '', { protected: 'off' }],
   ['priorities: 1', '', { priorities: 1 }],
   ['priorities: 3', '', { priorities: 3 }],
-  ['keyIndex: on', '', {}],
+  ['keyIndex: on', '', { keyIndex: 'on' }],
 ])('a topic with {%s} that is declared with {%s} gets the settings %j', (stored, declared, expected) => {
   const [step] = planChanges(readTopic(`config: {${declared}}`), readTopic(`config: {${stored}}`))
   expect(step.resource.settings.config).toEqual(expected)
+})
+
+test.each([
+  ['replicationFactor: 3', { minInSyncReplicas: 3 }],
+  ['replicationFactor: 2', {}],
+])('a topic with minInSyncReplicas 3 that is declared with only %s gets the settings %j', (declared, expected) => {
+  const [step] = planChanges(readTopic(declared), readTopic('{replicationFactor: 3, config: {minInSyncReplicas: 3}}'))
+  expect(step.resource.settings.config).toEqual(expected)
+})
+
+test('a queue with one name that gains merge gets key order, and keeps it when both lines are removed', () => {
+  const orderAfter = (before: string, after: string) =>
+    planChanges(read(`queues: {q: {${after}}}`), read(`queues: {q: {${before}}}`))[1].resource.settings.order
+  expect([orderAfter('', 'merge: true'), orderAfter('merge: true, order: key', '')]).toEqual(['key', 'key'])
 })
 
 test('keeps a setting of a newer broker', () => {

@@ -90,13 +90,17 @@ test('tags: [] confirms no other harm than that of an unfiltered push queue', as
   const cluster = clusterOf('t: {queues: {a: {order: key}}}')
   const effectsOf = async (queue: string) =>
     (await addEffects(api, planChanges(read(`t: {queues: {a: ${queue}}}`), cluster), cluster))[1].effects
-  expect(await effectsOf('{}')).not.toEqual([])
-  expect(await effectsOf('{tags: []}')).toEqual(await effectsOf('{}'))
+  expect(await effectsOf('{order: none}')).not.toEqual([])
+  expect(await effectsOf('{order: none, tags: []}')).toEqual(await effectsOf('{order: none}'))
 })
 
 const EVENTS = 'cloudEvents: {origins: ["*"]}'
 const [TAGS, KEY] = ['webhook-tags-removed', 'webhook-key-removed']
-const topic = (queues: string, webhook: string) => `t: {queues: {${queues}}, webhooks: {w: {${webhook}}}}`
+function topic(queues: string, webhook: string): string {
+  const cleared = ['keyPointer', 'tagPointer', 'tagHeader', 'cloudEvents'].filter((name) => !webhook.includes(name))
+  const settings = [...cleared.map((name) => `${name}: null`), webhook].join(', ')
+  return `t: {queues: {${queues}}, webhooks: {w: {${settings}}}}`
+}
 
 test.each([
   ['tagPointer: /a', '', [TAGS]],
@@ -119,7 +123,7 @@ test.each([
 
 test('the harms of a webhook depend on the queues that its topic has after the whole manifest', async () => {
   const [before, other] = [topic(TAGGED, 'tagPointer: /a'), `u: {queues: {${TAGGED}}}`]
-  expect(await harmsOf(before, topic('a: {}', ''))).toEqual([])
+  expect(await harmsOf(before, topic('a: {tags: []}', ''))).toEqual([])
   expect(await harmsOf(before, topic('', ''), { prune: true })).toEqual([])
   expect(await harmsOf(before, topic('b: {}', ''))).toEqual([TAGS])
   expect(await harmsOf(topic('', 'tagPointer: /a'), topic(TAGGED, ''))).toEqual([TAGS])

@@ -2,7 +2,7 @@
 
 import { isInternalName } from '../../../core/foundation/base/index.ts'
 import { targetsOf } from './job-queues.ts'
-import { groupOf, labelOf, type Resource, type Settings } from './resources.ts'
+import { groupOf, HIDDEN, labelOf, type Resource, type Settings } from './resources.ts'
 import { isCompacted, isKeyed, refusedCopies } from '../../../core/cluster/metadata/index.ts'
 
 /** Returns one message for each conflict. `existing` has the resources of the cluster by label. */
@@ -59,7 +59,9 @@ function* targetConflicts(
   configOf: (topic: string) => Settings | null,
 ): Generator<string> {
   const { deadLetter, results, progress } = settings as Record<string, string | null>
-  const topics = [topic, deadLetter, results, progress].filter((name) => name !== null)
+  const topics = [topic, deadLetter, results, progress].filter(
+    (name): name is string => name !== null && name !== HIDDEN,
+  )
   if (new Set(topics).size < topics.length) yield 'its topic, deadLetter, results and progress must be different topics'
   if (topics.some(isInternalName)) yield 'deadLetter, results and progress cannot be internal topics'
   if (deadLetter !== null && refusedCopies(configOf(deadLetter) ?? {}) !== 'none')

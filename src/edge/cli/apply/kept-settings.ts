@@ -1,7 +1,7 @@
 // The settings that a manifest changes only if it names them, because a broker or the SQS API chose them, or because
 // the manifest may be older than they are.
 
-import { PINNED_RETENTION_KEYS, TOPIC_CONFIG_KEYS } from '../../../core/cluster/metadata/index.ts'
+import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/metadata/index.ts'
 import { limits } from '../../../core/foundation/base/index.ts'
 import { filterSettings, groupOf, labelOf, losesPartitions, type Resource, differingSettings } from './resources.ts'
 
@@ -52,16 +52,12 @@ export function withKeptSettings(declared: Resource, existing: ReadonlyMap<strin
   const keepsKafka = found.isKafkaDeclared !== true && !losesPartitions(settings, current)
   const isKeptIfOmitted = (name: string, value: unknown): boolean =>
     name === 'kafkaProducers' ? keepsKafka && value === 'on' : !isDeclarable(name)
-  // The controller stores these settings, and refuses a reset that would shorten them.
-  const protection = groupOf(given, 'config')?.['protected'] ?? groupOf(current, 'config')!['protected']
-  const pinned: readonly string[] = protection === 'data' ? PINNED_RETENTION_KEYS : []
   const kept = filterSettings(
     groupOf(current, 'config')!,
     (value, name) =>
       (isKeptIfOmitted(name, value) && groupOf(given, 'config')?.[name] === undefined) ||
       isNewerThanManifests(name, value) ||
       declared.hasOneName === true ||
-      (pinned.includes(name) && groupOf(given, 'config')?.[name] === undefined) ||
       (keepsReplicas && pinnedDefaults.includes(name)) ||
       (isSqs && SQS_TOPIC_CONFIG.includes(name)),
   )

@@ -17,6 +17,7 @@ import {
   type Settings,
 } from './resources.ts'
 import { isOwnedBySqs, withKeptSettings } from './kept-settings.ts'
+import { withKeptGuards } from './guards.ts'
 import { withJobQueueSettings } from './job-queues.ts'
 import { DELETION_LOSSES, type Difference, findLosses } from './losses.ts'
 import { jobOptionHeaders } from '../../../core/foundation/base/index.ts'
@@ -47,7 +48,8 @@ export function planChanges(
   const existing = new Map(cluster.map((resource) => [labelOf(resource), resource]))
   const declared = manifest.map((given) => {
     const isExpanded = given.hasOneName === true && !isOwnedBySqs(given, existing)
-    return withKeptSettings(isExpanded ? withJobQueueSettings(given, existing) : given, existing)
+    const resource = withKeptSettings(isExpanded ? withJobQueueSettings(given, existing) : given, existing)
+    return withKeptGuards(resource, existing.get(labelOf(given)))
   })
   const conflicts = findConflicts(declared, existing)
   const errors = [...conflicts, ...predictRefusals(declared, existing)]
@@ -101,7 +103,7 @@ export function findUncompared({ resource, current }: Pick<Step, 'resource' | 'c
   const [before, after] = [flatten(current ?? {}), flatten(resource.settings)]
   return Object.keys(after).filter((setting) => {
     const [from, to] = [before[setting], after[setting]]
-    if (typeof from !== 'string' || typeof to !== 'string') return false
+    if (typeof from !== 'string' || typeof to !== 'string' || isKeptSecret(setting, to)) return false
     // A caller without the `push` permission receives only the origin of the URL.
     return isSecret(setting) || from === HIDDEN || to === HIDDEN || (setting === 'push.url' && from === pushOrigin(to))
   })
@@ -121,9 +123,16 @@ function isSecret(setting: string): boolean {
   return setting === 'verify.secret' || setting.startsWith('push.headers.')
 }
 
+/** A secret that was read from the cluster is empty. It is never sent. */
+function isKeptSecret(setting: string, value: unknown): boolean {
+  return setting === 'verify.secret' && value === ''
+}
+
 /** Returns true if the settings contain a value that the API does not return, and that therefore cannot be compared. */
 export function hasSecrets(settings: Settings): boolean {
-  return Object.keys(flatten(settings)).some(isSecret)
+  return Object.entries(flatten(settings)).some(
+    ([setting, value]) => isSecret(setting) && !isKeptSecret(setting, value),
+  )
 }
 
 function redact(setting: string, value: unknown): unknown {
@@ -160,6 +169,12 @@ export function declaredHeaders(record: Settings): Settings {
   return filterSettings(groupOf(record, 'headers') ?? {}, (_, name) => name !== 'naru-writer')
 }
 
+/** Returns the guards that keep their values although the manifest omits them. The values contain no secrets. */
+export function listKept({ resource }: Pick<Step, 'resource'>): { setting: string; value: unknown }[] {
+  const entries = Object.entries(flatten(resource.kept ?? {}))
+  return entries.flatMap(([setting, value]) => (isSecret(setting) || value === HIDDEN ? [] : { setting, value }))
+}
+
 /** Formats a step as lines of a diff. */
 export function formatStep({ action, resource, differences, losses }: Step): string {
   const format = (value: unknown): string => (value === null ? '(unset)' : JSON.stringify(value))
@@ -167,6 +182,9 @@ export function formatStep({ action, resource, differences, losses }: Step): str
     `${{ create: '+', update: '~', delete: '-', keep: '=' }[action]} ${labelOf(resource)}`,
     ...differences.map(
       ({ setting, from, to }) => `    ${setting}: ${action === 'create' ? '' : `${format(from)} -> `}${format(to)}`,
+    ),
+    ...listKept({ resource }).map(
+      ({ setting, value }) => `    ${setting}: stays ${format(value)} (not in the file; write a value to change it)`,
     ),
     ...losses.map((loss) => `    ! ${loss}`),
   ]

@@ -28,6 +28,8 @@ export interface Resource extends ResourceName {
   readonly settings: Settings
   /** The settings as a manifest spells them, without defaults. */
   readonly given?: Settings
+  /** The guards that the manifest omits, and that keep a value other than their default. */
+  readonly kept?: Settings
   /** True for the resources that a manifest declares as a queue with one name. */
   readonly hasOneName?: boolean
   /** The values that a topic in a cluster has without settings of its own. */

@@ -1,6 +1,6 @@
 export { isCloudEventsHandshake } from './cloud-events-handshake.ts'
 export { receiveWebhookDelivery } from './delivery.ts'
-export { PutWebhookRequestSchema, WebhookDeliverySchema } from './schemas.ts'
+export { PutWebhookRequestSchema, WEBHOOK_GUARDS, WebhookDeliverySchema } from './schemas.ts'
 export { redactWebhookUrl, WEBHOOK_PATH_PREFIX } from './url-secret.ts'
 export { webhookRejectionOperation } from './rejections.ts'
 export { parseWebhookSettings, webhookOperations } from './webhooks.ts'

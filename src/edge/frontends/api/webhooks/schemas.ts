@@ -81,6 +81,9 @@ export const PutWebhookRequestSchema = z
     description: 'Settings of a webhook. Omitted fields keep their current value. Set a field to null to clear it.',
   })
 
+/** The settings that guard data, order or access. They keep their values if a manifest omits them. */
+export const WEBHOOK_GUARDS = ['verify', 'keyPointer', 'tagPointer', 'tagHeader', 'idHeader', 'cloudEvents'] as const
+
 export const RotateWebhookRequestSchema = z
   .strictObject({
     overlapMs: z

@@ -1,0 +1,45 @@
+// The settings that guard data, order or access. A lost line must not lift one, so a manifest changes it only by naming it.
+
+import { TOPIC_SETTINGS } from '../../../core/cluster/metadata/index.ts'
+import { QUEUE_SETTINGS } from '../../../core/services/queues/index.ts'
+import { WEBHOOK_GUARDS } from '../../frontends/api/webhooks/index.ts'
+import { defaultsOf, differingSettings, filterSettings, groupOf, type Resource, type Settings } from './resources.ts'
+
+const guardsIn = (table: Readonly<Record<string, object>>): string[] =>
+  Object.keys(table).filter((name) => 'isGuard' in table[name])
+
+export const GUARDS: Readonly<Record<Resource['kind'], readonly string[]>> = {
+  topic: guardsIn(TOPIC_SETTINGS),
+  queue: guardsIn(QUEUE_SETTINGS),
+  webhook: WEBHOOK_GUARDS,
+  schedule: [],
+}
+
+/** Gives the guards that a declaration omits their values in `found`, and lists in `kept` those that a reset would change. */
+export function withKeptGuards(declared: Resource, found: Resource | undefined): Resource {
+  if (found === undefined) return declared
+  const { kind, settings, given = {} } = declared
+  if (kind === 'topic') {
+    const config = groupOf(settings, 'config')!
+    const guards = omittedTopicGuards(declared, found)
+    const kept = differingSettings(guards, found.inheritedConfig ?? {})
+    return { ...declared, settings: { ...settings, config: { ...config, ...guards } }, kept: { config: kept } }
+  }
+  // Another setting may imply a value, as `merge` implies the order.
+  const implied = differingSettings(settings, defaultsOf(declared))
+  const isOmitted = (name: string): boolean => given[name] === undefined && !(name in implied)
+  const guards = filterSettings(found.settings, (_, name) => GUARDS[kind].includes(name) && isOmitted(name))
+  return { ...declared, settings: { ...settings, ...guards }, kept: differingSettings(guards, settings) }
+}
+
+function omittedTopicGuards({ settings, given = {} }: Resource, { settings: current }: Resource): Settings {
+  const named = { ...groupOf(settings, 'config'), ...groupOf(given, 'config') }
+  const changesReplicas = differingSettings(settings, current)['replicationFactor'] !== undefined
+  return filterSettings(groupOf(current, 'config')!, (value, name) => {
+    if (!GUARDS.topic.includes(name) || name in named) return false
+    // The default depends on the replication factor, and the old value may exceed a new one.
+    if (name === 'minInSyncReplicas') return !changesReplicas
+    // Removing this line must close the caches again.
+    return name !== 'archiveCaching' || value === 'none'
+  })
+}
