@@ -57,8 +57,9 @@ export async function history<T = unknown>(given: HistoryOptions): Promise<Histo
   const options = checkOptions(given, RULES, warnings)
   if (given.before === null) throw new TypeError('"before" is null, so the previous page was the oldest one')
   const { topic, limit = 50, before = 'latest', timeoutMs = 60_000, recordKeys, tags = [] } = options
-  const ticket = (typeof options.ticket === 'function' ? await options.ticket() : options.ticket)?.trim()
+  const ticket = typeof options.ticket === 'function' ? await options.ticket() : options.ticket
   const brokers = new BrokerSelector(options.brokers, options.key, warnings, null, options.followLeader)
+  const { headers, query: ticketQuery } = brokers.placeTicket(ticket)
   const policy = {
     stopping: new StopController(),
     timeoutMs,
@@ -68,9 +69,9 @@ export async function history<T = unknown>(given: HistoryOptions): Promise<Histo
     isReadOnly: true,
   }
   const fetchRecords = (position: object): Promise<Fetched> => {
-    const query = { ...position, limit, ticket, key: recordKeys, ...(tags.length > 0 && { tag: tags }) }
+    const query = { ...position, limit, ...ticketQuery, key: recordKeys, ...(tags.length > 0 && { tag: tags }) }
     return requestWithRetries(brokers, policy, ({ client, signal, fetch }) =>
-      client.get<{ 200: Fetched }>({ url: `/v1/topics/${topic}/records`, query, signal, fetch }),
+      client.get<{ 200: Fetched }>({ url: `/v1/topics/${topic}/records`, query, headers, signal, fetch }),
     )
   }
 

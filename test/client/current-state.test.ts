@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { Consumer, type ConsumerOptions, KeyStore, type Transport } from '../../src/client/index.ts'
-import type { BrokerProcess } from '../support/broker-process.ts'
+import { type BrokerProcess, waitUntil } from '../support/broker-process.ts'
 import { ClusterProcesses } from '../support/cluster.ts'
 
 let cluster: ClusterProcesses
@@ -124,6 +124,37 @@ describe.each<Transport>(['websocket', 'events', 'poll'])('over %s', (transport)
       tags: ['y'],
     })
     expect(await readState({ topics: topic, transports, ticket })).toEqual(['b=2', 'd=1'])
+  })
+
+  test('resets and reads the state again if, and only if, a new ticket has other tags', async () => {
+    const { topic } = await newStore()
+    for (const tag of ['north', 'east', 'south'])
+      await brokers[0].call('PUT', `/v1/topics/${topic}/keys/${tag}?tag=${tag}`, 1)
+    let tags = ['north', 'east']
+    const state = new Set<unknown>()
+    const events: string[] = []
+    await using consumer = new Consumer({
+      brokers: brokers[0].url,
+      topics: topic,
+      from: 'state',
+      transports,
+      ticket: async () =>
+        (await brokers[0].call<{ ticket: string }>('POST', '/v1/tickets', { topics: [topic], subject: topic, tags }))
+          .ticket,
+      onReset: ({ reason }) => (state.clear(), void events.push(reason)),
+      onStateComplete: () => void events.push([...state].map(String).sort().join()),
+    })
+    void consumer.run(({ records }) => records.forEach(({ key }) => state.add(key)))
+    await waitUntil(async () => events.length === 1)
+    tags = ['east', 'north']
+    await consumer.renewTicket()
+    tags = ['north', 'south']
+    await brokers[0].call('POST', '/v1/tickets/revoke', { subject: topic })
+    await waitUntil(async () => events.length >= 3)
+    tags = ['east']
+    await consumer.renewTicket()
+    await waitUntil(async () => events.length >= 5)
+    expect(events).toEqual(['east,north', 'ticket-changed', 'north,south', 'ticket-changed', 'east'])
   })
 
   test('skips a trimmed start of the log without reporting a reset', async () => {

@@ -29,8 +29,8 @@ const SECURITY_SCHEMES = {
     type: 'http',
     scheme: 'bearer',
     description:
-      'An API key, or a JWT from an issuer that the broker trusts. Browsers cannot set the `Authorization` ' +
-      'header on a WebSocket. In a browser, encode the key or JWT as base64url, put `bearer.` before the ' +
+      'An API key, a ticket, or a JWT from an issuer that the broker trusts. Browsers cannot set the `Authorization` ' +
+      'header on a WebSocket. In a browser, encode the credential as base64url, put `bearer.` before the ' +
       'result, and pass that string as an additional WebSocket subprotocol.',
   },
   ticket: {

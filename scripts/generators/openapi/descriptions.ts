@@ -371,9 +371,9 @@ export function operationDescriptions(): Readonly<Record<string, string | undefi
       'and waiting fetches end. Tickets that are created afterwards are valid. The response waits until every broker has ' +
       'applied the revocation or lost its lease.',
     createTicket:
-      'Creates a ticket that allows reading or writing the listed topics, optionally limited to record keys or tags. ' +
-      'Pass it as the `ticket` query parameter ' +
-      'from clients that cannot send an `Authorization` header, such as EventSource. The ticket becomes invalid when ' +
+      'Creates a ticket that allows reading or writing the listed topics, limited to record keys or tags unless it is `unfiltered`. ' +
+      'Send it in the `Authorization` header, or as the `ticket` query parameter ' +
+      'from clients that cannot send that header, such as EventSource. The ticket becomes invalid when ' +
       'it expires or the key that created it is revoked.',
     getAccess:
       'Returns whether the cluster requires authentication, and the grants that apply to requests without ' +

@@ -84,7 +84,10 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptio
   prefetchBytes?: number | undefined
   /** Maximum size of the response to a poll, up to 8 MiB. A larger record is still received. Default: 1 MiB. */
   pageBytes?: number | undefined
-  /** Called when the consumer skips records that no longer exist, for example because retention deleted them. */
+  /**
+   * Called when the consumer skips records that no longer exist, for example because retention deleted them. With
+   * `from: 'state'`, it is also called before the state is read again for a ticket with other keys or tags.
+   */
   onReset?: ((reset: Reset) => void | Promise<void>) | undefined
   /** With `from: 'state'`, called after the last record of the state has been processed and before the first change. */
   onStateComplete?: (() => void | Promise<void>) | undefined

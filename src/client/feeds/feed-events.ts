@@ -45,9 +45,11 @@ export async function runEventStreamTransport(context: ConsumerTransportContext,
 
 async function openStream(context: ConsumerTransportContext, signal: AbortSignal): Promise<ReadableStream<Uint8Array>> {
   const { brokers, topics, partition, keys, tags, isolation } = context
+  const ticket = await brokers.currentTicket(context.requestTimeoutMs, signal)
+  const placed = brokers.placeTicket(ticket)
   const position = {
-    ...(await brokers.ticketQuery(context.requestTimeoutMs, signal)),
-    ...resumePosition(context),
+    ...placed.query,
+    ...resumePosition(context, ticket),
     ...(tags === null ? null : { tag: tags }),
     ...(keys === null ? null : { key: keys }),
     ...isolation,
@@ -66,7 +68,7 @@ async function openStream(context: ConsumerTransportContext, signal: AbortSignal
       query: isOne ? position : { ...position, topics: topics.join(',') },
       // Accept problem documents too, so that an unavailable broker returns an HTTP error. The client can then try
       // another broker.
-      headers: { accept: 'text/event-stream, application/problem+json' },
+      headers: { accept: 'text/event-stream, application/problem+json', ...placed.headers },
       parseAs: 'stream',
       signal,
     }),

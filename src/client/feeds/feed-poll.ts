@@ -29,9 +29,12 @@ export async function isBrokerReachable(
   stopping: AbortSignal,
 ): Promise<boolean> {
   const send = async (signal: AbortSignal): Promise<boolean> => {
-    const query = { ...(await brokers.ticketQuery(REACHABILITY_TIMEOUT_MS, signal)), from: 'latest', limit: 1 }
+    const { headers, query: ticketQuery } = brokers.placeTicket(
+      await brokers.currentTicket(REACHABILITY_TIMEOUT_MS, signal),
+    )
+    const query = { ...ticketQuery, from: 'latest', limit: 1 }
     const { url } = brokers
-    const exchange = await brokers.client(url).get({ url: `/v1/topics/${topics[0]}/records`, query, signal })
+    const exchange = await brokers.client(url).get({ url: `/v1/topics/${topics[0]}/records`, query, headers, signal })
     const status = exchange.response?.status ?? 0
     return judgeResponse(exchange, url).kind !== 'foreign' || (status >= 400 && status < 500)
   }
@@ -53,9 +56,11 @@ export async function pollOnce(context: ConsumerTransportContext, signal: AbortS
  */
 async function fetchRecords(context: ConsumerTransportContext, signal: AbortSignal): Promise<BrokerResponse<Fetched>> {
   const { brokers, topics, partition, keys, tags, isolation, inbox, requestTimeoutMs } = context
+  const ticket = await brokers.currentTicket(requestTimeoutMs, signal)
+  const placed = brokers.placeTicket(ticket)
   const query = {
-    ...(await brokers.ticketQuery(requestTimeoutMs, signal)),
-    ...resumePosition(context),
+    ...placed.query,
+    ...resumePosition(context, ticket),
     ...(tags === null ? null : { tag: tags }),
     ...(keys === null ? null : { key: keys }),
     ...isolation,
@@ -77,7 +82,7 @@ async function fetchRecords(context: ConsumerTransportContext, signal: AbortSign
             : '/v1/records',
       path: { topic: topics[0], partition },
       query: isOne ? query : { ...query, topics: topics.join(',') },
-      headers: { accept: 'application/json' },
+      headers: { accept: 'application/json', ...placed.headers },
       signal: limited,
       fetch,
     }),

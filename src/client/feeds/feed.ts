@@ -8,6 +8,10 @@ import type { PrefetchBuffer } from '../consumer/prefetch-buffer.ts'
 import type { GroupMember } from '../consumer/group-member.ts'
 import { toConsumedRecord } from '../consumer/consumed-record.ts'
 import { UnreadableValue, type ValueFormat } from '../consumer/value-parser.ts'
+import { readTicket } from '../ticket-cache.ts'
+
+/** The reason of the reset after which the consumer reads the state again, because its ticket allows other records. */
+export const TICKET_CHANGED = 'ticket-changed'
 
 /**
  * The consumer's state and callbacks that a transport (WebSocket, server-sent events or long polling) needs in order to
@@ -39,6 +43,8 @@ export interface ConsumerTransportContext {
   acceptsBatches: boolean
   /** Continues on the open connection with a new ticket. Null unless the transport can do that at the moment. */
   replaceTicket: (() => void) | null
+  /** Identifies the keys and tags with which `from=state` has been read. Null before the first request with a ticket. */
+  stateFilter: string | null
   readonly valueFormat: ValueFormat
   /** Parses a message from the broker. */
   readonly read: (text: string) => unknown
@@ -136,13 +142,27 @@ export function bufferOffsetResets(
   for (const reset of resets) inbox.push({ kind: 'reset', reset: { ...reset, cursor } })
 }
 
-/** Returns the resume position as the `cursor` or `from` parameter of a fetch or subscription. */
-export function resumePosition({ inbox, from }: ConsumerTransportContext): {
-  cursor?: string
-  from?: string
-} {
+/** Returns the `cursor` or `from` parameter of a fetch or subscription that is about to read with `ticket`. */
+export function resumePosition(
+  context: ConsumerTransportContext,
+  ticket: string | undefined,
+): { cursor?: string; from?: string } {
+  const { inbox, from } = context
+  if (from === 'state' && ticket !== undefined) restartIfFilterChanged(context, ticket)
   // With `from=state` beside the cursor, the broker reports missed tombstones.
   return inbox.cursor === null ? { from } : { cursor: inbox.cursor, ...(from === 'state' && { from }) }
+}
+
+/** The state that was read with another filter has keys that are now hidden, and lacks those that are now visible. */
+function restartIfFilterChanged(context: ConsumerTransportContext, ticket: string): void {
+  const { inbox, topics, keys, tags, stateFilter: before } = context
+  const allowed = readTicket(ticket)
+  const lists = [keys ?? allowed.keys, tags ?? allowed.tags]
+  context.stateFilter = JSON.stringify(lists.map((list) => list && [...new Set(list)].sort()))
+  if (before === null || before === context.stateFilter) return
+  const reset = { topic: topics[0], partition: null, from: null, to: null, reason: TICKET_CHANGED, cursor: '' }
+  inbox.push({ kind: 'reset', reset })
+  inbox.cursor = null
 }
 
 /** Returns the parameters that size a fetch or poll. */

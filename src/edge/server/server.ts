@@ -5,6 +5,7 @@
 // The port opens before the broker is ready, because other brokers use the same port during startup. Until then,
 // clients receive a `loading` error.
 
+import { findBearerTicket } from '../auth/index.ts'
 import { InvariantViolationError } from '../../core/foundation/base/index.ts'
 import { limits } from '../../core/foundation/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
@@ -147,7 +148,10 @@ export function startHttpServer(config: Config, listening: HttpListenOptions): H
       // A starting broker has not loaded the cluster's access mode yet, so use the local settings. This is safe because
       // the broker only responds with 503 during startup.
       if (gate === null) return config.adminKeyFile !== '' && config.access !== 'open'
-      return gate.requiresCredentials || (!gate.isOpen && headers['authorization'] !== undefined)
+      if (gate.requiresCredentials) return true
+      // Any page can sign a ticket of the anonymous principal, so a ticket does not show that it knows a secret.
+      const { authorization } = headers
+      return !gate.isOpen && authorization !== undefined && findBearerTicket(authorization) === null
     },
   })
   const peer = (request: Request, connection: ServerConnectionControls): Response => {

@@ -2,7 +2,7 @@
 // read or any resource is looked up. An unauthorized caller therefore cannot distinguish a missing resource from a
 // forbidden one.
 
-import { type AuthenticatedCaller, isScopedTicket, type RequestAuthenticator } from '../../auth/index.ts'
+import { type AuthenticatedCaller, findBearerTicket, isScopedTicket, type RequestAuthenticator } from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
 import {
   FORWARDED_HEADER,
@@ -92,7 +92,7 @@ export function removeTicketParam(queryText: string): string {
 
 function authenticate(
   gate: RequestAuthenticator,
-  { method, path, queryText, headers, ticket }: AuthRequestInfo,
+  { method, path, queryText, headers, ticket: ticketParam }: AuthRequestInfo,
 ): AuthenticatedCaller | Problem {
   const signature = headers[FORWARDED_HEADER]
   if (signature !== undefined) {
@@ -101,8 +101,10 @@ function authenticate(
   const { authorization } = headers
   const isIgnored = authorization !== undefined && gate.ignores(authorization)
   const key = extractCredential(isIgnored ? { ...headers, authorization: undefined } : headers)
-  if (key instanceof Problem || ticket === null) return key instanceof Problem ? key : gate.authenticate(key)
-  if (key !== undefined) return multipleCredentialsProblem()
+  if (key instanceof Problem) return key
+  if (key !== undefined && ticketParam !== null) return multipleCredentialsProblem()
+  const ticket = key === undefined ? ticketParam : findBearerTicket(key)
+  if (ticket === null) return gate.authenticate(key)
   return method === 'GET' || isScopedTicket(ticket) ? gate.authenticateTicket(ticket) : readOnlyTicketProblem()
 }
 
@@ -129,8 +131,7 @@ function extractWebSocketCredential(headers: RequestHeaderMap): string | undefin
 function readOnlyTicketProblem(): Problem {
   return new Problem(
     'malformed',
-    'The credential in the ticket query parameter can only be used to read records with GET. To produce, create a ' +
-      'ticket with the write action.',
+    'This ticket can be used only to read records with GET. To produce, create a ticket with the write action.',
   )
 }
 
@@ -152,7 +153,7 @@ function scopedTicketProblem(): Problem {
 function multipleCredentialsProblem(): Problem {
   return new Problem(
     'malformed',
-    'The request has more than one credential. Send only one API key, token or "ticket" query parameter.',
+    'The request has more than one credential. Send only one API key, token or ticket.',
   )
 }
 
