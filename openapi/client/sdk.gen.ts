@@ -1457,7 +1457,7 @@ export const checkAccess = <ThrowOnError extends boolean = false>(options: Optio
 /**
  * Create a short-lived ticket for a web page
  *
- * Creates a ticket that allows reading or writing the listed topics, optionally limited to record keys or tags. Pass it as the `ticket` query parameter from clients that cannot send an `Authorization` header, such as EventSource. The ticket becomes invalid when it expires or the key that created it is revoked.
+ * Creates a ticket that allows reading or writing the listed topics, limited to record keys or tags unless it is `unfiltered`. Send it in the `Authorization` header, or as the `ticket` query parameter from clients that cannot send that header, such as EventSource. The ticket becomes invalid when it expires or the key that created it is revoked.
  *
  * **Permission:** `describe` on each topic that it uses.
  */

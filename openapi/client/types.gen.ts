@@ -845,7 +845,7 @@ export type TopicConfigPatch = {
      */
     priorities?: number;
     /**
-     * Which tickets can use the topic. With "filtered", a ticket without keys or tags has no access, unless it was created with "unfiltered". Resetting or omitting the setting keeps its value.
+     * Which tickets can use the topic. With "filtered", a ticket without keys or tags has no access, unless it was created with "unfiltered". With "any", it has access to every record. A value in --topic-defaults is copied when a topic is created.
      */
     tickets?: 'any' | 'filtered';
 };
@@ -1033,7 +1033,7 @@ export type TopicConfigChange = {
      */
     priorities?: number | null;
     /**
-     * Which tickets can use the topic. With "filtered", a ticket without keys or tags has no access, unless it was created with "unfiltered". Resetting or omitting the setting keeps its value.
+     * Which tickets can use the topic. With "filtered", a ticket without keys or tags has no access, unless it was created with "unfiltered". With "any", it has access to every record. A value in --topic-defaults is copied when a topic is created.
      */
     tickets?: 'any' | 'filtered' | null;
 };
@@ -5999,7 +5999,7 @@ export type AccessAsk = {
 
 export type Ticket = {
     /**
-     * A short-lived credential. Pass it as the `ticket` query parameter of a fetch, a produce request, an event stream or a WebSocket.
+     * A short-lived credential. Send it like an API key with a fetch, a produce request, an event stream or a WebSocket. An EventSource passes it as the `ticket` query parameter.
      */
     ticket: string;
     /**
@@ -6010,10 +6010,6 @@ export type Ticket = {
      * Relative URL of the event stream for the topics, including the ticket. Pass it to EventSource.
      */
     url: string;
-    /**
-     * Why the ticket may allow more or less than you intended.
-     */
-    warnings?: Array<string>;
 };
 
 export type TicketAsk = {
@@ -6038,7 +6034,7 @@ export type TicketAsk = {
      */
     subject?: string;
     /**
-     * Lets a ticket without `keys` and `tags` use topics with `tickets=filtered`, and read all their records.
+     * Allows every record of the topics. A ticket without `keys` and `tags` needs it, unless its topics have `tickets=any`.
      */
     unfiltered?: boolean;
     /**
@@ -6056,6 +6052,10 @@ export type TicketRevocation = {
      * The principal whose tickets have ended, or `*` for all. Those of others still work.
      */
     creator: string;
+    /**
+     * If present, only the tickets that name one of these topics have ended. A final `*` matches any suffix.
+     */
+    topics?: Array<string>;
 };
 
 export type TicketRevocationAsk = {
@@ -6068,7 +6068,7 @@ export type TicketRevocationAsk = {
      */
     subjects?: Array<string>;
     /**
-     * The principal that has created the tickets, such as `key:ID`, or `*` for all. The default is `*` for a caller with the `access` permission. Any other caller can revoke only the tickets that it has created.
+     * Ends only the tickets that this principal, such as `key:ID`, has created. `*` and the name of another principal need the `access` permission. By default, a ticket of any creator ends if it names a topic that the caller may read or write, or if the caller has the `access` permission.
      */
     creator?: string;
 };
@@ -6089,6 +6089,9 @@ export type Access = {
     };
 };
 
+/**
+ * An omitted field keeps its value. `mode` is required until the cluster has stored one.
+ */
 export type AccessPut = {
     /**
      * Access mode. `open`: requests are not authenticated and can do everything. `required`: every request is checked against the grants of its caller.

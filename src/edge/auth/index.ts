@@ -8,5 +8,12 @@ export { PrincipalQuota, QuotaRegistry } from './quotas.ts'
 export { AuthFailureThrottle } from './auth-failure-throttle.ts'
 export { JwtVerifier } from './jwt-verifier.ts'
 export { hasForwardingHeader, TrustedProxies } from './trusted-proxies.ts'
-export { describeMissingFilter, findBearerTicket, hashSubject, isScopedTicket, isTicket, passesTicketRule } from './ticket.ts'
+export {
+  describeMissingFilter,
+  findBearerTicket,
+  hashSubject,
+  isScopedTicket,
+  isTicket,
+  passesTicketRule,
+} from './ticket.ts'
 export { describePresentedKey } from './presented-key.ts'

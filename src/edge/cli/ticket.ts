@@ -18,10 +18,7 @@ export function addTicketCommand(program: Command): void {
     .description('manage the tickets of web pages')
     .command('revoke <subjects...>')
     .description(`end the tickets of up to ${limits.REVOCATION_SUBJECTS_MAX} users, and close their connections`)
-    .option(
-      '--creator <principal>',
-      'end only the tickets that this principal has created, such as key:ID',
-    )
+    .option('--creator <principal>', 'end only the tickets that this principal has created, such as key:ID')
   addConnectionOptions(command)
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  naru ticket revoke ann --key-file chat.key')

@@ -248,5 +248,5 @@ export const STANDALONE_REQUESTS: ExampleRequests = {
   rotateKey: { parameters: { key: '$key' }, body: { overlapMs: 3600000 } },
   removeKey: { parameters: { key: '$key' } },
   revokeTickets: { body: { subject: 'ann' } },
-  createTicket: { body: { topics: ['invoices'], subject: 'ann', keys: ['ann'], ttlMs: 600000 } },
+  createTicket: { body: { topics: ['invoices'], unfiltered: true, ttlMs: 600000 } },
 }

@@ -2,7 +2,12 @@
 // read or any resource is looked up. An unauthorized caller therefore cannot distinguish a missing resource from a
 // forbidden one.
 
-import { type AuthenticatedCaller, findBearerTicket, isScopedTicket, type RequestAuthenticator } from '../../auth/index.ts'
+import {
+  type AuthenticatedCaller,
+  findBearerTicket,
+  isScopedTicket,
+  type RequestAuthenticator,
+} from '../../auth/index.ts'
 import { Problem } from '../../wire/index.ts'
 import {
   FORWARDED_HEADER,
@@ -151,10 +156,7 @@ function scopedTicketProblem(): Problem {
 }
 
 function multipleCredentialsProblem(): Problem {
-  return new Problem(
-    'malformed',
-    'The request has more than one credential. Send only one API key, token or ticket.',
-  )
+  return new Problem('malformed', 'The request has more than one credential. Send only one API key, token or ticket.')
 }
 
 const TICKET = 'ticket'

@@ -2,7 +2,7 @@
 
 import { hasFeature } from '../features.ts'
 import type { ClusterImage, TopicImage } from '../image.ts'
-import { TOPIC_SETTINGS, type TopicConfig } from '../topic-config.ts'
+import { TOPIC_SETTINGS, type TopicConfig, type TopicConfigPatch } from '../topic-config.ts'
 
 /** The parts of a cluster's image that the rule reads. */
 export interface TicketRuleImage {
@@ -13,6 +13,11 @@ export interface TicketRuleImage {
 /** Returns the value of `tickets` for a topic that stores none, or that does not exist yet. */
 export function defaultTicketRule(image: Pick<TicketRuleImage, 'featureLevel'>): TopicConfig['tickets'] {
   return hasFeature(image, 'filteredTickets') ? TOPIC_SETTINGS.tickets.default : 'any'
+}
+
+/** Copies the value of `--topic-defaults` into the settings of a new topic. */
+export function withBrokerTicketRule(patch: TopicConfigPatch, { tickets }: TopicConfigPatch): TopicConfigPatch {
+  return tickets === undefined ? patch : { tickets, ...patch }
 }
 
 /** Whether a ticket needs `keys`, `tags` or `unfiltered` to use the topic. */
