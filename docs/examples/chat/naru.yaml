@@ -2,8 +2,8 @@ topics:
   messages:
     partitions: 1
     # By default, retention would delete each message after seven days.
-    config: { tickets: filtered, writerHeader: 'on', retentionMs: -1 }
+    config: { writerHeader: 'on', retentionMs: -1 }
   # It is not compacted, because compaction refuses records with a TTL.
   presence:
     partitions: 1
-    config: { tickets: filtered, writerHeader: 'on', keyIndex: 'on', retentionMs: 600000, segmentMs: 600000 }
+    config: { writerHeader: 'on', keyIndex: 'on', retentionMs: 600000, segmentMs: 600000 }

@@ -25,14 +25,16 @@ async function createTickets(session, tab) {
     const tags = rooms.length > 0 ? rooms : ['#none']
     const keys = tags.map((room) => `${room}:${subject}:${tab}`)
     const create = async (fields) => (await admin.createTicket({ subject, tags, ...fields })).ticket
-    const [messages, watch, announce] = await Promise.all([
-      create({ topics: ['messages'], actions: ['read', 'write'] }),
+    const [messages, say, watch, announce] = await Promise.all([
+      create({ topics: ['messages'] }),
+      // The author is the key of a message, so that an erasure finds it.
+      create({ topics: ['messages'], actions: ['write'], keys: [subject] }),
       create({ topics: ['presence'] }),
       create({ topics: ['presence'], actions: ['write'], keys }),
     ])
     // A removal may have overtaken these requests. If it comes after this check, it revokes the tickets.
     if (sessions.has(session) && rooms.every((room) => roomsOf(subject).includes(room)))
-      return { user: subject, rooms, messages, watch, announce }
+      return { user: subject, rooms, messages, say, watch, announce }
   }
 }
 
