@@ -71,7 +71,7 @@ const WRITES: Record<string, Call> = {
 const OTHERS: Record<string, Call> = {
   'KeyStore.get': ({ store }) => store.get('k'),
   'Admin.createTicket': ({ admin, topic }) =>
-    admin.createTicket({ topics: [topic] }).catch(({ problem }) => problem.code),
+    admin.createTicket({ topics: [topic], unfiltered: true }).catch(({ problem }) => problem.code),
   'KeyStore.put with a false condition': ({ store }) =>
     store.put('k', 1, { ifAbsent: true }).catch(({ problem }) => problem.code),
   'Admin.getTopic of a missing topic': ({ admin }) => admin.getTopic('missing').catch(({ problem }) => problem.code),

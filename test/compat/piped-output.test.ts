@@ -58,6 +58,14 @@ const SCRIPT: readonly (readonly [command: string, code: number])[] = [
 const VARYING_TEXT =
   /\d{4}-\d\d-\d\d[T ][\d:.]+Z?|[\w-]{20,}|\d+\.\d+\.\d+[\d.:]*|level \d+|"\d+-\d+-\w+"|\b\d{13}\b|\b[\d.]+ ?(ms|s|([KMG]i?)?B)\b/g
 
+/** The lines of the release that show a default which has changed on purpose. Empty the list after a release. */
+const CHANGED_DEFAULTS: readonly (readonly [released: RegExp, current: string])[] = [
+  [/^tickets +any +default$/m, 'tickets filtered default'],
+]
+
+const withChangedDefaults = (out: string): string =>
+  CHANGED_DEFAULTS.reduce((text, [released, current]) => text.replace(released, current), out)
+
 /** The count of partitions includes this internal topic, which a release may create only at the first failed job. */
 async function createAttemptHistory(broker: BrokerProcess): Promise<void> {
   const queue = '/v1/topics/failing/queues/q'
@@ -117,7 +125,7 @@ testRequiring('git history')(
       expect(results.map(({ code }, i) => [SCRIPT[i][0], code])).toEqual(SCRIPT)
     const breaks = SCRIPT.map(([command], i) => ({
       command,
-      missing: findMissingLine(released[i].out, current[i].out),
+      missing: findMissingLine(withChangedDefaults(released[i].out), current[i].out),
       now: current[i].out,
     }))
     expect(breaks.filter(({ missing }) => missing !== undefined)).toEqual([])

@@ -39,6 +39,16 @@ const DELIBERATE_BREAKS: readonly DeliberateBreak[] = [
     reason: 'They occurred only below feature level 15, so programs have fewer cases to handle.',
     step: 'The log events `protection-unavailable` and `session-timeout-deferred`',
   },
+  {
+    difference: /[Tt]icket.*\.warnings: was removed$|value "ticket-unfiltered" was removed$/,
+    reason: 'The broker refuses the tickets about which it used to warn.',
+    step: 'A new ticket has no `warnings`',
+  },
+  {
+    difference: /config\.tickets: default changed from "any" to "filtered"$/,
+    reason: "A ticket whose filter was forgotten no longer reads every user's records.",
+    step: 'From level 16, `tickets` defaults to `filtered`',
+  },
 ]
 
 test(`the public interfaces of release ${LATEST_RELEASE.version} break only where that is listed`, async () => {

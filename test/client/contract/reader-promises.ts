@@ -24,8 +24,13 @@ async function take(stage: Stage, consumer: Consumer, count: number, values: unk
 }
 
 async function createTicket(stage: Stage, key: string, fields: object = {}): Promise<string> {
-  return (await stage.request<{ ticket: string }>(key, 'POST', '/v1/tickets', { topics: [stage.topic], ...fields }))
-    .ticket
+  return (
+    await stage.request<{ ticket: string }>(key, 'POST', '/v1/tickets', {
+      topics: [stage.topic],
+      unfiltered: true,
+      ...fields,
+    })
+  ).ticket
 }
 
 export const READER_PROMISES: readonly ClientPromise[] = [

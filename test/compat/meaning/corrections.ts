@@ -12,4 +12,8 @@ export const CORRECTIONS: readonly Correction[] = [
     difference: /warnings\.0: "Each priority level .* became ".* Kafka clients give their records arbitrary levels\."$/,
     note: 'The warnings of a change no longer name clients before 0.11.0',
   },
+  {
+    difference: /config\.tickets\.value: "any" became "filtered"$/,
+    note: 'From level 16, `tickets` defaults to `filtered`',
+  },
 ]

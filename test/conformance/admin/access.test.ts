@@ -417,6 +417,7 @@ test("a ticket can only read its own topics, within its issuer's grants, until t
       grants: [{ actions: ['read', 'write'], topics: ['there', 'orders'] }],
     })
   ).json as { key: string; id: string }
+  await as(ADMIN_API_KEY, 'PATCH', '/v1/topics/there', { config: { tickets: 'any' } })
   expectProblem(await as(key, 'POST', '/v1/tickets', { topics: ['there', 'secret'] }), 403, 'not-allowed')
   const { ticket, url } = (await as(key, 'POST', '/v1/tickets', { topics: ['there'] })).json as {
     ticket: string

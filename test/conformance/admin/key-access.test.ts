@@ -16,7 +16,7 @@ async function ticketFor(request: object) {
 
 beforeAll(async () => {
   keyed = await AuthenticatedTarget.start()
-  await admin('PUT', '/v1/topics/orders', { config: { keyIndex: 'on', writerHeader: 'on' } })
+  await admin('PUT', '/v1/topics/orders', { config: { keyIndex: 'on', writerHeader: 'on', tickets: 'any' } })
   for (const key of ['ann', 'bob']) await admin('PUT', `${KEYS}/${key}?tags=a`, key)
 })
 afterAll(() => keyed.target.stop())

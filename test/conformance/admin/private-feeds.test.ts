@@ -47,6 +47,7 @@ beforeAll(async () => {
     { key: 'ann', value: 5, tags: ['b'] },
     { key: 'é,&', value: 6 },
   ]
+  await admin('PUT', '/v1/topics/feed', { config: { tickets: 'any' } })
   await admin('POST', '/v1/topics/feed/records', { records })
 })
 afterAll(() => keyed.target.stop())
@@ -80,6 +81,7 @@ test('a ticket can read only records with its keys and tags, and a request for o
 })
 
 test('the error for a topic outside a ticket names the ticket, because its issuer may have the permission', async () => {
+  await admin('PUT', '/v1/topics/other', { config: { tickets: 'any' } })
   for (const scope of [{}, { keys: ['ann'] }]) {
     const send = await ticketFor({ topics: ['other'], ...scope })
     const response = await send('GET', FEED)
@@ -90,12 +92,18 @@ test('the error for a topic outside a ticket names the ticket, because its issue
   }
 })
 
-test('the error for a ticket in the Authorization header names the query parameter', async () => {
+test('a ticket allows the same in the Authorization header as in the query, and is refused in both at once', async () => {
   for (const scope of [{}, { keys: ['ann'] }]) {
-    const { ticket } = await ticketFor({ topics: ['feed'], ...scope })
-    const response = await keyed.as(ticket, 'GET', FEED)
-    expectProblem(response, 401, 'token-invalid')
-    expect(response.json['detail']).toContain('?ticket=')
+    const send = await ticketFor({ topics: ['feed'], ...scope })
+    for (const [method, path] of [
+      ['GET', FEED],
+      ['POST', FEED],
+      ['GET', '/v1/keys'],
+    ]) {
+      const [inHeader, inQuery] = [await keyed.as(send.ticket, method, path), await send(method, path)]
+      expect([inHeader.status, recordsOf(inHeader)]).toEqual([inQuery.status, recordsOf(inQuery)])
+    }
+    expectProblem(await keyed.as(send.ticket, 'GET', send.withTicket(FEED)), 400, 'malformed')
   }
 })
 
@@ -309,7 +317,7 @@ test('if adding the writer header splits a full binary batch, a retry of that ba
 test('a ticket cannot give a job a priority, attempts, a backoff or a batch to wait for', async () => {
   await admin('PUT', '/v1/topics/levels', { config: { priorities: 3 } })
   const path = '/v1/topics/levels/records'
-  const send = await ticketFor({ topics: ['levels'], actions: ['write'] })
+  const send = await ticketFor({ topics: ['levels'], actions: ['write'], unfiltered: true })
   await send('POST', path, { value: 1, priority: 1, attemptsMax: 1, backoffMs: [5] })
   await send('POST', path, { value: 2, headers: { 'naru-priority': '1', 'naru-job-after': '{}' } })
   await send('POST', `${path}?priority=1&attemptsMax=1`, { value: 3 })

@@ -18,7 +18,7 @@ const admin = (method: string, path: string, body?: unknown) => keyed.as(ADMIN_A
 beforeAll(async () => {
   keyed = await AuthenticatedTarget.start()
   for (const [topic, config] of Object.entries(TOPICS))
-    await admin('PUT', `/v1/topics/${topic}`, { partitions: 1, config })
+    await admin('PUT', `/v1/topics/${topic}`, { partitions: 1, config: { ...config, tickets: 'any' } })
 })
 afterAll(() => keyed.target.stop())
 
@@ -38,7 +38,8 @@ async function tryEveryRoute(topic: string, scope: object, record: object = RECO
       ...(method.startsWith('P') && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(record) }),
     })
     if (response.ok) await response.body?.cancel()
-    const isRejected = !response.ok && /"not-allowed"|can only be used to read/.test(await response.text())
+    const isRejected =
+      !response.ok && /"not-allowed"|can be used only to read records with GET/.test(await response.text())
     if (!isRejected) admitted.add(operation?.id ?? path)
     if ((await readEnd()) !== end) writers.add(operation?.id ?? path)
   }

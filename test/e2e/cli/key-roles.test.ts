@@ -59,7 +59,7 @@ const PROGRAMS: Record<KeyRoleName, (call: ReturnType<typeof callerWith>, name: 
   },
   async reader(call, name) {
     await call('GET', `/topics/${name}/records`)
-    await call('POST', '/tickets', { topics: [name] })
+    await call('POST', '/tickets', { topics: [name], unfiltered: true })
   },
   async requester(call, name) {
     await callerWith(brokers.adminKey)('PUT', '/topics/results', { config: { keyIndex: 'on', retentionMs: -1 } })

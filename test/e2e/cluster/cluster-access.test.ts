@@ -73,6 +73,7 @@ test('every broker enforces API keys and rejects a key after it is revoked', asy
     await ask(1, admin, 'PUT', '/v1/topics/secret', {})
     const schedule = (topic: string) => ({ cron: '0 0 29 2 *', topic, record: { value: 'later' } })
     for (const topic of ['secret', 'orders']) await ask(1, admin, 'PUT', `/v1/schedules/${topic}`, schedule(topic))
+    await ask(1, admin, 'PATCH', '/v1/topics/orders', { config: { tickets: 'any' } })
     const { ticket } = (await ask(1, admin, 'POST', '/v1/tickets', { topics: ['orders'] })).json
     for (const id of IDS) {
       const shown = (path: string) => ask(id, null, 'GET', `${path}?ticket=${String(ticket)}`)

@@ -61,7 +61,7 @@ const READERS: Record<string, Reader> = {
   events: (use, see) =>
     readStream(`${recordsUrl(use)}/stream?from=earliest`, { authorization: `Bearer ${use.key}` }, see),
   async ticket(use, see) {
-    const { ticket } = await call(use, 'POST', '/tickets', { topics: [use.topic] })
+    const { ticket } = await call(use, 'POST', '/tickets', { topics: [use.topic], unfiltered: true })
     await readStream(`${recordsUrl(use)}/stream?from=earliest&ticket=${ticket}`, {}, see)
   },
   socket: (use, see) =>

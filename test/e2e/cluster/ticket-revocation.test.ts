@@ -75,6 +75,38 @@ test.each<Transport>(['websocket', 'events', 'poll'])(
   },
 )
 
+test.each<Transport>(['websocket', 'events', 'poll'])(
+  'a consumer over %s keeps reading with its ticket while renewals fail',
+  async (transport) => {
+    let [isDown, failures] = [false, 0]
+    const [values, events]: unknown[][] = [[], []]
+    await using consumer = new Consumer({
+      brokers: cluster.urlOf(2),
+      topics: 'rooms',
+      from: 'latest',
+      transports: [transport],
+      ticket() {
+        if (isDown) throw new Error(`failure ${++failures}`)
+        return createTicket('gus', failures === 0 ? ['deck'] : ['galley'])
+      },
+      onInterrupted: (error) => void events.push(error),
+    })
+    void consumer.run(({ records }) => void values.push(...records.map(({ value }) => value)))
+    await consumer.opened
+    isDown = true
+    const renewed = consumer.renewTicket().then(() => events.push('renewed'))
+    await waitUntil(async () => failures >= 2)
+    await say('old ticket')
+    await waitUntil(async () => values.length === 1)
+    expect(events).toEqual([])
+    isDown = false
+    await renewed
+    await say('new ticket', 'galley')
+    await waitUntil(async () => values.length === 2)
+    expect([values, events]).toEqual([['old ticket', 'new ticket'], ['renewed']])
+  },
+)
+
 test('a consumer survives the revocation of a ticket that it has not used yet, and names a failing ticket function', async () => {
   const warnings: string[] = []
   let calls = 0
@@ -115,19 +147,20 @@ test('a frozen broker sends no later record, and a revocation survives a kill of
   for (const id of [1, 2, 3]) await waitUntil(async () => (await statusAt(cluster.urlOf(id), ticket)) === 401)
 })
 
-test('a restore keeps tickets=filtered and ends the tickets that were revoked after the backup. Health names a full quota', async () => {
+test('a restore keeps the setting tickets, and ends the tickets that were revoked after the backup. Health names a full quota', async () => {
   await using stack = new AsyncDisposableStack()
-  const start = async (name: string): Promise<BrokerProcess> => {
-    const flags = ['--admin-key-file', keyFile, '--quota-waiting', '1']
+  const start = async (name: string, ...more: string[]): Promise<BrokerProcess> => {
+    const flags = ['--admin-key-file', keyFile, '--quota-waiting', '1', ...more]
     return stack.adopt(await BrokerProcess.start({ data: join(folder, name), flags }), (broker) => broker.kill())
   }
-  const [source, target] = [await start('source'), await start('target')]
+  const [source, target] = [await start('source'), await start('target', '--topic-defaults', 'tickets=any')]
   const run = async ({ url }: BrokerProcess, ...command: string[]): Promise<string> => {
     const { code, out, err } = await runCli([...command, '--server', url, '--key-file', keyFile])
     expect(code, err).toBe(0)
     return out.trim()
   }
-  await run(source, 'topic', 'create', 'rooms', '--config', 'tickets=filtered')
+  await run(source, 'topic', 'create', 'rooms')
+  await run(source, 'topic', 'create', 'news', '--config', 'tickets=any')
   const appKey = await run(source, 'key', 'create', 'chat', '--actions', 'read', '--topics', 'rooms')
   const ticketAt = async ({ url }: BrokerProcess, fields: object = { tags: ['deck'] }): Promise<string> =>
     (await callAs(appKey, 'POST', `${url}/v1/tickets`, { topics: ['rooms'], subject: 'ann', ...fields })).json.ticket
@@ -137,7 +170,10 @@ test('a restore keeps tickets=filtered and ends the tickets that were revoked af
   await run(source, 'ticket', 'revoke', 'ann')
   await run(target, 'backup', 'restore', join(folder, 'backup'))
   expect(await statusAt(target.url, ticket)).toBe(401)
-  expect(await statusAt(target.url, await ticketAt(target, {}))).toBe(403)
+  const create = async (topic: string) =>
+    (await callAs(key, 'POST', `${target.url}/v1/tickets`, { topics: [topic] })).status
+  await run(target, 'topic', 'create', 'later')
+  expect([await create('rooms'), await create('news'), await create('later')]).toEqual([422, 201, 201])
 
   using _ = await PageSocket.open(target.url, await ticketAt(target), 'rooms')
   const notice = /1 of at most 1 WebSockets.* for key:\w+ \(quotaWaiting\).*--quota-waiting/

@@ -40,7 +40,7 @@ function normalizeOutput(output: string): string {
   return output
     .replaceAll(/\b\d{13}\b/g, 'TIME')
     .replaceAll(/"(cursor|receipt)":"[^"]+"/g, '$1')
-    .replaceAll(/nt1\.[^"]+/g, 'TICKET')
+    .replaceAll(/nt\d\.[^"]+/g, 'TICKET')
     .replaceAll(/\s/g, '')
 }
 

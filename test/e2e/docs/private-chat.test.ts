@@ -1,4 +1,4 @@
-// Runs the chat example in a real browser, behind nginx, on three brokers that require API keys.
+// Runs the chat example in a real browser, behind the manual's nginx, on three brokers that require API keys.
 
 import { expect } from 'bun:test'
 import { randomFillSync } from 'node:crypto'
@@ -9,8 +9,9 @@ import { generateApiKey } from '../../../src/edge/auth/index.ts'
 import { binaryPath, createScratchFolder, waitUntil } from '../../support/broker-process.ts'
 import { startChromium } from '../../support/chromium.ts'
 import { FailoverCluster } from '../../support/cluster.ts'
+import { readDocExample } from '../../support/doc-examples.ts'
 import { findFreePort } from '../../support/free-port.ts'
-import { findProgram } from '../../support/host.ts'
+import { type NginxSite, startNginxSite } from '../../support/nginx-site.ts'
 import { callAs } from '../../support/pages.ts'
 import { testRequiring } from '../../support/requirements.ts'
 import { runShellScript } from '../../support/shell.ts'
@@ -19,7 +20,12 @@ const ROOT = join(import.meta.dir, '../../..')
 const test = testRequiring('chromium', 'node', 'nginx')
 
 /** Installs the example and the client in `folder`, and serves it with the brokers on one port. */
-async function startSite(stack: AsyncDisposableStack, folder: string, brokers: string[], port: number): Promise<void> {
+async function startSite(
+  stack: AsyncDisposableStack,
+  folder: string,
+  brokers: string[],
+  port: number,
+): Promise<NginxSite> {
   const spawn = (command: string[], env = {}): void => {
     const child = Bun.spawn(command, { cwd: folder, env: { ...process.env, ...env }, stdout: 'ignore' })
     stack.defer(async () => (child.kill(), void (await child.exited)))
@@ -36,19 +42,7 @@ async function startSite(stack: AsyncDisposableStack, folder: string, brokers: s
   })
   const backendPort = findFreePort()
   spawn(['node', 'web.mjs'], { ...environment, NARU_PUBLIC_URL: '/naru', PORT: String(backendPort) })
-  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`)
-  writeFileSync(
-    join(folder, 'nginx.conf'),
-    `daemon off; master_process off; pid pid; error_log stderr crit; events {}
-    http { access_log off; ${temporary.join(' ')}
-      upstream naru { ${brokers.map((url) => `server ${new URL(url).host} max_fails=0;`).join(' ')} }
-      server { listen 127.0.0.1:${port};
-        location / { proxy_pass http://127.0.0.1:${backendPort}; }
-        location /naru/ { proxy_pass http://naru/; proxy_http_version 1.1; proxy_set_header Host $http_host;
-          proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection; } } }`,
-  )
-  spawn([findProgram('nginx')!, '-e', 'stderr', '-p', folder, '-c', 'nginx.conf'])
-  await waitUntil(async () => (await fetch(`http://127.0.0.1:${port}`)).ok)
+  return stack.use(await startNginxSite(folder, port, backendPort, brokers))
 }
 
 test('in the chat example, members miss no message through a restart and a kill, a removed member gets none, and a closed tab leaves', async () => {
@@ -64,7 +58,7 @@ test('in the chat example, members miss no message through a restart and a kill,
   await Promise.all([2, 3].map((id) => cluster.startBroker(id)))
   const ask = async (path: string) => (await callAs(adminKey, 'GET', `${cluster.urlOf(1)}/v1/${path}`)).json
   await waitUntil(async () => (await ask('cluster')).voters.length === 3)
-  await startSite(
+  const nginx = await startSite(
     stack,
     folder,
     cluster.up.map((id) => cluster.urlOf(id)),
@@ -73,6 +67,7 @@ test('in the chat example, members miss no message through a restart and a kill,
   const browser = stack.adopt(await startChromium(), (started) => started.close())
 
   const errors: Error[] = []
+  const urls: string[] = []
   const joinRoom = async (page: Page, room: string): Promise<void> => {
     await page.getByLabel('Room', { exact: true }).fill(room)
     await page.getByText('Join').click()
@@ -81,6 +76,8 @@ test('in the chat example, members miss no message through a restart and a kill,
   const enter = async (user: string) => {
     const page = await (await browser.newContext()).newPage()
     const traffic = { frames: '' }
+    page.on('request', (request) => urls.push(request.url()))
+    page.on('websocket', (socket) => urls.push(socket.url()))
     page.on('pageerror', (error) => errors.push(error))
     page.on('websocket', (socket) => socket.on('framereceived', ({ payload }) => (traffic.frames += String(payload))))
     await page.goto(site)
@@ -149,4 +146,15 @@ test('in the chat example, members miss no message through a restart and a kill,
   await eve.getByText('Sign out').click()
   await eve.getByText('Signed out').waitFor()
   expect(errors).toEqual([])
+  expect(nginx.readLogs()).toContain('/naru/v1/topics/messages/records')
+  expect([...urls, nginx.readLogs()].join()).not.toMatch(/nt\d\./)
+
+  // An erasure completes only while every replica is up, so this counts what it would remove.
+  const command = readDocExample('chat-erase').replace('--yes --wait 10m', '--dry-run --json')
+  const output = await runShellScript(command, folder, {
+    NARU_SERVER: cluster.urlOf(cluster.up[0]),
+    NARU_KEY_FILE: 'admin.key',
+    PATH: `${dirname(binaryPath())}:${process.env['PATH']}`,
+  })
+  expect(JSON.parse(output.slice(output.indexOf('{'))).counts.records).toBe(said.length)
 })

@@ -67,7 +67,7 @@ test('a broker audits changes and denied requests without logging secrets, and e
       await fetch(`${broker.url}/v1/tickets`, {
         method: 'POST',
         headers: { authorization: `Bearer ${shop.key}`, 'content-type': 'application/json' },
-        body: '{"topics":["orders"]}',
+        body: '{"topics":["orders"],"unfiltered":true}',
       })
     ).json()) as { ticket: string }
     expect((await fetch(`${broker.url}/v1/topics/secret/records?ticket=${ticket.ticket}`)).status).toBe(403)

@@ -136,7 +136,11 @@ function createWorkerKey(name: string) {
 test('a rotation warns about running jobs, and a ticket of the old secret reports the end of the overlap', async () => {
   const { id, key } = await createWorkerKey('overlap')
   expect((await runKeyCommand(`rotate ${id} --overlap 5m`)).err).toContain('Give the workers the new secret')
-  const { expiresAt } = await callWith(key, 'POST', '/tickets', { topics: ['overlap'], ttlMs: 600_000 })
+  const { expiresAt } = await callWith(key, 'POST', '/tickets', {
+    topics: ['overlap'],
+    unfiltered: true,
+    ttlMs: 600_000,
+  })
   expect(expiresAt).toBeLessThan(Date.now() + 360_000)
 })
 

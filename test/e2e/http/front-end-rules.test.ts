@@ -361,7 +361,9 @@ test.each(['revoked', 'expired'])(
   async (how) => {
     const use = await prepare()
     const id = use.key.split('_')[1]
-    const { url } = (await (await request(use, 'POST', '/v1/tickets', { topics: [use.topic] })).json()) as {
+    const { url } = (await (
+      await request(use, 'POST', '/v1/tickets', { topics: [use.topic], unfiltered: true })
+    ).json()) as {
       url: string
     }
     await (how === 'revoked' ? call('DELETE', `/keys/${id}`) : call('PATCH', `/keys/${id}`, { expiresAt: 1 }))
@@ -393,6 +395,7 @@ test('warns when a key that is created, changed or rotated has already expired',
 
 test("applies a key's quota to a WebSocket on which the key replaces a plain ticket", async () => {
   const use = await prepare(ALL, { produceBytesPerS: 10 })
+  await call('PATCH', `/topics/${use.topic}`, { config: { tickets: 'any' } })
   const { ticket } = (await (await request(use, 'POST', '/v1/tickets', { topics: [use.topic] })).json()) as {
     ticket: string
   }

@@ -60,7 +60,7 @@ test('every broker grants a JWT the permissions of its roles until the issuer is
     expect(await statuses(token, 'POST', '/v1/keys', { name: 'x', grants: [] })).toEqual([403, 403])
     expect(await statuses(`${token.slice(0, -4)}AAAA`, 'GET', '/v1/whoami')).toEqual([401, 401])
 
-    const { json: ticket } = await ask(1, token, 'POST', '/v1/tickets', { topics: ['orders'] })
+    const { json: ticket } = await ask(1, token, 'POST', '/v1/tickets', { topics: ['orders'], unfiltered: true })
     for (const id of [1, 2]) {
       const read = await fetch(`${cluster.urlOf(id)}/v1/topics/orders/records?ticket=${ticket['ticket']}`)
       expect(read.status).toBe(200)

@@ -31,6 +31,7 @@ interface SecureListener {
   ca: string
 }
 
+const CADDY_OPTIONS = /^\{\n([^]*?)\n\}\n/
 const NGINX_FOLDERS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
 
 const PROXIES: readonly ReverseProxySpec[] = [
@@ -40,7 +41,7 @@ const PROXIES: readonly ReverseProxySpec[] = [
     configOf: (lines, port, folder) => `daemon off; pid ${folder}/pid; error_log stderr crit; worker_processes 1;
       events {}
       http { access_log off; ${NGINX_FOLDERS.map((name) => `${name}_temp_path ${folder}/${name};`).join(' ')}
-        server { listen 127.0.0.1:${port}; ${lines} } }`,
+        ${readDocExample('nginx-log')} server { listen 127.0.0.1:${port}; ${lines} } }`,
     commandOf: (program, config, folder) => [program, '-e', 'stderr', '-p', folder, '-c', config],
   },
   {
@@ -51,10 +52,10 @@ const PROXIES: readonly ReverseProxySpec[] = [
       auto_https off
       grace_period 1s
       http_port ${port}
-      log default {\n level ERROR\n }
+      ${CADDY_OPTIONS.exec(lines)?.[1] ?? ''}
       servers {\n protocols h1 h2c\n }
     }
-    ${lines.replace(/^(http:\/\/)?queue\.example/m, `http://queue.example, http://127.0.0.1`)}`,
+    ${lines.replace(CADDY_OPTIONS, '').replace(/^(http:\/\/)?queue\.example/m, `http://queue.example, http://127.0.0.1`)}`,
     commandOf: (program, config) => [program, 'run', '--config', config, '--adapter', 'caddyfile'],
     duplexNeedsHttp2: true,
   },
@@ -71,20 +72,24 @@ frontend queue
 backend naru
   server naru localhost:7070`,
     configOf: (lines, port) =>
-      lines.replace(/^frontend queue\n(?: {2}bind :80\n)?/m, `frontend queue\n  bind 127.0.0.1:${port}\n`),
-    commandOf: (program, config) => [program, '-db', '-q', '-f', config],
+      `global\n  log stderr format raw local0\n${lines}`.replace(
+        /^frontend queue\n(?: {2}bind :80\n)?/m,
+        `frontend queue\n  bind 127.0.0.1:${port}\n`,
+      ),
+    commandOf: (program, config) => [program, '-db', '-f', config],
   },
 ]
 
 const SAME_ORIGIN_HEADERS = { host: 'queue.example', origin: 'http://queue.example' }
 const ACCEPT_NDJSON = { accept: 'application/x-ndjson' }
 
+/** Returns what the proxy has logged. */
 async function withReverseProxy(
   proxy: ReverseProxySpec,
   program: string,
   lines: string,
-  use: (url: string, secure: SecureListener) => Promise<void>,
-) {
+  use: (url: string, secure: SecureListener, broker: BrokerProcess) => Promise<void>,
+): Promise<string> {
   const { folder, remove } = createScratchFolder(proxy.name)
   const data = join(folder, 'data')
   mkdirSync(data)
@@ -98,6 +103,7 @@ async function withReverseProxy(
   const told = lines
     .replaceAll('localhost:7070', `127.0.0.1:${broker.port}`)
     .replaceAll('/etc/naru/proxy.pem', cert)
+    .replaceAll('/var/log/nginx', folder)
     .replace(/:?443 ssl/, `127.0.0.1:${securePort} ssl`)
   writeFileSync(config, `${proxy.configOf(told, port, folder)}\n`)
   const child = Bun.spawn(proxy.commandOf(program, config, folder), {
@@ -111,7 +117,13 @@ async function withReverseProxy(
     const answers = async () => child.exitCode !== null || (await fetch(`${url}/readyz`)).ok
     await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, answers)
     if (child.exitCode !== null) throw new Error(`${program} ended: ${await said}`)
-    await use(url, { url: `https://127.0.0.1:${securePort}`, ca: readFileSync(authority.path, 'utf8') })
+    await use(url, { url: `https://127.0.0.1:${securePort}`, ca: readFileSync(authority.path, 'utf8') }, broker)
+    child.kill('SIGTERM')
+    await child.exited
+    return (
+      (await said) +
+      [...new Bun.Glob('*.log').scanSync(folder)].map((name) => readFileSync(join(folder, name), 'utf8')).join('')
+    )
   } finally {
     child.kill('SIGTERM')
     await child.exited
@@ -247,18 +259,34 @@ for (const proxy of PROXIES) {
         await expectWebSocketOpens(secure.url, secure.ca)
       })
     })
+
+    test('a reverse proxy configured as documented logs no credential, even if the broker is down', async () => {
+      const log = await withReverseProxy(proxy, program!, readDocExample(proxy.name), async (url, _, broker) => {
+        const headers = { 'sec-websocket-protocol': 'bearer.SECRET' }
+        const send = (path: string) => fetch(url + path, { headers }).then((response) => response.text())
+        const sendAll = () => Promise.all(['/v1/records/stream?ticket=SECRET', '/hooks/SECRET'].map(send))
+        await sendAll()
+        await broker.kill()
+        await sendAll()
+      })
+      expect(log).toContain('/v1/records/stream')
+      expect(log).not.toContain('SECRET')
+    })
   })
 }
 
-testRequiring('nginx', 'openssl')('nginx keeps a key and the query intact under the documented path prefix', () => {
-  const prefixed = readDocExample('nginx-prefix').replace('127.0.0.1:7070', 'localhost:7070')
-  const lines = `${PROXIES[0].stock} ${prefixed} proxy_set_header Host $http_host; }`
-  return withReverseProxy(PROXIES[0], findProgram('nginx')!, lines, async (url) => {
-    const key = `keys/${encodeURIComponent('a/b?c d%')}`
-    const headers = { 'content-type': 'application/json' }
-    await fetch(`${url}/v1/topics/t`, { method: 'PUT', headers, body: '{"config":{"keyIndex":"on"}}' })
-    await fetch(`${url}/v1/topics/t/${key}`, { method: 'PUT', body: 'found' })
-    expect(await (await fetch(`${url}/naru/v1/topics/t/${key}?wait=1s`)).text()).toBe('found')
-    expect(await (await fetch(`${url}/naru/v1/topics/t/${key}?wrong=1`)).json()).toMatchObject({ parameter: 'wrong' })
-  })
-})
+testRequiring('nginx', 'openssl')(
+  'nginx keeps a key and the query intact under the documented path prefix',
+  async () => {
+    const prefixed = readDocExample('nginx-prefix').replace('127.0.0.1:7070', 'localhost:7070')
+    const lines = `${PROXIES[0].stock} ${prefixed} proxy_set_header Host $http_host; }`
+    await withReverseProxy(PROXIES[0], findProgram('nginx')!, lines, async (url) => {
+      const key = `keys/${encodeURIComponent('a/b?c d%')}`
+      const headers = { 'content-type': 'application/json' }
+      await fetch(`${url}/v1/topics/t`, { method: 'PUT', headers, body: '{"config":{"keyIndex":"on"}}' })
+      await fetch(`${url}/v1/topics/t/${key}`, { method: 'PUT', body: 'found' })
+      expect(await (await fetch(`${url}/naru/v1/topics/t/${key}?wait=1s`)).text()).toBe('found')
+      expect(await (await fetch(`${url}/naru/v1/topics/t/${key}?wrong=1`)).json()).toMatchObject({ parameter: 'wrong' })
+    })
+  },
+)

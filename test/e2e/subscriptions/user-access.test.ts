@@ -36,7 +36,7 @@ const principalOf = async (key: string): Promise<string> =>
 
 async function createRooms(config: object = {}) {
   const topic = randomUUID()
-  await admin('PUT', `topics/${topic}`, { partitions: 1, config })
+  await admin('PUT', `topics/${topic}`, { partitions: 1, config: { tickets: 'any', ...config } })
   const create = (fields: object, key = backend) =>
     callAs(key, 'POST', `${url}/v1/tickets`, { topics: [topic], actions: ['read', 'write'], ...fields })
   return {
@@ -51,8 +51,8 @@ async function createRooms(config: object = {}) {
 
 test('a revocation ends every way in which a user reads, and disturbs no other ticket', async () => {
   const { topic, base, ticket, read, say } = await createRooms({ keyIndex: 'on' })
-  const ann = await ticket({ subject: 'ann', keys: ['k'] })
-  const others = [await ticket({ subject: 'bob' }), await ticket({ subject: 'ann' }, otherBackend), await ticket({})]
+  const ann = await ticket({ subject: 'ann', keys: ['k'] }, otherBackend)
+  const others = [await ticket({ subject: 'bob' }), await ticket({})]
   using socket = await PageSocket.open(url, ann, topic)
   using pages = new DisposableStack()
   const bystanders = (await Promise.all(others.map((one) => PageSocket.open(url, one, topic)))).map((page) =>
@@ -67,7 +67,7 @@ test('a revocation ends every way in which a user reads, and disturbs no other t
 
   expect(await revoke({ subject: 'ann' })).toEqual({
     status: 200,
-    json: { subjects: ['ann'], creator: await principalOf(backend) },
+    json: { subjects: ['ann'], creator: '*', topics: ['*'] },
   })
   // They end by themselves, without waiting for a record.
   await waitUntil(async () => socket.closeCode === 4401)
@@ -111,7 +111,7 @@ test.each([
   expect((await admin('GET', `topics/${topic}/records`)).json.records).toHaveLength(1)
 })
 
-test('only a caller with the access permission ends the tickets of other creators, and does so by default', async () => {
+test('only a caller with the access permission names another creator, and ends the tickets on every topic by default', async () => {
   const { ticket, read } = await createRooms()
   const [first, second] = [await ticket({ subject: 'cat' }), await ticket({ subject: 'cat' }, otherBackend)]
   const statuses = async () => [(await read(first)).status, (await read(second)).status]
@@ -168,25 +168,49 @@ test.each([[{ tags: ['deck'] }], [{ keys: ['k'] }]])(
   },
 )
 
-test('a ticket for a user has a warning only if its filter is null', async () => {
-  const { create } = await createRooms()
-  expect((await create({ subject: 'ann', tags: null })).json.warnings).toEqual([
-    expect.stringContaining('"tags" is null'),
-  ])
-  for (const fields of [{ subject: 'ann' }, { tags: null }, { subject: 'ann', tags: null, keys: ['k'] }])
-    expect((await create(fields)).json.warnings).toBeUndefined()
+test('a revocation ends the tickets that name a topic of its caller, and no other', async () => {
+  const [mine, other] = [await createRooms(), await createRooms()]
+  const keyFor = async (action: string): Promise<string> =>
+    (await admin('POST', 'keys', { name: action, grants: [{ actions: [action], topics: [mine.topic] }] })).json.key
+  const subject = 'gil'
+  const both = await other.ticket({ subject, topics: [other.topic, mine.topic] })
+  const [first, second] = [await mine.ticket({ subject }), await other.ticket({ subject })]
+  const statuses = async () =>
+    (await Promise.all([mine.read(first), other.read(both), other.read(second)])).map(({ status }) => status)
+
+  expect((await revoke({ subject }, await keyFor('describe'))).status).toBe(403)
+  const reader = await keyFor('read')
+  await revoke({ subject, creator: await principalOf(reader) }, reader)
+  await admin('PUT', 'access', { anonymous: { grants: [{ actions: ['read'], topics: [mine.topic] }] } })
+  expect((await callAs(null, 'POST', `${url}/v1/tickets/revoke`, { subject })).json.creator).toBe('anonymous')
+  await admin('PUT', 'access', { anonymous: { grants: [] } })
+  expect(await statuses()).toEqual([200, 200, 200])
+  expect((await revoke({ subject }, reader)).json.topics).toEqual([mine.topic])
+  expect(await statuses()).toEqual([401, 401, 200])
+})
+
+test('a ticket in a header does not admit an unknown host name', async () => {
+  const { topic, base } = await createRooms()
+  await admin('PUT', 'access', { anonymous: { grants: [{ actions: ['read'], topics: [topic] }] } })
+  const { ticket } = (await callAs(null, 'POST', `${url}/v1/tickets`, { topics: [topic] })).json
+  const statusAt = async (host: string) =>
+    (await fetch(`${base}/records`, { headers: { host, authorization: `Bearer ${ticket}` } })).status
+  const statuses = [await statusAt('localhost'), await statusAt('other.example')]
+  await admin('PUT', 'access', { anonymous: { grants: [] } })
+  expect(statuses).toEqual([200, 403])
 })
 
 test('tickets=filtered refuses every ticket without a filter, also an open one, until it is lifted explicitly', async () => {
   const { topic, base, create, ticket, read } = await createRooms()
   const set = (tickets: unknown) => admin('PATCH', `topics/${topic}`, { config: { tickets } })
-  const plain = await ticket({ actions: ['read'] })
+  const [plain, unfiltered] = [await ticket({ actions: ['read'] }), await ticket({ subject: 'ann' })]
   using page = await PageSocket.open(url, plain, topic)
   await set('filtered')
   await waitUntil(async () => page.messages.some(({ problem }) => problem?.detail.includes('tickets=filtered')))
   await set(null)
-  const { ticket: unfiltered, warnings } = (await create({ subject: 'ann', tags: null })).json
-  expect(warnings).toEqual([expect.stringContaining('has no access')])
+  expect((await create({ subject: 'ann', tags: null })).json.detail).toMatch(
+    /"keys" or "tags".*"unfiltered".*tickets=any/,
+  )
   expect([(await read(plain)).status, (await read(unfiltered)).status]).toEqual([403, 403])
   expect((await callAs(null, 'POST', `${base}/records?ticket=${unfiltered}`, { value: 1 })).status).toBe(403)
   for (const fields of [{ tags: ['deck'] }, { keys: ['k'] }, { unfiltered: true }])

@@ -5,7 +5,12 @@ import { randomFillSync } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
-import { type AccessImage, type ApiKeyImage, OPEN_ACCESS_IMAGE } from '../../../src/core/cluster/metadata/index.ts'
+import {
+  type AccessImage,
+  type ApiKeyImage,
+  NEWEST_FEATURE_LEVEL,
+  OPEN_ACCESS_IMAGE,
+} from '../../../src/core/cluster/metadata/index.ts'
 import type { Grant } from '../../../src/core/foundation/access/index.ts'
 import {
   type AuthenticatedCaller,
@@ -54,7 +59,8 @@ export class AccessRig {
   readonly clock = new SimClock()
   readonly image = {
     access: { ...OPEN_ACCESS_IMAGE, mode: 'required' } as AccessImage,
-    topicNamed: () => null,
+    featureLevel: NEWEST_FEATURE_LEVEL,
+    topicNamed: () => ({ config: { tickets: 'any' as const } }),
   }
   hasBegunDrain = false
   readonly member = { hasLease: true, catchUp: async (): Promise<unknown> => null }

@@ -305,7 +305,7 @@ test('a key is accepted as a Basic password or user, and a misplaced credential 
   const hints = [
     [basic(key), 'the form'],
     [`x Bearer ${key}`, 'the form'],
-    [`Bearer ${ticket}`, '?ticket='],
+    [`Bearer ${ticket}`, 'HTTP API'],
     [`Bearer x${key}`, 'malformed'],
     [`Bearer ${key.slice(0, -6)}000000`, 'malformed'],
   ]

@@ -70,6 +70,7 @@ class World {
     this.keyPath = `keys/${id}`
     this.key = { key, admin: this.adminKey, ticket: '', anonymous: '' }[credential]
     if (credential !== 'ticket') return
+    for (const topic of ['t', 'kv', 'second']) this.admin('PATCH', `topics/${topic}`, { config: { tickets: 'any' } })
     const issuer = this.gate.authenticate(`Bearer ${key}`) as AuthenticatedCaller
     this.ticket = this.gate.issueTicket(issuer, ['t', 'kv', 'second'], this.rig.broker.nowMs() + 8_000)
   }

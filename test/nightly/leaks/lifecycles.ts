@@ -210,7 +210,12 @@ export const LIFECYCLES: Record<string, (site: LifecycleSite, name: string) => P
     const headers = { authorization: `Bearer ${key}` }
     await call('POST', `${SINK}/records`, RECORD, headers)
     await call('GET', '/v1/keys', undefined, headers, 403)
-    const { ticket } = await call('POST', '/v1/tickets', { topics: ['lasting'], subject: name }, headers)
+    const { ticket } = await call(
+      'POST',
+      '/v1/tickets',
+      { topics: ['lasting'], unfiltered: true, subject: name },
+      headers,
+    )
     await call('GET', `${LASTING}/records`, undefined, { authorization: `Bearer ${ticket}` })
     await call('DELETE', `/v1/keys/${id}`)
   },

@@ -236,7 +236,7 @@ export const TYPESCRIPT_CALLS: Table = {
   'Admin.listWebhookRejections': plain('t', 'w'),
   'Admin.rotateWebhook': once('t', 'w', { overlapMs: 0 }),
   'Admin.deleteWebhook': (id) => deleting(`/v1/topics/t/webhooks/${id}`, {}, 't', id),
-  'Admin.createTicket': plain({ topics: ['t'] }),
+  'Admin.createTicket': plain({ topics: ['t'], unfiltered: true }),
   'Admin.revokeTickets': () => ({ args: [['ann']], result: { subjects: ['ann'] } }),
 }
 
@@ -281,7 +281,7 @@ export const PYTHON_CALLS: Table = {
   'Admin.find_job': plain('t', 'q', 'job'),
   'Admin.cancel_job': plain('t', 'q', 'job'),
   'Admin.history': () => ({ args: ['in'], result: { records: INPUT.map((value) => ({ value })) } }),
-  'Admin.create_ticket': plain(['t']),
+  'Admin.create_ticket': () => ({ args: [['t']], kwargs: { unfiltered: true } }),
   'Admin.revoke_tickets': () => ({ args: [['ann']], result: { subjects: ['ann'] } }),
   'Admin.erase_keys': once('grown', 'nobody'),
   'Admin.list_erasures': plain('grown'),

@@ -37,7 +37,7 @@ beforeAll(async () => {
     leader = (await brokers.call<Partitions>('PUT', `/v1/topics/${remote}`, settings)).partitions[0].leader
   }
   await brokers.call('PUT', `/v1/topics/${remote}/keys/k`, 'v')
-  const request = { topics: [remote, 'out'], actions: ['read', 'write'] }
+  const request = { topics: [remote, 'out'], actions: ['read', 'write'], unfiltered: true }
   ticket = (await brokers.call<{ ticket: string }>('POST', '/v1/tickets', request)).ticket
 })
 afterAll(() => stack.disposeAsync())

@@ -43,7 +43,7 @@ export const TOPIC_SAMPLES: Samples = {
   overdueBytesMax: [[65_536, { keep: 'both' }]],
   protected: [['on']],
   priorities: [[3]],
-  tickets: [['filtered']],
+  tickets: [['any']],
 }
 
 export const QUEUE_SAMPLES: Samples = {

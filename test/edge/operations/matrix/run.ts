@@ -197,8 +197,8 @@ class Cell {
     if (method !== 'PATCH' && !path.startsWith('/queues/q')) return
     const view = this.#call('GET', method === 'PATCH' ? '' : '/queues/q')
     for (const [name, value] of Object.entries(body.config ?? body)) {
-      // Only an explicit value removes these protections.
-      if ((name === 'protected' || name === 'tickets') && value === null) continue
+      // Only an explicit value removes this protection.
+      if (name === 'protected' && value === null) continue
       const shown = view.config?.[name]?.value ?? view[name]
       const wanted = value ?? TOPIC_SETTINGS[name as TopicConfigKey]?.default ?? null
       if (!Bun.deepEquals(shown, wanted)) this.faults.push(`${name} is ${shown}`)
