@@ -35,7 +35,12 @@ testRequiring('git history')(
           const [released, current] = JSON.stringify(first).includes('"waiting":null')
             ? await replayOn(`t${i}0000`)
             : first
-          const difference = findDifference(released, current)
+          const difference = findDifference(released, current, (found) => {
+            const line = `${one.name}: ${found}`
+            const isCorrected = CORRECTIONS.some((correction) => correction.difference.test(line))
+            if (isCorrected) differences.push(line)
+            return isCorrected
+          })
           if (difference !== null) differences.push(`${one.name}: ${difference}`)
           if (released.stored !== '') storingCount++
         }

@@ -75,26 +75,29 @@ function parseLines(text: string): unknown[] {
  * Returns the first difference that a program written for the release could notice, or null if there is none. Added
  * fields are not differences, and neither is accepting a request that the release rejected as invalid.
  */
-export function findDifference(released: Outcome, current: Outcome): string | null {
+export function findDifference(released: Outcome, current: Outcome, isCorrected: Excuse = () => false): string | null {
   for (const [i, before] of released.results.entries()) {
     const now = current.results[i]
     if ([400, 415, 422].includes(before.status) && now.isAccepted) return null
-    const difference = compare(before, now, `step ${i + 1}`)
+    const difference = compare(before, now, `step ${i + 1}`, isCorrected)
     if (difference !== null) return difference
   }
   return released.stored === current.stored ? null : describe('stored', released.stored, current.stored)
 }
 
-function compare(before: unknown, now: unknown, path: string): string | null {
+/** Returns true for a changed value that is known. The comparison then continues, so that it hides no other difference. */
+type Excuse = (difference: string) => boolean
+
+function compare(before: unknown, now: unknown, path: string, isCorrected: Excuse): string | null {
   if (typeof before !== 'object' || typeof now !== 'object' || before === null || now === null)
-    return before === now ? null : describe(path, before, now)
+    return before === now || isCorrected(describe(path, before, now)) ? null : describe(path, before, now)
   if (Array.isArray(before) && before.length !== (now as unknown[]).length) return describe(path, before, now)
   for (const [name, value] of Object.entries(before)) {
     const other = (now as Record<string, unknown>)[name]
     const at = `${path}.${name}`
     if (VARYING_FIELD.test(name) && typeof value === typeof other) continue
     if (USER_FIELDS.includes(name) && !Bun.deepEquals(value, other)) return describe(at, value, other)
-    const difference = USER_FIELDS.includes(name) ? null : compare(value, other, at)
+    const difference = USER_FIELDS.includes(name) ? null : compare(value, other, at, isCorrected)
     if (difference !== null) return difference
   }
   return null
