@@ -1,6 +1,10 @@
 // The tests of the latest release that fail against this build, each with the wrong result that it encoded. A listed
 // test must fail. Empty the lists after a release.
 
+const UNFILTERED_TICKET = 'It creates a ticket without a filter, which a topic now refuses by default.'
+const REVOKED_TICKET =
+  'a consumer calls its ticket function again when the credential is revoked, but fails if it has a string'
+
 export const EXPECTED_FAILURES: Record<'conformance' | 'client' | 'client-python', Record<string, string>> = {
   conformance: {
     'executable > the broker serves the AsyncAPI document from the repository, including WebSocket messages and stream events':
@@ -8,6 +12,15 @@ export const EXPECTED_FAILURES: Record<'conformance' | 'client' | 'client-python
     'executable > the broker serves the OpenAPI document from the repository and has a route for each documented operation':
       'It expects the exact document of its own version, which rules out additions.',
   },
-  client: {},
+  client: {
+    [`bun websocket slow standalone > ${REVOKED_TICKET}`]: UNFILTERED_TICKET,
+    [`node poll slow standalone > ${REVOKED_TICKET}`]: UNFILTERED_TICKET,
+    [`node events fast standalone > ${REVOKED_TICKET}`]: UNFILTERED_TICKET,
+    [`bun poll fast cluster > ${REVOKED_TICKET}`]: UNFILTERED_TICKET,
+    "workerd > Admin.createTicket succeeds only on the broker's own response": UNFILTERED_TICKET,
+    "python > Admin.create_ticket succeeds only on the broker's own response": UNFILTERED_TICKET,
+    // The setup of test/client/contract/calls/cluster.test.ts.
+    '(unnamed)': UNFILTERED_TICKET,
+  },
   'client-python': {},
 }
