@@ -19,7 +19,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  * - `commit-failed`: a group member could not commit processed records, so they will be delivered again.
  * - `delay-shortened`: a handler asked for a longer delay than the broker allows. This code is used only for warnings.
  * - `delivery-timeout`: the broker did not acknowledge the write within `deliveryTimeoutMs`.
- * - `search-truncated`: `from: 'last:N'` may have missed older matches, or the search for a job has not reached the oldest.
+ * - `search-truncated`: `from: 'last:N'` may have missed older matches.
  * - `ignored-option`: an option has no effect. This code is used only for warnings.
  * - `invalid-push`: a push request has no valid signature, or is too old.
  * - `invalid-record`: the record failed validation, so it was not sent or not passed to the application.

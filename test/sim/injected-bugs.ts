@@ -3,7 +3,7 @@
 
 import { type InjectedBug, injectBug } from '../../src/core/foundation/base/index.ts'
 
-type Simulation = 'raft' | 'group' | 'queue' | 'ledger' | 'cluster' | 'disaster' | 'backup'
+type Simulation = 'raft' | 'group' | 'queue' | 'ledger' | 'cluster' | 'disaster' | 'backup' | 'job-model'
 
 /** The simulation that must detect each bug. */
 const SIMULATION_BY_BUG = {
@@ -31,6 +31,7 @@ const SIMULATION_BY_BUG = {
   'expire-without-release': 'cluster',
   'skip-cleaning': 'cluster',
   'release-deferred': 'ledger',
+  'forget-unfinished-ids': 'job-model',
   'hold-without-keep': 'ledger',
   'forget-dead-losses': 'ledger',
   'forget-expired-jobs': 'ledger',

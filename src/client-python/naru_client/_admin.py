@@ -79,19 +79,11 @@ class _Admin:
     async def _cancel_job(self, topic: str, queue: str, job: str | Sent | ConsumedRecord, *, all: bool = False) -> bool:
         """Cancels a job, given its id or position. Returns False if it was not found or had already finished.
 
-        An id selects the newest job with that id or, with `all`, every one.
+        If several unfinished jobs have the id, it needs `all`.
         """
         path = api_path("topics", topic, "queues", queue, "cancel")
         body = {"id": job, "all": all} if isinstance(job, str) else {"partition": job.partition, "offset": job.offset}
-        is_cancelled = False
-        while True:
-            response = await self._request("POST", path, body, idempotent=True)
-            is_cancelled |= bool(response["isCancelled"])
-            if response.get("leavesDelayed"):
-                warn("leaves-delayed", f"A delayed job with the id {job!r} will still run. To cancel it, pass all=True")
-            if "before" not in response:
-                return is_cancelled
-            body["before"] = response["before"]
+        return bool((await self._request("POST", path, body, idempotent=True))["isCancelled"])
 
     def _history(
         self,

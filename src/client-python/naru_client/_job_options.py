@@ -23,6 +23,7 @@ from ._tracing import add_current_trace, has_opentelemetry
 
 class AddOptions(TypedDict, total=False):
     id: str | None
+    reuse_id: bool
     delay_ms: Duration | None
     deliver_at: Instant | None
     key: str | None
@@ -58,6 +59,8 @@ def encode_job(value: Any, options: Mapping[str, Any], is_tracing: bool) -> Enco
         raise TypeError(f"Unknown option {name!r}. Use {advice}")
     fields = dict(options)
     id, delay_ms, deliver_at = (fields.pop(name, None) for name in ("id", "delay_ms", "deliver_at"))
+    if (reuse_id := fields.pop("reuse_id", False)) and id is None:
+        raise TypeError("reuse_id needs an id")
     if delay_ms is not None and deliver_at is not None:
         raise TypeError("Set delay_ms or deliver_at, not both")
     # A time in the past means now, so one in seconds would run the job at once.
@@ -69,7 +72,7 @@ def encode_job(value: Any, options: Mapping[str, Any], is_tracing: bool) -> Enco
     if is_tracing and has_opentelemetry():
         record = add_current_trace(record)
     time = {"delayMs": encode_duration("delay_ms", delay_ms), "deliverAt": encode_instant("deliver_at", deliver_at)}
-    return EncodedJob(encode_record(record, time), id is not None)
+    return EncodedJob(encode_record(record, time), "random" if id is None else "reused" if reuse_id else "own")
 
 
 def copy_to_record(value: Any) -> ProducerRecord:

@@ -6,10 +6,11 @@ One request is in flight at a time, and takes the jobs that were added meanwhile
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Literal
 
 from ._errors import NaruError, is_content_rejected
+from ._job_status import JobState
 from ._runtime import Operation, spawn
 from ._tracing import leave_trace
 
@@ -19,17 +20,20 @@ REQUEST_BYTES_MAX = 768 * 1024
 # What the jobs of Celery and RQ have, each with the method of the queue that does its work.
 _GUESSED_METHODS = {
     **dict.fromkeys(("get", "wait", "result", "return_value"), "result"),
-    **dict.fromkeys(("state", "status", "ready", "get_status"), "get"),
+    **dict.fromkeys(("status", "ready", "get_status"), "get"),
     **dict.fromkeys(("revoke", "cancel"), "cancel"),
 }
 
 
 @dataclass(frozen=True)
 class AddedJob:
-    """`duplicate` is true if the queue already had a job with the caller's `id`."""
+    """`duplicate` is true if the queue already had a job with the caller's `id`. The other fields describe that job."""
 
     id: str
     duplicate: bool
+    state: JobState = field(default="waiting", compare=False)
+    attempts: int = field(default=0, compare=False)
+    deliver_at: int | None = field(default=None, compare=False)
 
     if not TYPE_CHECKING:
 
@@ -38,14 +42,18 @@ class AddedJob:
             raise AttributeError(f"AddedJob has no attribute {name!r}{hint}")
 
 
+# The jobs of one request have the same kind of id.
+IdKind = Literal["random", "own", "reused"]
+
+
 @dataclass(frozen=True)
 class EncodedJob:
     record: bytes
-    has_own_id: bool
+    id_kind: IdKind
 
 
 Pending = tuple[EncodedJob, "asyncio.Future[AddedJob | NaruError]"]
-PostJobs = Callable[[Sequence[bytes], bool], Operation[dict[str, Any]]]
+PostJobs = Callable[[Sequence[bytes], IdKind], Operation[dict[str, Any]]]
 
 
 class JobSender:
@@ -76,7 +84,7 @@ class JobSender:
         while self._pending and len(taken) < JOBS_PER_REQUEST_MAX:
             job = self._pending[0][0]
             size += len(job.record)
-            if size > REQUEST_BYTES_MAX or job.has_own_id != taken[0][0].has_own_id:
+            if size > REQUEST_BYTES_MAX or job.id_kind != taken[0][0].id_kind:
                 break
             taken.append(self._pending.popleft())
         return taken
@@ -84,7 +92,7 @@ class JobSender:
     async def _store(self, taken: list[Pending]) -> NaruError | None:
         """Settles the jobs. Returns the error if the brokers have been unavailable until the timeout."""
         try:
-            listed = (await self._post([job.record for job, _ in taken], taken[0][0].has_own_id))["jobs"]
+            listed = (await self._post([job.record for job, _ in taken], taken[0][0].id_kind))["jobs"]
         except NaruError as error:
             if len(taken) > 1 and is_content_rejected(error):
                 half = len(taken) // 2
@@ -101,5 +109,6 @@ class JobSender:
             if "conflict" in added:
                 outcome.set_result(NaruError("key-conflict", added["conflict"]))
             else:  # Only a retry of this call can have stored a random id.
-                outcome.set_result(AddedJob(added["id"], added["duplicate"] and job.has_own_id))
+                duplicate = added["duplicate"] and job.id_kind != "random"
+                outcome.set_result(AddedJob(added["id"], duplicate, added["state"], added["attempts"], added.get("deliverAt")))
         return None

@@ -6,10 +6,12 @@ import { isValidJobId, type JobOptions, limits } from '../../core/foundation/bas
 /** The options of {@link JobQueue.add}. */
 export interface AddOptions extends JobOptions {
   /**
-   * Names the job. While the queue remembers this id, another job with it is a duplicate, except that a
-   * delayed job replaces one that is still delayed. Default: a random id.
+   * Names the job. The id is taken while the job is unfinished, and afterwards while its result is kept. Another job with
+   * it is then a duplicate, except that one with a time replaces a job that is still delayed. Default: a random id.
    */
   id?: string | undefined
+  /** Takes the `id` even from a job that has completed, was cancelled or was removed, and deletes that job's result. */
+  reuseId?: boolean | undefined
   /** Runs the job after this delay, which can be up to a year. */
   delayMs?: number | undefined
   /** Runs the job at this time. A time in the past means now. */
@@ -21,12 +23,12 @@ export interface AddOptions extends JobOptions {
   ttlMs?: number | undefined
 }
 
-const NAMES = ['id', 'delayMs', 'deliverAt', 'key', 'priority', 'attemptsMax', 'backoffMs', 'tags', 'ttlMs']
+const NAMES = ['id', 'reuseId', 'delayMs', 'deliverAt', 'key', 'priority', 'attemptsMax', 'backoffMs', 'tags', 'ttlMs']
 /** What to do instead of using the options of other libraries. */
 const ADVICE: Readonly<Record<string, string>> = {
   jobId: 'Use "id"',
   idempotencyKey: 'Use "id"',
-  deduplication: 'Use "id", or use "key" and configure({ merge: true })',
+  deduplication: 'Use "id" with "reuseId", or use "key" and configure({ merge: true })',
   delay: 'Use "delayMs"',
   startAfter: 'Use "deliverAt"',
   attempts: 'Use "attemptsMax"',
@@ -52,6 +54,9 @@ export function checkAddOptions(options: AddOptions, isValueText = false): void 
   }
   const { id, key, delayMs, deliverAt, priority } = options
   if (id !== undefined) checkJobId(id, isValueText ? ` ${ARGUMENT_ORDER}` : '')
+  if (options.reuseId !== undefined && typeof options.reuseId !== 'boolean')
+    throw new TypeError('"reuseId" must be a boolean')
+  if (options.reuseId === true && id === undefined) throw new TypeError('"reuseId" needs an "id"')
   if (key !== undefined && typeof key !== 'string') throw new TypeError('"key" must be a string')
   if (delayMs !== undefined && deliverAt !== undefined) throw new TypeError('Set "delayMs" or "deliverAt", not both')
   if (delayMs !== undefined && !Number.isFinite(delayMs)) throw new TypeError('"delayMs" must be a number')

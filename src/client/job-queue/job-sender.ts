@@ -4,22 +4,26 @@
 import { limits } from '../../core/foundation/base/index.ts'
 import { isRequestScopedHost } from '../host.ts'
 import { NaruError } from '../naru-error.ts'
+import type { JobStatus } from './job-views.ts'
 
 /** The result of {@link JobQueue.add}. */
-export interface AddedJob {
-  readonly id: string
+export interface AddedJob extends Pick<JobStatus, 'id' | 'state' | 'attempts' | 'reason' | 'deliverAt' | 'wasRunning'> {
   /** True if the queue already had a job with the `id` that you gave. A delayed job that replaces another is no duplicate. */
   readonly duplicate: boolean
 }
 
+/** The jobs of one request have the same kind of id. */
+export type IdKind = 'random' | 'own' | 'reused'
+
 export interface EncodedJob {
   /** The record as JSON, with the id in its headers. */
   readonly text: string
-  readonly hasOwnId: boolean
+  readonly idKind: IdKind
 }
 
 export interface JobOutcome extends AddedJob {
   readonly conflict?: string
+  readonly finished?: boolean
 }
 
 interface PendingJob extends EncodedJob {
@@ -27,7 +31,7 @@ interface PendingJob extends EncodedJob {
   reject(error: unknown): void
 }
 
-type PostJobs = (records: readonly string[], hasOwnIds: boolean) => Promise<readonly JobOutcome[]>
+type PostJobs = (records: readonly string[], idKind: IdKind) => Promise<readonly JobOutcome[]>
 
 /** Stays below the default body limit of nginx, even for text of three bytes per character. */
 const REQUEST_CHARS_MAX = 256 * 1024
@@ -82,7 +86,7 @@ export class JobSender {
     try {
       outcomes = await this.#post(
         jobs.map(({ text }) => text),
-        jobs[0].hasOwnId,
+        jobs[0].idKind,
       )
     } catch (error) {
       const { code, retryable } = error as NaruError
@@ -90,10 +94,10 @@ export class JobSender {
       for (const job of jobs) job.reject(error)
       return retryable ? (error as NaruError) : null
     }
-    for (const [index, { id, duplicate, conflict }] of outcomes.entries()) {
+    for (const [index, { duplicate, conflict, finished: _, ...added }] of outcomes.entries()) {
       const job = jobs[index]
       // Only a retry of this call can have stored a random id.
-      if (conflict === undefined) job.resolve({ id, duplicate: duplicate && job.hasOwnId })
+      if (conflict === undefined) job.resolve({ ...added, duplicate: duplicate && job.idKind !== 'random' })
       else job.reject(new NaruError('key-conflict', conflict, { outcome: 'none', retryable: false }))
     }
     return null
@@ -111,7 +115,7 @@ function countSendable(jobs: readonly EncodedJob[]): number {
   let [count, chars] = [1, jobs[0].text.length]
   for (; count < Math.min(jobs.length, limits.JOBS_PER_ADD_MAX); count++) {
     chars += jobs[count].text.length
-    if (chars > REQUEST_CHARS_MAX || jobs[count].hasOwnId !== jobs[0].hasOwnId) break
+    if (chars > REQUEST_CHARS_MAX || jobs[count].idKind !== jobs[0].idKind) break
   }
   return count
 }

@@ -132,6 +132,13 @@ export const CAPACITIES: Readonly<Record<string, Capacity>> = {
     remedy: 'Retry, redrive or discard failed jobs, or raise `--queue-state-bytes-max`.',
     measure: ({ queues, budgets }) => [{ used: queues.stateBytes, max: budgets.queueStateBytesMax }],
   },
+  jobIdBytesMax: {
+    counts: 'bytes for the ids of unfinished jobs',
+    per: 'broker',
+    atLimit: 'The queue with the most ids rejects lookups, and new jobs that have their own id.',
+    remedy: 'Process or purge its backlog, or give the broker more memory.',
+    measure: ({ queues, budgets }) => [{ used: queues.idTables.bytes, max: budgets.jobIdBytesMax }],
+  },
   overdueBytesMax: {
     counts: 'bytes of unfinished work near or beyond their retention',
     per: 'partition',

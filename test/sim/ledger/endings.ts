@@ -5,7 +5,7 @@
 
 import type { JobEnding } from '../../../src/core/services/queues/index.ts'
 import { classifyJob } from '../../../src/core/services/queues/inspection/job-ending.ts'
-import { type JobRecord, readJobAt } from '../../../src/core/services/queues/inspection/job-finder.ts'
+import { type JobRecord, readJobAt } from '../../../src/core/services/queues/ids/job-finder.ts'
 import { decodeDelivery, JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
 import { assertGuarantee } from '../broker/ledger.ts'
 import { loseAllUnsynced } from '../disk.ts'

@@ -23,6 +23,7 @@ export type {
   RecordKeyReport,
 } from './stored-key-part.ts'
 export type {
+  AppendExpectation,
   PartitionWriter,
   PartitionReadResult,
   PartitionAppendResult,

@@ -125,6 +125,8 @@ type BrokerBug =
   | 'snapshot-each-cleanup'
   /** Cleanup treats the jobs of a deferred key as finished. */
   | 'release-deferred'
+  /** The id of an unfinished job is remembered only as long as the idempotency key of its record. */
+  | 'forget-unfinished-ids'
   /** Retention waits for the queues of a topic without `keep`. */
   | 'hold-without-keep'
   /** A dead job that retention deletes is not counted. */

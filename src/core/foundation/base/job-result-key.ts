@@ -43,3 +43,6 @@ export function isJobQueueResultKey(topic: string, key: string): boolean {
 export function jobQueueTopicsOf(name: string): { results: string; progress: string; deadLetter: string } {
   return { results: `${name}.results`, progress: `${name}.progress`, deadLetter: `${name}.${name}.dead` }
 }
+
+/** Marks the request that has added a job with its own id, so that a retry of that request has the same outcome. */
+export const ADDED_BY_HEADER = 'naru-added-by'

@@ -18,6 +18,7 @@ export const STATE_BUDGETS = {
   // The limit applies to each of the 16 partitions, and one broker may lead them all.
   attemptHistoryBytesMax: { max: limits.ATTEMPT_HISTORY_BYTES_MAX, unitBytes: 16, share: 1 / 16 },
   queueStateBytesMax: { max: limits.QUEUE_STATE_BYTES_MAX, unitBytes: 1, share: 1 / 6 },
+  jobIdBytesMax: { max: limits.JOB_ID_BYTES_MAX, unitBytes: 1, share: 1 / 16 },
   skipIndexBytesMax: { max: limits.SKIP_INDEX_BYTES_MAX, unitBytes: 1, share: 1 / 16 },
 } as const
 

@@ -195,7 +195,9 @@ export class IdempotencyKeys {
   #link(range: number): void {
     const ring = this.#ring
     const before = this.#index.find(ring.word(range, 0), ring.word(range, 1), ring.word(range, 2), ring.word(range, 3))
-    ring.set(range, SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE, before < 0 ? 0 : range - before)
+    // A first batch has no predecessor. The key of a job whose id is reused would otherwise have a long chain.
+    const isFirst = before < 0 || ring.word(range, 10) === 0
+    ring.set(range, SNAPSHOT_WORDS_PER_IDEMPOTENCY_RANGE, isFirst ? 0 : range - before)
     this.#index.set(range)
     this.#budget.pool.resized(this, this.#budget.topicId, 1)
   }

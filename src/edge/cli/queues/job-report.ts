@@ -6,7 +6,7 @@ import { formatAttempt } from './attempts.ts'
 
 /** `exact` is the same response with its numbers as they were written. */
 export function formatJob(
-  { job, delayed, result, history, historyUnavailable, hint, progress }: JobSearch,
+  { summary, job, delayed, result, history, historyUnavailable, hint, progress }: JobSearch,
   exact: JobSearch,
   omitted: readonly string[] = [],
 ): string {
@@ -19,20 +19,14 @@ export function formatJob(
   const areAttemptsNew =
     (cause === 'completed' || cause === 'discarded' || cause === 'dead-lettered') && result === null
   const facts = {
-    state:
-      job?.state ??
-      (delayed === undefined
-        ? 'unknown, because its record was not found'
-        : delayed.isCancelled
-          ? 'cancelled'
-          : 'delayed'),
+    state: summary?.state ?? job?.state ?? 'unknown, because its record was not found',
     record: job && `${job.partition}:${job.offset}`,
     added: formatTime(job?.appendedAt),
     ...(!areAttemptsNew && attempts),
     receiver: job?.receiver,
     until: formatTime(job?.until),
     failed: formatTime(job?.failedAt),
-    reason: job?.reason,
+    reason: job === null && summary?.state === 'removed' ? summary.reason : job?.reason,
     value: exact.job && JSON.stringify(exact.job.value),
     result: result && JSON.stringify(exact.result),
     outcome: job?.outcome,

@@ -20,7 +20,7 @@ interface JobOptions extends ApiClientOptions {
   json?: boolean
 }
 
-interface AddCommandOptions extends JobOptions, Pick<AddOptions, 'id' | 'priority' | 'attemptsMax' | 'backoffMs'> {
+interface AddCommandOptions extends JobOptions, Pick<AddOptions, 'id' | 'reuseId' | 'priority' | 'attemptsMax' | 'backoffMs'> {
   delay?: number
   at?: number
   ttl?: number
@@ -38,6 +38,7 @@ export function addJobCommand(program: Command): void {
 
   sub('add <queue> [value]', 'add a job, or one for each line of standard input, and print its id; creates the queue')
     .option('--id <id>', 'id of the job or batch, which also prevents duplicates (default: a random id)')
+    .option('--reuse-id', 'take the id even from a job that has finished, and delete its result')
     .option('--delay <duration>', 'run the job after this delay, such as 10m', parseDurationOption)
     .addOption(
       new Option('--at <time>', 'run the job at this time, such as 2026-12-24T08:00:00Z')
@@ -57,6 +58,7 @@ export function addJobCommand(program: Command): void {
     ])
     .addOption(
       new Option('--final <value>', 'add the jobs as one batch, and run this job after them').conflicts([
+        'reuseId',
         'delay',
         'at',
         'recordKey',
@@ -119,14 +121,14 @@ async function add(queue: JobQueue, value: string | undefined, options: AddComma
   if (value === undefined && isatty(0))
     throw new UsageError('pass the value of the job, or pipe one value on each line')
   const { id, final, delay: delayMs, at: deliverAt, ttl: ttlMs, recordKey: key, tag: tags } = options
-  const { priority, attemptsMax, backoffMs } = options
+  const { reuseId, priority, attemptsMax, backoffMs } = options
   const chunks = value === undefined ? readLines(Bun.stdin.stream()) : [[value]]
   const isWhole = id !== undefined || final !== undefined
   for await (const lines of isWhole ? [(await Array.fromAsync(chunks)).flat()] : chunks) {
     const values = lines.map(parseValue)
     if (final === undefined && id !== undefined && values.length !== 1)
       throw new UsageError(`--id applies to one job, but the input has ${values.length}`)
-    const fields = { id, delayMs, deliverAt, ttlMs, key, tags, priority, attemptsMax, backoffMs }
+    const fields = { id, reuseId, delayMs, deliverAt, ttlMs, key, tags, priority, attemptsMax, backoffMs }
     const added =
       final === undefined
         ? await queue.addMany(values.map((value) => ({ ...fields, value })))

@@ -68,11 +68,8 @@ export function addJobCommands(
       showJob(queuePath(topic, queue), id, options),
     )
 
-  sub(
-    'cancel <topic> <queue> [id]',
-    'cancel the newest waiting, running, retrying or dead job with this id, or else a delayed one',
-  )
-    .addOption(new Option('--all', 'cancel every job with this id').conflicts('record'))
+  sub('cancel <topic> <queue> [id]', 'cancel the delayed, waiting, running, retrying or dead job with this id')
+    .addOption(new Option('--all', 'cancel every job with this id, if there are several').conflicts('record'))
     .option('--record <partition:offset>', 'select the job by its position instead', parseRecordLocation)
     .action((topic: string, queue: string, id: string | undefined, options: CancelOptions) =>
       cancelJob(queuePath(topic, queue), id, options),
@@ -99,8 +96,7 @@ export async function showJob(
   const query = new URLSearchParams(record ? { record: `${record.partition}:${record.offset}` } : { id: id! })
   const text = await new ApiClient(options).call<string>('GET', `${path}/job?${query}`, undefined, String)
   const [found, exact] = [JSON.parse(text), parseJsonLossless(text)] as JobSearch[]
-  if (found.job !== null || found.result !== null || found.delayed !== undefined)
-    return options.json === true ? printJson(exact) : print(formatJob(found, exact))
+  if (found.summary ?? found.job) return options.json === true ? printJson(exact) : print(formatJob(found, exact))
   throw new CommandError(
     found.searchTruncated && !record
       ? 'the job was not found, but only a part of the topic was searched. Try naru queue jobs with --state and --search.'
@@ -118,19 +114,17 @@ export async function cancelJob(path: string, id: string | undefined, options: C
   if ((id === undefined) === (options.record === undefined)) throw new UsageError(SELECTION_USAGE)
   const api = new ApiClient(options)
   const selection = options.record ?? { id, all: options.all }
-  const pages = [await api.call<JobCancellation>('POST', `${path}/cancel`, selection)]
-  for (const { before } of pages)
-    if (before !== undefined) pages.push(await api.call('POST', `${path}/cancel`, { ...selection, before }))
-  const result = pages.find(({ isCancelled }) => isCancelled)
-  if (result === undefined) {
-    if (pages.some(({ job }) => job !== null)) throw new CommandError('the job has already finished')
+  const result = await api.call<JobCancellation>('POST', `${path}/cancel`, selection)
+  const { count, summary } = result
+  if (!result.isCancelled) {
+    if (summary ?? result.job) throw new CommandError('the job has already finished')
     throw new CommandError(`the queue has no such job${id === undefined ? '' : `. ${hintForUnknownId(id)}`}`)
   }
-  if (result.leavesDelayed) warn('another job with this id is delayed and will run. To cancel it too, pass --all')
-  const count = options.all === true ? pages.reduce((sum, page) => sum + page.count!, 0) : undefined
-  if (options.json === true) return printJson({ ...result, count, before: undefined })
+  if (summary?.wasRunning === true) warn('the job was running, so its work may have been done')
+  if (options.json === true) return printJson(result)
   if (count !== undefined) return print(`cancelled ${count} ${count === 1 ? 'job' : 'jobs'}\n`)
   const { job, delayed } = result
+  if (job === null && delayed === undefined) return print('cancelled the job\n')
   return print(
     `cancelled ${job === null ? `the job due at ${new Date(delayed!.deliverAt).toISOString()}` : `${job.partition}:${job.offset}`}\n`,
   )

@@ -610,11 +610,11 @@ export const problemCodes = {
   },
   'key-conflict': {
     status: 422,
-    title: 'Idempotency-Key was used with a different body',
+    title: 'The key or id is already in use',
     retryable: false,
     explanation:
       'An earlier request used the same `Idempotency-Key` with different content, or the id of a new job belongs to ' +
-      'one that is dead, cancelled or purged.',
+      'one that is dead, cancelled or removed.',
     remedy: 'Use a new key or id for each distinct request. Send an identical body when you retry.',
   },
   'limit-reached': {

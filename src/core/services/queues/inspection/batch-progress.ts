@@ -2,7 +2,7 @@
 
 import type { JobBatch } from '../../../foundation/base/index.ts'
 import { resultKeyOf } from '../delivery/final-job-holder.ts'
-import type { JobFinderContext } from './job-finder.ts'
+import type { JobFinderContext } from '../ids/job-finder.ts'
 
 const CONCURRENT_READS_MAX = 64
 const DURATION_MS_MAX = 2_000

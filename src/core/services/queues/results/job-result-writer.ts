@@ -162,8 +162,12 @@ export class JobResultWriter {
     const jobs = await readJobKeys(this.#context, queue, [{ partition, offset }], true)
     if (jobs === null) return { kind: 'results-unavailable', queue: queue.name.queue, why: 'the job cannot be read' }
     if (jobs[0] === null) return true
-    const attempts = queue.partitions.get(partition)?.at(offset)?.attempts ?? 0
-    const result = this.#failureOf(jobs[0], { partition, offset, attempts }, 'cancelled')
+    const { attempts = 0, state } = queue.partitions.get(partition)?.at(offset) ?? {}
+    const result = this.#failureOf(
+      jobs[0],
+      { partition, offset, attempts, wasRunning: state === 'leased' },
+      'cancelled',
+    )
     return (await this.#store(queue, topic, [result])) ?? result.prevailing?.isFailure !== false
   }
 

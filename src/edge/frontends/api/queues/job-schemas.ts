@@ -1,11 +1,39 @@
 // Response schemas of the operations that list and find jobs.
 
 import { z } from '@hono/zod-openapi'
-import { ENDING_CAUSES, JOB_STATES, UNKNOWN_ENDING_REASONS } from '../../../../core/services/queues/index.ts'
+import {
+  ALL_JOB_STATES,
+  ENDING_CAUSES,
+  JOB_STATES,
+  UNKNOWN_ENDING_REASONS,
+} from '../../../../core/services/queues/index.ts'
 import { FetchedRecordSchema } from '../../../wire/index.ts'
 import { AttemptSchema } from './attempt-schemas.ts'
 
 export const HISTORY_ENTRIES_MAX = 50
+
+export const JobSummarySchema = z
+  .object({
+    id: z.string().describe('Id of the job.'),
+    state: z
+      .enum(ALL_JOB_STATES)
+      .describe('A job is `removed` if it has left the queue in another way, which `reason` names.'),
+    attempts: z.int().min(0).describe('Number of delivery attempts so far, or 0 if that is no longer known.'),
+    reason: z.string().optional().describe('Why the last attempt has failed, or how the job has left the queue.'),
+    deliverAt: z.int().optional().describe('Time when a delayed job is due, in Unix milliseconds.'),
+    wasRunning: z
+      .boolean()
+      .optional()
+      .describe('For a cancelled job, whether a worker had it. Its work may then have been done.'),
+  })
+  .describe('What has become of a job. Every operation that takes the id of a job gives the same answer.')
+  .openapi('JobSummary')
+
+/** The field of a response to a request that can name a job by its id. */
+export const SummaryField = z
+  .union([JobSummarySchema, z.null()])
+  .optional()
+  .describe('Present if the request names an id. Null if no job has it.')
 
 const JobEndingSchema = z
   .object({
@@ -54,6 +82,7 @@ const JobSchema = FetchedRecordSchema.extend({
 
 export const JobSearchSchema = z
   .object({
+    summary: SummaryField,
     job: z
       .object({
         ...JobSchema.shape,

@@ -2,7 +2,7 @@
 
 import { afterEach, expect, mock, spyOn, test } from 'bun:test'
 import * as groups from '../../../../../src/core/services/groups/index.ts'
-import { JobFinder } from '../../../../../src/core/services/queues/inspection/job-finder.ts'
+import { JobFinder } from '../../../../../src/core/services/queues/ids/job-finder.ts'
 import { JobResultWriter } from '../../../../../src/core/services/queues/results/job-result-writer.ts'
 import { countCancelled } from '../../../../../src/core/services/queues/index.ts'
 import type { JobCancelRequest } from '../../../../../src/core/services/queues/requests.ts'

@@ -168,7 +168,7 @@ export interface ServedTimeRecord extends QueueId {
 const CANCELLED_JOB_SCHEMA = { idHash: isCount, sentAt: isCount, appendedAt: isCount }
 
 /** Describes a job that was cancelled by its id, because cleanup may delete its record. Stored from feature level 12. */
-export type CancelledJob = Infer<typeof CANCELLED_JOB_SCHEMA>
+type CancelledJob = Infer<typeof CANCELLED_JOB_SCHEMA>
 
 /** An entry of `QueueState.cancellations`, or its tombstone if `until` is null. Stored from feature level 11. */
 export interface SeenJobsRecord extends QueueId {

@@ -1,0 +1,91 @@
+// The one answer about a job, and the pure function that derives it from what the broker has under the job's id.
+
+import type { DelayedJob } from '../../schedules/index.ts'
+import type { JobEnding } from '../explanations.ts'
+import { JOB_STATES, type JobState } from '../machine/commands.ts'
+import type { RecordLocation } from '../requests.ts'
+import type { StoredJobResult } from '../results/job-result-record.ts'
+
+const FINISHED_STATES = ['completed', 'cancelled', 'removed'] as const
+export const ALL_JOB_STATES = ['delayed', ...JOB_STATES, ...FINISHED_STATES] as const
+
+export interface Job {
+  readonly id: string
+  readonly state: (typeof ALL_JOB_STATES)[number]
+  readonly attempts: number
+  /** Why the last attempt has failed, or how the job was removed. */
+  readonly reason?: string | undefined
+  readonly deliverAt?: number | undefined
+  /** Present for a cancelled job. */
+  readonly wasRunning?: boolean | undefined
+}
+
+/** A record in the queue's topic. */
+export interface PlacedJob extends RecordLocation {
+  readonly appendedAt: number
+  readonly keyHash: number | null
+  /** The leader epoch of the record. It is undefined if the record has been deleted. */
+  readonly epoch: number | undefined
+  /** See `ADDED_BY_HEADER`. */
+  readonly addedBy: string | null
+}
+
+export interface QueuedJob extends PlacedJob {
+  readonly state: JobState
+  readonly attempts: number
+  readonly reason: string | undefined
+  /** Whether it waits behind an open transaction. */
+  readonly isHidden: boolean
+}
+
+export interface EndedJob extends PlacedJob {
+  readonly cause: JobEnding['cause']
+}
+
+/** What the broker has under one id. Each list starts with the newest, and only producing can give it several entries. */
+export interface JobFacts {
+  readonly id: string
+  readonly delayed: readonly DelayedJob[]
+  readonly queued: readonly QueuedJob[]
+  readonly result: StoredJobResult | null
+  /** The finished job that the result names. Without a result, it is the latest one that is remembered. */
+  readonly ended: EndedJob | null
+  /** The state of the delayed record that adding the job has stored. */
+  readonly scheduled: 'pending' | 'delivered' | 'cancelled' | null
+}
+
+export function isFinished({ state }: Job): boolean {
+  return (FINISHED_STATES as readonly string[]).includes(state)
+}
+
+/** Whether a result is that of a record. A result outlives its topic, and a new topic has the same positions. */
+export function isResultOf({ run, storedAt }: StoredJobResult, job: RecordLocation, topicCreatedAt: number): boolean {
+  return run?.partition === job.partition && run.offset === job.offset && storedAt >= topicCreatedAt
+}
+
+/** Returns null if the id is free. The first case that applies wins, and no state depends on the text of an error. */
+export function decideJob(facts: JobFacts, topicCreatedAt: number): Job | null {
+  const { id, delayed, queued, result, ended, scheduled } = facts
+  // A success or a cancellation is stored before the job leaves its queue.
+  const isFinal = result !== null && (!result.isFailure || result.cancellation !== null)
+  const unfinished = queued.find((job) => !(isFinal && isResultOf(result, job, topicCreatedAt)))
+  if (unfinished !== undefined)
+    return { id, state: unfinished.state, attempts: unfinished.attempts, reason: unfinished.reason }
+  // A job can finish before its delivery has been recorded.
+  const pending = delayed.find(({ isCancelled, deliverAt }) => !isCancelled && deliverAt > (result?.storedAt ?? 0))
+  if (pending !== undefined) return { id, state: 'delayed', attempts: 0, deliverAt: pending.deliverAt }
+  const attempts = result?.run?.attempts ?? 0
+  const cancelled = { id, state: 'cancelled', attempts, reason: 'cancelled', wasRunning: false } as const
+  if (result !== null) {
+    if (!result.isFailure) return { id, state: 'completed', attempts }
+    if (result.cancellation !== null) return { ...cancelled, wasRunning: result.cancellation === 'running' }
+    const cause = ended?.cause ?? 'unknown'
+    return { id, state: 'removed', attempts, reason: cause === 'completed' ? 'unknown' : cause }
+  }
+  const cancelledSince = delayed.at(0)?.scheduledAt ?? (scheduled === 'cancelled' ? Infinity : -1)
+  if (cancelledSince >= (ended?.appendedAt ?? 0)) return cancelled
+  if (ended === null) return null
+  if (ended.cause === 'completed' || ended.cause === 'merged') return { id, state: 'completed', attempts }
+  if (ended.cause === 'cancelled' || ended.cause === 'erased') return cancelled
+  return { id, state: 'removed', attempts, reason: ended.cause }
+}
