@@ -24,6 +24,11 @@ interface DeliberateBreak {
 /** Empty the list after a release. */
 const DELIBERATE_BREAKS: readonly DeliberateBreak[] = [
   {
+    difference: /^event job-attempts-limited: was removed$/,
+    reason: 'A job gets the attempts that it asks for.',
+    step: "A job's own `attemptsMax` applies even if the queue's is lower",
+  },
+  {
     difference: /^metric naru_(waiters|log_synced_files): was removed$/,
     reason: 'Without these aliases, `/metrics` passes promtool, and the counter has its type in OpenMetrics.',
     step: 'The deprecated metrics `naru_waiters` and `naru_log_synced_files` are gone',

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import math
 import os
-import re
 import socket
 import traceback
 from dataclasses import dataclass, field
@@ -111,8 +110,6 @@ class QueueSession:
         self._wanted_lease_ms = lease_ms
         # The length in use. It changes only between receive requests, so that new leases are extended in time.
         self._lease_ms = 0
-        # The queue's setting, or 0 if it is unknown or there is no limit.
-        self._attempts_max = 0
         self._refreshing: asyncio.Task[None] | None = None
         self._extend_interval_ms = extend_interval_ms or math.inf
         self._extending: asyncio.Task[None] | None = None
@@ -198,7 +195,6 @@ class QueueSession:
         leases = [Lease(record, delivery, self._lease_ms) for record in records]
         for lease in leases:
             lease.is_held = lease.receipt not in unheld
-            self._check_attempts(lease.record)
             lease.signal._report = self._progress.open(lease) if "storesProgress" in delivery else self._progress.refuse
         self.leases.update(leases)
         self._has_backlog = len(leases) == limit
@@ -266,15 +262,7 @@ class QueueSession:
 
     async def _load_settings(self) -> None:
         settings = await self._brokers.call(Request("GET", self._path))
-        self._wanted_lease_ms, self._attempts_max = settings["leaseMs"], settings.get("attemptsMax", 0)
-
-    def _check_attempts(self, record: dict[str, Any]) -> None:
-        """Warns if a job asks for more attempts than its queue allows. A last attempt also shows that limit."""
-        if (wanted := record.get("headers", {}).get("naru-attempts-max")) and re.fullmatch("[0-9]{1,4}", wanted):
-            allowed = record["attempt"] if "isLastAttempt" in record else self._attempts_max
-            if 0 < allowed < int(wanted):
-                message = f'A job asks for {wanted} attempts, but its queue allows {allowed}. Raise its "attemptsMax"'
-                self._warn_once("ignored-option", message)
+        self._wanted_lease_ms = settings["leaseMs"]
 
     async def _refresh_settings(self) -> None:
         while True:

@@ -6,7 +6,7 @@ import * as limits from './limits.ts'
 export interface JobOptions {
   /** The level of the job in a topic with `priorities`. 1 is the most urgent. Default: the middle level. */
   priority?: number | undefined
-  /** The number of attempts after which the job is dead. The queue's `attemptsMax` remains a ceiling. */
+  /** The number of attempts after which the job is dead. Default: the queue's `attemptsMax`. */
   attemptsMax?: number | undefined
   /** The delays after the first failed attempt, the second and so on. The last one repeats. Default: the queue's. */
   backoffMs?: readonly number[] | undefined

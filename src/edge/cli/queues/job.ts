@@ -20,7 +20,8 @@ interface JobOptions extends ApiClientOptions {
   json?: boolean
 }
 
-interface AddCommandOptions extends JobOptions, Pick<AddOptions, 'id' | 'reuseId' | 'priority' | 'attemptsMax' | 'backoffMs'> {
+interface AddCommandOptions
+  extends JobOptions, Pick<AddOptions, 'id' | 'reuseId' | 'priority' | 'attemptsMax' | 'backoffMs'> {
   delay?: number
   at?: number
   ttl?: number

@@ -59,7 +59,7 @@ const commonFields = {
     .min(1)
     .max(limits.QUEUE_ATTEMPTS_MAX)
     .nullish()
-    .describe("Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling."),
+    .describe("Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`."),
   backoffMs: z
     .array(z.int().min(0).max(limits.QUEUE_DELAY_MS_MAX))
     .min(1)

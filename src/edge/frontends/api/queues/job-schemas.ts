@@ -98,11 +98,7 @@ export const JobSearchSchema = z
         ending: JobEndingSchema.optional(),
         attempts: z.int().min(0).describe('Number of delivery attempts so far, or 0 if that is no longer known.'),
         priority: z.int().min(1).optional().describe('Level of the job, if its topic has `priorities`.'),
-        attemptsMax: z
-          .int()
-          .min(1)
-          .optional()
-          .describe("The job's own limit of attempts, or the queue's if that is lower."),
+        attemptsMax: z.int().min(1).optional().describe("The job's own limit of attempts."),
         waitsFor: z
           .object({
             id: z.string().describe('Id of the batch. Its jobs have the ids `ID.0` to `ID.N`.'),

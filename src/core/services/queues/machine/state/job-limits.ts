@@ -1,5 +1,6 @@
 // The attempts and backoffs that jobs have in their headers. The coordinator notes them before each delivery, so they
-// need no replication. If they are forgotten, one failure gets the queue's backoff, and the next delivery applies the limit.
+// need no replication. If they are forgotten, one failure gets the queue's backoff, and the next delivery applies a lower
+// limit. A higher limit is read again when the queue is loaded.
 
 import { isBugInjected, type JobOptions } from '../../../../foundation/base/index.ts'
 
@@ -13,6 +14,8 @@ export class JobLimits {
   readonly #entries = new Map<string, OwnLimits & { readonly partition: number; readonly offset: number }>()
   readonly #isLive: (partition: number, offset: number) => boolean
   #sweepAtSize = SWEEP_ENTRIES_MIN
+  /** Set while the limits of the jobs that an earlier coordinator has leased are being read. */
+  restoring: Promise<void> | null = null
 
   constructor(isLive: (partition: number, offset: number) => boolean) {
     this.#isLive = isLive
