@@ -103,6 +103,12 @@ export class RecordSlicer {
     return this.#batches.length
   }
 
+  /** Returns another slicer of the same read that starts at an offset, or null unless the first batch covers it. */
+  restartAt(offset: number): RecordSlicer | null {
+    const isCovered = baseOffsetOf(this.#batches, 0) <= offset && offset <= lastOffsetOf(this.#batches, 0)
+    return isCovered ? new RecordSlicer(this.#batches, offset, this.#codec, this.#isExpired) : null
+  }
+
   get firstAppendedAt(): number {
     return appendedAtOf(this.#batches, 0)
   }

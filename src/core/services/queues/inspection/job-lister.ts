@@ -5,7 +5,7 @@ import { formatJobId, limits } from '../../../foundation/base/index.ts'
 import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import { fetchOffsetBounds } from '../../groups/index.ts'
 import { appendedAtOf, RecordReader } from '../../../storage/record/index.ts'
-import { readRecordsAtOffsets, readRecordsFrom, type RecordSlice } from '../../redelivery/index.ts'
+import { readRecordsAtOffsets, readRecordsFrom, type RecordSlice, type RecordSlicer } from '../../redelivery/index.ts'
 import type { TopicRoutingTable } from '../../../data/replicas/index.ts'
 import { identifyJob } from '../job-identity.ts'
 import { withdrawalTest } from '../erasure-tombstones.ts'
@@ -19,6 +19,7 @@ import { matchesReason } from '../machine/stored/failure-reasons.ts'
 
 /** Limits of one call. A read covers up to 256 KiB of the log. */
 const READS_MAX = 256
+const KEPT_READS_MAX = 8
 const DURATION_MS_MAX = 1_000
 const PAGE_BYTES_MAX = limits.FETCH_BYTES_DEFAULT
 const UNREADABLE: QueueServiceRefusal = { kind: 'unreadable', refusal: { kind: 'loading' } }
@@ -100,14 +101,27 @@ export class JobLister {
     const deadlineMs = host.monotonicMs() + DURATION_MS_MAX
     const bounds = { recordsMax: 1, bytesMax: 1, takesExpired: true }
     const parts: ListedPartitionJobs[] = []
+    // Jobs that were stored together often die together.
+    let recent: { partition: number; slicer: RecordSlicer }[] = []
     let bytes = 0
     for (const [reads, next] of candidates.entries()) {
       if (parts.length === limit || bytes >= PAGE_BYTES_MAX || reads === READS_MAX || host.monotonicMs() > deadlineMs)
         return { parts, next }
       const { partition, offset } = next
-      const slice = this.#route.has(partition)
-        ? await readRecordsAtOffsets(host, this.#route, partition, [offset], bounds)
-        : null
+      const again = recent
+        .values()
+        .filter((one) => one.partition === partition)
+        .map(({ slicer }) => slicer.restartAt(offset))
+        .find(Boolean)
+      const read =
+        again || !this.#route.has(partition)
+          ? null
+          : await readRecordsAtOffsets(host, this.#route, partition, [offset], bounds)
+      if (read?.slicer !== undefined)
+        recent = [{ partition, slicer: read.slicer }, ...recent.slice(0, KEPT_READS_MAX - 1)]
+      const slice = again
+        ? await again.take({ ...bounds, tags: null, offsets: new Set([offset]), isKeyed: false })
+        : read
       if (slice === null) return parts.length === 0 ? UNREADABLE : { parts, next }
       const jobs = new Map(this.#select(partition, slice))
       if (jobs.size > 0) {
@@ -164,7 +178,7 @@ export class JobLister {
   }
 
   /** Returns the jobs of a slice that are in the requested state and match the filters. */
-  #select(partition: number, { keyHashes, batches }: Slice): [number, ListedJob][] {
+  #select(partition: number, { keyHashes, batches }: RecordSlice): [number, ListedJob][] {
     const { codec } = this.#host
     const selected: [number, ListedJob][] = []
     const reader = new RecordReader()
