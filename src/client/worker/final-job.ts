@@ -1,6 +1,7 @@
 // Decides whether the final job of a batch may run. It stores nothing, so any worker can repeat the check after a crash.
 
 import {
+  batchFailureOf,
   batchJobIdOf,
   JOB_AFTER_HEADER,
   type JobBatch,
@@ -58,6 +59,8 @@ export async function collectBatch(job: Job, read: ResultReader, nowMs = Date.no
     if (cause.retryable) return null
     throw new Error(`the results of the batch cannot be read: ${errorMessageOf(cause)}`, { cause })
   })
+  for (const { id, status } of batch.needsSuccess === true ? (results ?? []) : [])
+    if (status !== 'completed') throw new NonRetryableError(batchFailureOf(id, status))
   if (results !== null) return results
   if (isOverdue) throw new PostponeError(CHECK_INTERVAL_MS_MIN)
   const intervalMs = Math.max(ageMs * CHECK_INTERVAL_PER_AGE, CHECK_INTERVAL_MS_MIN)

@@ -25,23 +25,32 @@ export interface JobBatch {
   readonly count: number
   /** How long after its `appendedAt` the final job runs even if results are missing. */
   readonly deadlineMs: number
+  /** If true, the final job dies instead of running unless every job has completed. */
+  readonly needsSuccess?: boolean | undefined
 }
 
 export function batchJobIdOf({ id }: Pick<JobBatch, 'id'>, index: number): string {
   return `${id}.${index}`
 }
 
+/** Returns the reason with which a final job dies. */
+export function batchFailureOf(jobId: string, status: 'failed' | 'missing'): string {
+  return `the job ${jobId} of its batch ${status === 'failed' ? 'has failed' : 'had no result at the deadline'}`
+}
+
 /** Returns null if the header is invalid. Unknown fields are ignored, so that later versions can add some. */
 export function parseJobBatch(header: string): JobBatch | null {
   try {
-    const { topic, queue, results, id, count, deadlineMs } = JSON.parse(header) as JobBatch
+    const { topic, queue, results, id, count, deadlineMs, needsSuccess } = JSON.parse(header) as JobBatch
     const isValid =
       [topic, queue, results].every((name) => typeof name === 'string' && isValidResourceName(name)) &&
       [count, deadlineMs].every((number) => Number.isSafeInteger(number) && number >= 0) &&
       count <= limits.JOB_BATCH_JOBS_MAX &&
       typeof id === 'string' &&
       isValidJobId(batchJobIdOf({ id }, count))
-    return isValid ? { topic, queue, results, id, count, deadlineMs } : null
+    return isValid
+      ? { topic, queue, results, id, count, deadlineMs, ...(needsSuccess === true && { needsSuccess }) }
+      : null
   } catch {
     return null
   }

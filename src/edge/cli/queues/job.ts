@@ -28,6 +28,7 @@ interface AddCommandOptions
   recordKey?: string
   tag?: string[]
   final?: string
+  acceptFailures?: boolean
 }
 
 export function addJobCommand(program: Command): void {
@@ -70,6 +71,7 @@ export function addJobCommand(program: Command): void {
         'tag',
       ]),
     )
+    .option('--accept-failures', 'run the final job even if jobs of its batch have failed')
     .addHelpText(
       'after',
       '\nA value is stored as JSON if it is valid JSON, and otherwise as a string. Blank lines are skipped.\n' +
@@ -133,7 +135,7 @@ async function add(queue: JobQueue, value: string | undefined, options: AddComma
     const added =
       final === undefined
         ? await queue.addMany(values.map((value) => ({ ...fields, value })))
-        : [await queue.addBatch(values, { final: parseValue(final), id })]
+        : [await queue.addBatch(values, { final: parseValue(final), id, acceptFailures: options.acceptFailures })]
     if (added.some(({ duplicate }) => duplicate)) warn('the queue already has a job with this id, so nothing was added')
     await print(
       added.map((job) => `${options.json === true ? JSON.stringify(job) : escapeControlChars(job.id)}\n`).join(''),

@@ -13,6 +13,7 @@ export interface BatchProduceOptions extends UploadOptions {
   final?: string
   finalTopic?: string
   queue?: string
+  acceptFailures?: boolean
   deadline?: number
   batchId?: string
   results?: string
@@ -30,7 +31,7 @@ export async function produceBatch(
   for (const input of inputs) await readJobs(input, options, jobs)
   const { bases, keySource: key } = new ApiClient(options)
   await using producer = new Producer({ brokers: bases, key, recordBytesMax: limits.LARGE_RECORD_BYTES_MAX })
-  const batch = { topic, queue, jobs, final, deadlineMs, id: batchId, results }
+  const batch = { topic, queue, jobs, final, deadlineMs, acceptFailures: options.acceptFailures, id: batchId, results }
   const { id, duplicate } = await producer.sendBatchWithFinal(batch).catch((error: unknown) => {
     if (error instanceof TypeError) throw new UsageError(error.message)
     if (!(error instanceof NaruError)) throw error
