@@ -42,6 +42,11 @@ CONFIRM_INTERVAL_S = 0.02
 # While a confirmation is this late, further acknowledgements wait for the disk.
 CONFIRM_LATE_S = 0.12
 # How long a stopping worker keeps retrying a request that settles a job.
+# Shorter jobs cost no request that watches for their cancellation.
+WATCH_AFTER_S = 0.05
+WATCH_MS = 5_000
+WATCH_TIMEOUT_S = 30
+WATCH_RETRY_S = 1
 SETTLE_RETRY_S = 30
 # A smaller response cannot have been slow by its size, so a long poll has spent its time waiting.
 SLOW_BYTES_MIN = 64 * 1024
@@ -113,6 +118,7 @@ class QueueSession:
         self._refreshing: asyncio.Task[None] | None = None
         self._extend_interval_ms = extend_interval_ms or math.inf
         self._extending: asyncio.Task[None] | None = None
+        self._watching: asyncio.Task[None] | None = None
         self._acknowledging: asyncio.Task[None] | None = None
         self._acks: list[_Ack] = []
         self._allows_provisional_acks = allows_provisional_acks
@@ -193,6 +199,8 @@ class QueueSession:
         if records and (monotonic() - started_at) * 1000 - waited_ms >= self._lease_ms / 2:
             records, unheld = await self._check_slow_jobs(records)
         leases = [Lease(record, delivery, self._lease_ms) for record in records]
+        if leases and (self._watching is None or self._watching.done()):
+            self._watching = spawn(self._watch_cancellations())
         for lease in leases:
             lease.is_held = lease.receipt not in unheld
             lease.signal._report = self._progress.open(lease) if "storesProgress" in delivery else self._progress.refuse
@@ -295,6 +303,27 @@ class QueueSession:
         finally:
             for request in requests:
                 request.cancel()
+
+    async def _watch_cancellations(self) -> None:
+        """Keeps one request waiting at the broker while a job runs. If that fails, the next extension reports a cancellation."""
+        pause_s = WATCH_AFTER_S
+        while True:
+            earlier = set(self.leases)
+            await asyncio.sleep(pause_s)
+            if not self.leases:
+                return
+            running = [lease for lease in self.leases if lease.is_held and not lease.signal.aborted][:RECEIPTS_MAX]
+            if earlier.isdisjoint(running):
+                continue
+            body = {"receipts": [lease.receipt for lease in running], "watchMs": WATCH_MS}
+            try:
+                response = await self._brokers.send(Request("POST", f"{self._path}/extend", body), WATCH_TIMEOUT_S, lambda: False)
+            except NaruError:
+                pause_s = WATCH_RETRY_S
+                continue
+            pause_s = WATCH_AFTER_S
+            if response.body.get("hasCancellation") and (held := [lease for lease in self.leases if lease.is_held]):
+                await self._extend(held)
 
     async def _extend(self, leases: list[Lease], progress: list[bytes] | None = None) -> bool:
         """Extends leases, with a JSON value of progress for each if that is given. Returns False if it fails."""
@@ -453,7 +482,7 @@ class QueueSession:
 
     def close(self) -> None:
         self._progress.close()
-        for task in (self._extending, self._acknowledging, self._confirming, self._refreshing):
+        for task in (self._extending, self._watching, self._acknowledging, self._confirming, self._refreshing):
             if task is not None:
                 task.cancel()
 
