@@ -107,7 +107,7 @@ export function defaultsOf({ kind, topic, name, settings }: Resource): Settings 
     case 'webhook':
       return { ...mapValues(PutWebhookRequestSchema.shape, () => null), keepHeaders: [] }
     case 'schedule':
-      return { timeZone: 'UTC', missed: 'once' }
+      return { timeZone: 'UTC', missed: 'once', ifWaiting: 'add' }
   }
 }
 

@@ -24,6 +24,7 @@ interface PutOptions extends ScheduleOptions {
   every?: string
   timeZone?: string
   missed?: string
+  ifWaiting?: string
 }
 
 const schedulePath = (name: string): string => `/v1/schedules/${encodeURIComponent(name)}`
@@ -44,6 +45,7 @@ export function addScheduleCommand(program: Command): void {
       '--missed <policy>',
       'how to handle runs missed during downtime: "skip" (deliver none), "once" (deliver only the latest) or "all"',
     )
+    .option('--if-waiting <policy>', 'what a run does while the previous job has yet to start: "add" or "skip"')
     .addHelpText(
       'after',
       '\nExample:\n  naru schedule put report --cron "0 9 * * MON" --topic jobs --value \'{"job":"report"}\'',
@@ -135,11 +137,11 @@ async function listDelayedRecords(
 
 async function put(
   name: string,
-  { topic, value, key, cron, every, timeZone, missed, ...options }: PutOptions,
+  { topic, value, key, cron, every, timeZone, missed, ifWaiting, ...options }: PutOptions,
 ): Promise<void> {
   if ((cron === undefined) === (every === undefined)) throw new UsageError('specify exactly one of --cron and --every')
   const record = { ...(key === undefined ? null : { key }), value: parseValueOption(value) }
-  const body = { cron, every, timeZone, missed, topic, record }
+  const body = { cron, every, timeZone, missed, ifWaiting, topic, record }
   await printSchedule(options, await callBroker<CronScheduleResponse>(options, 'PUT', schedulePath(name), body))
 }
 

@@ -67,8 +67,11 @@ const READERS: Record<AuditedResource, (broker: Broker, names: Names) => Reading
   async schedule({ schedules }, { schedule = '' }) {
     const found = await schedules.crons.get(schedule)
     if (!('cron' in found)) return found.kind === 'unknown-cron' ? null : 'unavailable'
-    const { topic, rule, missed, isPaused: paused, batch } = found.cron
-    return { settings: { topic, ...rule, missed, paused }, secrets: { record: batch } }
+    const { topic, rule, missed, isPaused: paused, batch, skipsFor } = found.cron
+    return {
+      settings: { topic, ...rule, missed, paused, ...(skipsFor !== undefined && { ifWaiting: 'skip' }) },
+      secrets: { record: batch },
+    }
   },
   webhook({ image }, { topic: name = '', webhook = '' }) {
     const topic = image.topicNamed(name)

@@ -54,9 +54,9 @@ export class CronScheduleState {
 }
 
 /** Serializes the client-defined fields of a schedule for comparison. */
-function serializeDefinition({ rule, missed, topic, record }: CronScheduleRecord): string {
+function serializeDefinition({ rule, missed, topic, record, skipsFor }: CronScheduleRecord): string {
   const { cron, everyMs, timeZone, from, until } = rule
-  return JSON.stringify([cron, everyMs, timeZone, from, until, missed, topic, record])
+  return JSON.stringify([cron, everyMs, timeZone, from, until, missed, topic, record, skipsFor])
 }
 
 function replyOnly(reply: CronReply): CronDecision {

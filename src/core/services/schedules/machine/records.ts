@@ -127,6 +127,8 @@ const CRON_SCHEMA = {
   createdAt: isCount,
   /** The principal that has created or last changed the definition. Stored from feature level 10. */
   setBy: schema.optional(isString),
+  /** While the previous job waits in this queue, an occurrence is skipped. Stored with the feature `skippingSchedules`. */
+  skipsFor: schema.optional(isString),
 }
 
 /** The stored state of a recurring schedule. */

@@ -26,6 +26,7 @@ export interface ParsedCronSchedule {
   readonly topic: string
   readonly rule: CronRule
   readonly missed: MissedOccurrencePolicy
+  readonly skipsIfWaiting: boolean
   /** Parses the schedule's record and adds it to `sink`. Returns an error if the record is invalid. */
   readRecord(sink: RecordSink): Problem | null
 }
@@ -52,6 +53,7 @@ export function parseCronBody(body: Uint8Array, codec: Codec): ParsedCronSchedul
   return {
     topic,
     missed,
+    skipsIfWaiting: given.ifWaiting === 'skip',
     rule: { cron, everyMs, timeZone, from, until },
     readRecord(sink) {
       let hasKey = false

@@ -45,6 +45,13 @@ const rule = {
       'How to handle runs that were missed while no broker was available: `skip` skips them, `once` (the default) ' +
         'delivers one record for the latest missed run, and `all` delivers one record for each.',
     ),
+  ifWaiting: z
+    .enum(['add', 'skip'])
+    .optional()
+    .describe(
+      'What a run does while the job of the previous one has yet to start: `add` (the default) adds another, and `skip` ' +
+        'adds none. `skip` requires that one queue is the only reader of the topic.',
+    ),
 }
 
 /** Validates the request body. `record` is parsed separately, so that its value is preserved byte for byte. */
@@ -115,6 +122,7 @@ export function formatCronScheduleJson(cron: CronScheduleView, records: RecordsJ
     ...(by.from === null ? null : { from: by.from }),
     ...(by.until === null ? null : { until: by.until }),
     missed,
+    ifWaiting: cron.skipsFor === undefined ? 'add' : 'skip',
     state: stateOf(cron),
     nextTimes,
     ...(lastAt === null ? null : { lastAt }),
