@@ -2034,7 +2034,7 @@ export type Queue = {
      */
     leaseMs: number;
     /**
-     * Number of failed deliveries after which a record is dead. 0 means no limit.
+     * Number of failed deliveries after which a record is dead, unless it has its own number. 0 means no limit.
      */
     attemptsMax: number;
     /**
@@ -2545,7 +2545,7 @@ export type JobQueuePut = {
      */
     leaseMs?: number;
     /**
-     * Number of failed deliveries after which a record is dead. 0 means no limit. Defaults to 5.
+     * Number of failed deliveries after which a record is dead, unless it has its own number. 0 means no limit. Defaults to 5.
      */
     attemptsMax?: number;
     /**
@@ -2709,6 +2709,37 @@ export type JobOutcome = {
      * Id of the job whose run has covered this one. `value` is its value.
      */
     mergedInto?: string;
+    job: JobSummary;
+};
+
+/**
+ * What has become of a job. Every operation that takes the id of a job gives the same answer.
+ */
+export type JobSummary = {
+    /**
+     * Id of the job.
+     */
+    id: string;
+    /**
+     * A job is `removed` if it has left the queue in another way, which `reason` names.
+     */
+    state: 'delayed' | 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'completed' | 'cancelled' | 'removed';
+    /**
+     * Number of delivery attempts so far, or 0 if that is no longer known.
+     */
+    attempts: number;
+    /**
+     * Why the last attempt has failed, or how the job has left the queue.
+     */
+    reason?: string;
+    /**
+     * Time when a delayed job is due, in Unix milliseconds.
+     */
+    deliverAt?: number;
+    /**
+     * For a cancelled job, whether a worker had it. Its work may then have been done.
+     */
+    wasRunning?: boolean;
 };
 
 export type QueuePage = {
@@ -2837,6 +2868,10 @@ export type Record = {
 
 export type JobSearch = {
     /**
+     * Present if the request names an id. Null if no job has it.
+     */
+    summary?: JobSummary | null;
+    /**
      * The job, or null if its record was not found. A delayed job has no record until it is due.
      */
     job: {
@@ -2948,7 +2983,7 @@ export type JobSearch = {
          */
         priority?: number;
         /**
-         * The job's own limit of attempts, or the queue's if that is lower.
+         * The job's own limit of attempts.
          */
         attemptsMax?: number;
         /**
@@ -3279,7 +3314,7 @@ export type QueuePut = {
      */
     leaseMs?: number;
     /**
-     * Number of failed deliveries after which a record is dead. 0 means no limit. Defaults to 5.
+     * Number of failed deliveries after which a record is dead, unless it has its own number. 0 means no limit. Defaults to 5.
      */
     attemptsMax?: number;
     /**
@@ -3471,26 +3506,13 @@ export type JobCancellation = {
         deliverAt: number;
     };
     /**
-     * True if another job with the id is known to be delayed. It runs unless you pass `all`.
-     */
-    leavesDelayed?: boolean;
-    /**
      * With `all`, the number of jobs that this request has cancelled.
      */
     count?: number;
     /**
-     * Present if the search for the id is incomplete. Repeat the request with this value.
+     * Present if the request names an id. Null if no job has it.
      */
-    before?: Array<{
-        /**
-         * Partition number, starting at 0.
-         */
-        partition: number;
-        /**
-         * Offset of the record.
-         */
-        offset: number;
-    }>;
+    summary?: JobSummary | null;
 };
 
 export type JobCancel = {
@@ -3504,26 +3526,17 @@ export type JobCancel = {
     offset: number;
 } | {
     /**
-     * Id of the job. It selects the newest job in the topic with that id. If there is none, or it has finished, it selects the newest delayed job.
+     * Id of the job.
      */
     id: string;
     /**
-     * If true, cancels every job with the id instead of the newest.
+     * Required if several unfinished jobs have the id. Cancels them all.
      */
     all?: boolean;
     /**
-     * Continues a search: the `before` value of the previous response.
+     * Where to search for a finished job, as in `GET …/job`.
      */
-    before?: Array<{
-        /**
-         * Partition number, starting at 0.
-         */
-        partition: number;
-        /**
-         * Offset of the record.
-         */
-        offset: number;
-    }>;
+    search?: 'history' | 'none';
 };
 
 export type Settled = {
@@ -3543,6 +3556,10 @@ export type Settled = {
      * Present if a redrive, discard or retry is still running after 10 seconds. It continues, and `operations` of the queue shows its progress under this id.
      */
     operation?: string;
+    /**
+     * With `watchMs`, whether one of your jobs may have been cancelled.
+     */
+    hasCancellation?: boolean;
 };
 
 export type QueueAck = {
@@ -3603,6 +3620,10 @@ export type QueueExtend = {
      * The progress of each job, in the order of `receipts`: null for none, or up to 1024 bytes of JSON. Requires the queue setting `progress`. A value that cannot be stored only causes a warning.
      */
     progress?: Array<unknown>;
+    /**
+     * Extends nothing, and waits up to this long for the cancellation of a running job. If the response has `hasCancellation`, an ordinary extension tells which of your jobs are cancelled.
+     */
+    watchMs?: number;
 };
 
 export type QueueVisibility = {
@@ -3902,6 +3923,10 @@ export type Schedule = {
      */
     missed: 'skip' | 'once' | 'all';
     /**
+     * What a run does while the job of the previous one has yet to start: `add` (the default) adds another, and `skip` adds none. `skip` requires that one queue is the only reader of the topic.
+     */
+    ifWaiting?: 'add' | 'skip';
+    /**
      * State of the schedule. `ended`: it has no future runs. `no-topic`: runs are skipped until the topic exists. `refused`: runs are skipped because the topic rejects the record. For example, a compacted topic rejects a record without a key.
      */
     state: 'active' | 'paused' | 'ended' | 'no-topic' | 'refused';
@@ -3999,6 +4024,10 @@ export type SchedulePut = {
      * How to handle runs that were missed while no broker was available: `skip` skips them, `once` (the default) delivers one record for the latest missed run, and `all` delivers one record for each.
      */
     missed?: 'skip' | 'once' | 'all';
+    /**
+     * What a run does while the job of the previous one has yet to start: `add` (the default) adds another, and `skip` adds none. `skip` requires that one queue is the only reader of the topic.
+     */
+    ifWaiting?: 'add' | 'skip';
     record: RecordNow;
 };
 
@@ -4041,7 +4070,7 @@ export type RecordNow = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -4084,7 +4113,7 @@ export type RecordNow = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -4127,7 +4156,7 @@ export type RecordNow = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -6632,7 +6661,7 @@ export type ProduceBody = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -6699,7 +6728,7 @@ export type ProduceBody = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -6766,7 +6795,7 @@ export type ProduceBody = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -6838,7 +6867,7 @@ export type RecordIn = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -6905,7 +6934,7 @@ export type RecordIn = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -6972,7 +7001,7 @@ export type RecordIn = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -7221,7 +7250,7 @@ export type TopicRecord = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -7272,7 +7301,7 @@ export type TopicRecord = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -7323,7 +7352,7 @@ export type TopicRecord = {
      */
     priority?: number | null;
     /**
-     * Number of failed deliveries after which the job is dead. The queue's `attemptsMax` remains a ceiling.
+     * Number of failed deliveries after which the job is dead. Defaults to the queue's `attemptsMax`.
      */
     attemptsMax?: number | null;
     /**
@@ -7809,6 +7838,26 @@ export type AddedJobs = {
      */
     id: string;
     /**
+     * A job is `removed` if it has left the queue in another way, which `reason` names.
+     */
+    state: 'delayed' | 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'completed' | 'cancelled' | 'removed';
+    /**
+     * Number of delivery attempts so far, or 0 if that is no longer known.
+     */
+    attempts: number;
+    /**
+     * Why the last attempt has failed, or how the job has left the queue.
+     */
+    reason?: string;
+    /**
+     * Time when a delayed job is due, in Unix milliseconds.
+     */
+    deliverAt?: number;
+    /**
+     * For a cancelled job, whether a worker had it. Its work may then have been done.
+     */
+    wasRunning?: boolean;
+    /**
      * True if the queue already had a job with this id, so that nothing was stored.
      */
     duplicate: boolean;
@@ -7829,6 +7878,26 @@ export type AddedJobs = {
          * Id of the job.
          */
         id: string;
+        /**
+         * A job is `removed` if it has left the queue in another way, which `reason` names.
+         */
+        state: 'delayed' | 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'completed' | 'cancelled' | 'removed';
+        /**
+         * Number of delivery attempts so far, or 0 if that is no longer known.
+         */
+        attempts: number;
+        /**
+         * Why the last attempt has failed, or how the job has left the queue.
+         */
+        reason?: string;
+        /**
+         * Time when a delayed job is due, in Unix milliseconds.
+         */
+        deliverAt?: number;
+        /**
+         * For a cancelled job, whether a worker had it. Its work may then have been done.
+         */
+        wasRunning?: boolean;
         /**
          * True if the queue already had a job with this id, so that nothing was stored.
          */
@@ -10290,6 +10359,10 @@ export type FindJobData = {
          * Position of a record as `PARTITION:OFFSET`. It also finds a record that the tags of the queue exclude.
          */
         record?: string;
+        /**
+         * Where to search if the id has no unfinished job. `history` can take seconds, and finds finished jobs that have no result.
+         */
+        search?: 'history' | 'none';
         /**
          * Truncate values larger than this size (at most 64KiB). Such a record has `valuePreview` and `valueBytes` instead of `value`. Get the full value with `GET /v1/topics/{topic}/partitions/{partition}/records/{offset}`.
          */
@@ -12856,7 +12929,12 @@ export type DeleteScheduleData = {
          */
         schedule: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * If set, a schedule of another topic counts as unknown.
+         */
+        topic?: string;
+    };
     url: '/v1/schedules/{schedule}';
 };
 
@@ -17564,7 +17642,7 @@ export type ProduceErrors = {
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: The key or id is already in use. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
@@ -17936,7 +18014,7 @@ export type ProduceToPartitionErrors = {
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: The key or id is already in use. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
@@ -18176,7 +18254,7 @@ export type ProduceBatchesErrors = {
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `bad-batch`: Invalid record batch. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `bad-batch`: Invalid record batch. `key-conflict`: The key or id is already in use. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
@@ -18262,7 +18340,7 @@ export type DeliverWebhookErrors = {
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: The key or id is already in use. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
@@ -18504,7 +18582,7 @@ export type ProduceTopicsErrors = {
      */
     416: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `foreign-topic`: Group does not subscribe to the topic. `key-required`: Record key required. `key-conflict`: The key or id is already in use. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
@@ -19118,7 +19196,7 @@ export type DeleteKeyValueErrors = {
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-conflict`: The key or id is already in use. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
@@ -19330,7 +19408,7 @@ export type PutKeyValueErrors = {
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-conflict`: The key or id is already in use. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
@@ -19463,7 +19541,7 @@ export type ProduceToKeyErrors = {
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-conflict`: The key or id is already in use. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**
@@ -19898,6 +19976,10 @@ export type AddJobsData = {
          */
         checkBatch?: boolean;
         /**
+         * Takes an id whose job has completed, was cancelled or was removed. That deletes the result of the earlier job.
+         */
+        reuseId?: boolean;
+        /**
          * States that the ids are random, so that only a retry can repeat one. The broker then skips most lookups.
          */
         randomIds?: boolean;
@@ -19939,7 +20021,7 @@ export type AddJobsErrors = {
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: Idempotency-Key was used with a different body. `limit-reached`: Limit exceeded.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-required`: Record key required. `key-conflict`: The key or id is already in use. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**

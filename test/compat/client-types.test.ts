@@ -14,6 +14,11 @@ const scratch = createScratchFolder('client-types')
 const PROGRAM = join(scratch.folder, 'program.mts')
 copyFileSync(join(import.meta.dir, 'meaning/released-program.ts.txt'), PROGRAM)
 
+/** `cancel` and `retry` of `JobQueue` return the job instead of true, as the changelog says. Empty it after a release. */
+const DELIBERATE_ERRORS = Array(2).fill(
+  "line 113: Type 'JobStatus<Order, string> | null' is not assignable to type 'boolean'",
+)
+
 afterAll(scratch.remove)
 
 /** Returns the errors in the program if `naru-client` resolves to `entry`. */
@@ -44,5 +49,7 @@ testRequiring('git history')(`the program compiles with the client of release ${
 
 test('the program compiles with the client of this build', () => {
   const client = process.env['NARU_CLIENT'] ?? join(ROOT, 'dist/client')
-  expect(compile(join(client, 'types/src/client/index.d.ts'))).toEqual([])
+  expect(compile(join(client, 'types/src/client/index.d.ts')).map((error) => error.split('. ')[0])).toEqual(
+    DELIBERATE_ERRORS,
+  )
 })

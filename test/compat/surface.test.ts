@@ -24,6 +24,16 @@ interface DeliberateBreak {
 /** Empty the list after a release. */
 const DELIBERATE_BREAKS: readonly DeliberateBreak[] = [
   {
+    difference: /(\/cancel |JobCancel|cancelJob\().*\.(before|leavesDelayed): was removed$/,
+    reason: 'A cancellation by id is exact, so it has no search to continue, and leaves no job behind.',
+    step: 'Cancelling an id that several unfinished jobs share fails',
+  },
+  {
+    difference: /^client .* JobQueue(\(\))?\.(cancel|retry)\(\)\[\]: /,
+    reason: 'The job says whether it was running. An `if` statement works as before.',
+    step: '`cancel` and `retry` of `JobQueue` return the job',
+  },
+  {
     difference: /^event job-attempts-limited: was removed$/,
     reason: 'A job gets the attempts that it asks for.',
     step: "A job's own `attemptsMax` applies even if the queue's is lower",

@@ -163,7 +163,14 @@ class Application {
       priority: 1 + (Math.floor(i / 2) % 3),
       ...(value === 'fail' && { attemptsMax: OWN_ATTEMPTS, backoffMs: [50] }),
     }))
-    await producer.sendBatchWithFinal({ ...ADDRESS, id, jobs, final: { value: 'final' }, deadlineMs })
+    await producer.sendBatchWithFinal({
+      ...ADDRESS,
+      id,
+      jobs,
+      final: { value: 'final' },
+      deadlineMs,
+      acceptFailures: true,
+    })
   }
 
   waitForResult(id: string, onProgress: () => void): Promise<unknown> {

@@ -49,11 +49,12 @@ export class LossyProxy {
   async #pass(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const body: Buffer[] = []
     for await (const chunk of request) body.push(chunk as Buffer)
-    const { accept, authorization, 'content-type': type } = request.headers
+    const { accept, authorization, 'content-type': type, 'idempotency-key': key } = request.headers
     const headers = {
       ...(accept === undefined ? null : { accept }),
       ...(authorization === undefined ? null : { authorization }),
       ...(type === undefined ? null : { 'content-type': type }),
+      ...(key === undefined ? null : { 'idempotency-key': String(key) }),
     }
     const passed = { method: request.method!, path: request.url!, headers }
     const mischief = this.#mischiefFor(passed.path)

@@ -6,6 +6,8 @@ from typing import Any, Literal
 from ._records import decode_record
 
 JobState = Literal["delayed", "waiting", "in-flight", "retrying", "dead", "completed", "cancelled", "removed"]
+# The fields that the record of a delayed job lacks.
+_UNPLACED = {"partition": 0, "offset": 0, "appendedAt": 0, "timestamp": 0}
 
 
 @dataclass(frozen=True)
@@ -44,7 +46,7 @@ def decode_job_status(job: dict[str, Any], content: dict[str, Any]) -> JobStatus
     return JobStatus(
         job["id"],
         job["state"],
-        decode_record({"partition": 0, "offset": 0, "appendedAt": 0, **record}, "", "auto").value if record else None,
+        decode_record({**_UNPLACED, **record}, "", "auto").value if record else None,
         job["attempts"],
         job.get("reason"),
         job.get("deliverAt"),

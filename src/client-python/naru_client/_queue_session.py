@@ -317,7 +317,9 @@ class QueueSession:
                 continue
             body = {"receipts": [lease.receipt for lease in running], "watchMs": WATCH_MS}
             try:
-                response = await self._brokers.send(Request("POST", f"{self._path}/extend", body), WATCH_TIMEOUT_S, lambda: False)
+                response = await self._brokers.send(
+                    Request("POST", f"{self._path}/extend", body), WATCH_TIMEOUT_S, lambda: False
+                )
             except NaruError:
                 pause_s = WATCH_RETRY_S
                 continue

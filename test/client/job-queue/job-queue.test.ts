@@ -111,7 +111,7 @@ test('reports a reused id as a duplicate or a conflict, by the state of its job'
       'key-conflict: dead',
       'key-conflict: cancelled',
       'key-conflict: cancelled',
-      'key-conflict: purged',
+      'key-conflict: removed',
     ])
   expect(ran).toEqual(['due', 'done', 'dead'])
   expect(warnings).toEqual([expect.stringContaining('has already completed')])
@@ -133,11 +133,11 @@ test('ends a wait when its job dies, is cancelled or is purged, and otherwise at
   expect(await failureOf(queue.result(purged.id, { waitMs: 20 }))).toBeInstanceOf(JobTimeoutError)
   expect((await failureOf(queue.result('nobody', { waitMs: 0 }))).message).toContain('has no job "nobody"')
   const waits = [purged, cancelled].map(({ id }) => failureOf(queue.result(id)))
-  expect(await queue.cancel(cancelled.id)).toBe(true)
+  expect(await queue.cancel(cancelled.id)).toMatchObject({ state: 'cancelled', wasRunning: false })
   await queue.purge()
   expect(await Promise.all(waits)).toMatchObject([{ reason: 'purged' }, { reason: 'cancelled' }])
   expect(await queue.get(purged.id)).toMatchObject({ state: 'removed', reason: 'purged' })
-  expect(await queue.cancel(purged.id)).toBe(false)
+  expect(await queue.cancel(purged.id)).toBeNull()
 
   let isBroken = true
   await queue.work(() => (isBroken ? Promise.reject(new NonRetryableError('broken')) : 'fixed'))
@@ -145,9 +145,9 @@ test('ends a wait when its job dies, is cancelled or is purged, and otherwise at
   expect(await failureOf(queue.result(id))).toBeInstanceOf(JobFailedError)
   expect(await queue.dead()).toEqual([{ id, state: 'dead', value: 3, attempts: 1, reason: 'broken' }])
   isBroken = false
-  expect(await queue.retry(id)).toBe(true)
+  expect(await queue.retry(id)).toMatchObject({ id, state: 'waiting' })
   expect(await queue.result(id)).toBe('fixed')
-  expect(await queue.retry(id)).toBe(false)
+  expect(await queue.retry(id)).toBeNull()
 })
 
 test('runs a job whose time has passed, a batch and a schedule', async () => {

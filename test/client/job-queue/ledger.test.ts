@@ -94,7 +94,7 @@ test('a recreated queue runs a reused id, and never answers with the earlier res
   await brokers.call('DELETE', '/v1/queues/again?topics=true')
   await second.configure()
   await second.work(({ value }) => value)
-  expect(await adder.add('new', { id: 'x' })).toEqual({ id: 'x', duplicate: false })
+  expect(await adder.add('new', { id: 'x' })).toMatchObject({ id: 'x', duplicate: false })
   expect(await adder.result('x')).toBe('new')
   expect(await adder.result((await adder.addBatch(['a'], { final: 'new', id: 'batch:b' })).id)).toBe('new')
   await second.close()

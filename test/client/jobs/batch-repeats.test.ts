@@ -4,7 +4,7 @@
 import { expect } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { $ } from 'bun'
-import { JobQueue, NonRetryableError, Producer } from '../../../src/client/index.ts'
+import { JobQueue, Producer } from '../../../src/client/index.ts'
 import { PYTHON } from '../../support/python.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
 import { type JobStage, JobWorld, REQUIREMENTS } from './stage.ts'
@@ -133,9 +133,7 @@ const STATES: Record<string, (queue: JobQueue, id: string) => Promise<unknown>> 
   waiting: async () => {},
   'partly cancelled': (queue, id) => queue.cancel(`${id}.0`),
   completed: async (queue, id) => {
-    await queue.work(({ value }) => {
-      if (value === 'a') throw new NonRetryableError('dead')
-    })
+    await queue.work(() => {})
     await queue.result(id)
   },
   purged: (queue) => queue.purge(),

@@ -39,7 +39,7 @@ names = {"id": "id", "finalTopic": "final_topic", "deadlineMs": "deadline_ms", "
 options = {names[name]: value for name, value in batch.items() if name in names}
 jobs = (ProducerRecord(value, key=batch.get("key"), priority=batch.get("priority")) for value in batch["jobs"])
 producer = AsyncProducer() if kind == "python asyncio" else Producer()
-sent = producer.send_batch_with_final(topic, "run", jobs, ProducerRecord(batch["final"]), **options)
+sent = producer.send_batch_with_final(topic, "run", jobs, ProducerRecord(batch["final"]), accept_failures=True, **options)
 sent = asyncio.run(sent) if kind == "python asyncio" else sent
 print(sent.id + " duplicate" * sent.duplicate)
 `
@@ -54,7 +54,15 @@ async function sendBatch(stage: JobStage, kind: WorkerKind, keyFile: string, bat
       jobs: jobs.map((value) => ({ value, key, priority })),
       final: { value: final, topic: finalTopic },
     }
-    const sent = await producer.sendBatchWithFinal({ topic, queue: 'run', ...records, id, deadlineMs, results })
+    const sent = await producer.sendBatchWithFinal({
+      topic,
+      queue: 'run',
+      ...records,
+      id,
+      deadlineMs,
+      results,
+      acceptFailures: true,
+    })
     return sent.id + (sent.duplicate ? ' duplicate' : '')
   }
   if (kind === 'naru work') {
@@ -67,7 +75,16 @@ async function sendBatch(stage: JobStage, kind: WorkerKind, keyFile: string, bat
     }
     const flags = Object.entries(options).flatMap(([name, value]) => (value ? [`--${name}`, value] : []))
     const lines = jobs.map((value) => `${JSON.stringify({ value, key })}\n`).join('')
-    const args = ['--format', 'record', '--queue', 'run', '--final', JSON.stringify({ value: final }), '--json']
+    const args = [
+      '--format',
+      'record',
+      '--queue',
+      'run',
+      '--final',
+      JSON.stringify({ value: final }),
+      '--json',
+      '--accept-failures',
+    ]
     const { code, out, err } = await stage.cli(['produce', topic, ...args, ...flags], lines, keyFile)
     if (code !== 0) throw new Error(err)
     const sent = JSON.parse(out) as { batch: string; duplicate: boolean }

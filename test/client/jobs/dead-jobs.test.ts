@@ -156,22 +156,6 @@ test.each(['typescript', 'python blocking'] as const)(
 )
 
 test.each(['typescript', 'python blocking'] as const)(
-  '%s warns once of jobs that ask for more attempts than their queue allows',
-  async (kind) => {
-    await using stage = world.createStage()
-    await stage.createQueue({ attemptsMax: 3, leaseMs: 300_000 })
-    const exited = stage.work(kind, 'jobs', await stage.createKey(`handler:${stage.topic}:run`))
-    for (const [index, attemptsMax] of [1, 3, 4, 5].entries()) {
-      await stage.send([`ok-${attemptsMax}`], { attemptsMax })
-      await stage.until(() => stage.calls('run').length > index)
-    }
-    stage.stopWorkers()
-    await exited
-    expect(stage.errors.trimEnd().split('\n')).toEqual([expect.stringMatching(/asks for 4 attempts, but .* allows 3/)])
-  },
-)
-
-test.each(['typescript', 'python blocking'] as const)(
   '%s starts although a broker has once hidden the dead-letter topic',
   async (kind) => {
     await using stage = world.createStage()

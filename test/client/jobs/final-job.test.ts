@@ -87,3 +87,18 @@ test('the deadline of a redriven final job counts from its redrive', async () =>
   await expect(collectBatch(job, async () => null, 6 * HOUR_MS - 1)).rejects.toBeInstanceOf(PostponeError)
   expect(await collectBatch(job, async () => null, 6 * HOUR_MS)).toMatchObject([{ status: 'missing' }])
 })
+
+test.each([
+  [{ status: 'failed', reason: 'why', attempts: 1 } as const, 'has failed'],
+  [null, 'had no result at the deadline'],
+])('a batch that needs success lets its final job die after the result %j', async (result, fate) => {
+  const job = finalJob(2)
+  const after = JSON.stringify({ ...JSON.parse(job.headers!['naru-job-after']), needsSuccess: true })
+  const collect = (read: ResultReader) =>
+    collectBatch({ ...job, headers: { 'naru-job-after': after } }, read, 2 * HOUR_MS)
+  expect(await collect(async () => COMPLETED)).toHaveLength(2)
+  await expect(collect(async (_, id) => (id === 'b.1' ? result : COMPLETED))).rejects.toMatchObject({
+    name: 'NonRetryableError',
+    message: `the job b.1 of its batch ${fate}`,
+  })
+})

@@ -187,6 +187,7 @@ test('the API and the CLI find a job by its id, and a caller waits for the outco
     history: [],
     searchTruncated: false,
     hint: expect.stringContaining('retentionMs'),
+    summary: null,
   })
 
   await call('POST', `${path}/redrive`, { records: [{ partition: 0, offset: 1 }] })
@@ -195,7 +196,7 @@ test('the API and the CLI find a job by its id, and a caller waits for the outco
   await call('POST', `${path}/ack`, { receipts: await receive(path), values: ['paid'] })
   expect(await waiting).toEqual({ status: 'completed', value: 'paid' })
   const { out } = await runCli(['queue', 'job', 'find', 'q', id, '--server', broker.url, '--key-file', keyFile])
-  expect(out).toMatch(/^state +finished\nrecord +0:1\n[^]*"paid"[^]*declined/)
+  expect(out).toMatch(/^state +completed\nrecord +0:1\n[^]*"paid"[^]*declined/)
   const { key } = (await call('POST', '/keys', { name: 'finder', grants: [{ actions: ['read'], topics: ['find'] }] }))
     .json
   expect(await find(id, key)).toMatchObject({ job: { state: 'finished' }, result: null })

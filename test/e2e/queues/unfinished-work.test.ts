@@ -51,7 +51,7 @@ test('a job can be cancelled in every state, and its lookup and result say so', 
   })
   expect((await broker.cli('queue', 'cancel', 'states', 'q', 'done')).err).toContain('already finished')
   expect((await broker.cli('queue', 'job', 'states', 'q', 'done')).out).toContain('outcome   completed')
-  expect(await admin.cancelJob('states', 'q', 'unknown')).toEqual({ isCancelled: false, job: null })
+  expect(await admin.cancelJob('states', 'q', 'unknown')).toEqual({ isCancelled: false, job: null, summary: null })
   expect(await admin.getQueue('states', 'q')).toMatchObject({ completed: 1, cancelled: 4, jobs: { waiting: 1 } })
   expect(await receive('states', 'limit=9')).toMatchObject([{ value: 'next' }])
 })

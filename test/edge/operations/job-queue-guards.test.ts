@@ -199,7 +199,7 @@ test('a wait finds a purge after the record is gone, and the outcome of a job wh
   add(rig)
   settle(rig, 'ack')
   rig.trim('mail.results')
-  expect(rig.http('GET', 'queues/mail/result?id=a').job).toMatchObject({ state: 'finished', outcome: 'completed' })
+  expect(rig.http('GET', 'queues/mail/result?id=a').job).toMatchObject({ state: 'completed' })
   rig.http('POST', 'queues/mail/jobs?id=b', 1)
   rig.http('POST', 'queues/mail/purge')
   rig.trim('mail')
@@ -216,7 +216,7 @@ test('the replacement of a deleted queue takes over its results, progress and de
   for (const side of ['results', 'progress', 'mail.dead']) expect(rig.values(`mail.${side}`)).not.toEqual([])
   rig.http('DELETE', 'queues/mail')
   expect(rig.http('PUT', 'queues/mail', {}).detail).toContain('"from"')
-  expect(rig.http('PUT', 'queues/mail', { from: 'earliest' }).ok).toBe(true)
+  expect(rig.http('PUT', 'queues/mail', { from: 'latest' }).ok).toBe(true)
   rig.http('DELETE', 'topics/mail')
   rig.pass(10)
   rig.http('PUT', 'topics/mail')
@@ -271,13 +271,17 @@ test.each<[string, [string, string, object?][], number]>([
 })
 
 test.each(FATES.filter(([fate]) => !fate.startsWith('delayed')))(
-  'a retry is no duplicate of its own first try, which is %s, and fails if that will never run',
+  'a retry is no duplicate of its own first try, which is %s, and reports its state',
   (fate, query, act, expected) => {
     const rig = new FrontEndRig().start()
     const send = (key: string) => rig.http('POST', `queues/mail/jobs?id=a${query}`, 1, { 'idempotency-key': key })
     send('first')
     act(rig)
-    expect(send('first')).toMatchObject(['cancelled', 'purged'].includes(fate) ? CONFLICT : { duplicate: false })
+    expect(send('first')).toMatchObject({
+      duplicate: false,
+      ...(fate === 'cancelled' && { state: 'cancelled' }),
+      ...(fate === 'purged' && { state: 'removed' }),
+    })
     expect(send('second')).toMatchObject(expected)
     rig.pass(3_000)
     expect(rig.values('mail')).toHaveLength(1)

@@ -71,7 +71,9 @@ test('a request with an invalid job stores none', () => {
     ),
   ]
   expect(refused.map(({ ok, outcome }) => [ok, outcome])).toEqual(refused.map(() => [false, 'none']))
-  expect(addAll(rig, [job('batch:a.1b')], '&checkBatch=true').jobs).toEqual([{ id: 'batch:a.1b', duplicate: false }])
+  expect(addAll(rig, [job('batch:a.1b')], '&checkBatch=true').jobs).toMatchObject([
+    { id: 'batch:a.1b', duplicate: false },
+  ])
   rig.pass(1_000)
   expect(rig.values('mail')).toEqual([])
 })
@@ -100,8 +102,11 @@ test('a wait lasts until its time, and then reports the state or the outcome of 
   expect(resultOf(rig, 'done', '&wait=5s')).toMatchObject({ status: 'completed', value: 42 })
   expect(addAll(rig, [job('done')])).toMatchObject({ jobs: [{ finished: true }], warnings: [expect.any(String)] })
   expect(resultOf(rig, 'purged', '&wait=5s')).toMatchObject({ status: 'failed', reason: 'purged' })
-  expect(resultOf(rig, 'later')).toMatchObject({ detail: expect.stringContaining('no result yet'), job: null })
-  expect(resultOf(rig, 'none')).toMatchObject({ detail: expect.stringContaining('has no job'), searchTruncated: false })
+  expect(resultOf(rig, 'later')).toMatchObject({
+    detail: expect.stringContaining('no result yet'),
+    job: { state: 'delayed' },
+  })
+  expect(resultOf(rig, 'none')).toMatchObject({ detail: expect.stringContaining('has no job'), job: null })
 })
 
 test('a merged job gets the value of the job that has covered it', () => {

@@ -231,7 +231,7 @@ export class JobFeatureHistory {
 }
 
 function limitOf({ attemptsMax = ATTEMPTS_MAX }: Job): number {
-  return Math.min(attemptsMax, ATTEMPTS_MAX)
+  return attemptsMax
 }
 
 /** Whether the lease of `a` was certainly granted before that of `b`. */

@@ -4,7 +4,7 @@
 //        from a replica that still has a compacted record, and the jobs that reuse the offsets of a lost tail.
 
 import type { JobEnding } from '../../../src/core/services/queues/index.ts'
-import { classifyJob } from '../../../src/core/services/queues/inspection/job-ending.ts'
+import { classifyJob } from '../../../src/core/services/queues/ids/job-ending.ts'
 import { type JobRecord, readJobAt } from '../../../src/core/services/queues/ids/job-finder.ts'
 import { decodeDelivery, JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../../core/services/queues/queue-rig.ts'
 import { assertGuarantee } from '../broker/ledger.ts'

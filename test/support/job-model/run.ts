@@ -30,7 +30,7 @@ export interface World {
 
 const HOUR_MS = 3_600_000
 /** No sum of the leaps equals it, so no job becomes due during a call. */
-export const DELAY_MS = 10.5 * HOUR_MS
+const DELAY_MS = 10.5 * HOUR_MS
 const LEAPS_MS = [3 * HOUR_MS, 25 * HOUR_MS, 8 * 24 * HOUR_MS, 62 * 24 * HOUR_MS]
 const IDS = ['a', 'b', 'c', 'payout 7/ü']
 const LISTED: readonly State[] = ['delayed', 'waiting', 'in-flight', 'retrying', 'dead']

@@ -119,7 +119,7 @@ const scheduling = (id: string, row: Row): Row =>
 const JOB_QUEUE_CALLS: Table = {
   'JobQueue.add': (id) => adding({ args: [{ id }], result: { id: String, duplicate: false } }),
   'JobQueue.unschedule': (id) =>
-    inQueue('jobs', { ...deleting(`/v1/schedules/jobs.${id}`, SCHEDULE, id), result: true }),
+    inQueue('jobs', { ...deleting(`/v1/schedules/jobs.${id}`, { ...SCHEDULE, topic: 'jobs' }, id), result: true }),
   'JobQueue.work': (id) =>
     inOwnQueue(id, { args: [INPUT.length], reads: 'queue' }, INPUT, { leaseMs: 2_000, backoffMs: [0] }),
   'JobQueue.result': () => inQueue('ended', { args: ['done'], result: 7 }),
@@ -128,7 +128,7 @@ const JOB_QUEUE_CALLS: Table = {
     inQueue('jobs', {
       args: [id],
       setup: [['POST', `/v1/queues/jobs/jobs?id=${id}`, { id }]],
-      result: true,
+      result: { state: 'cancelled' },
       leaves: [`/v1/queues/jobs/result?id=${id}`, { status: 'failed', reason: 'cancelled' }],
     }),
   'JobQueue.dead': () => inQueue('ended', { args: [], result: [{ id: 'failed', state: 'dead' }] }),
@@ -138,10 +138,11 @@ const JOB_QUEUE_CALLS: Table = {
       prepare: (broker) => endJob(broker, id, id, 'nack', { dead: true }),
       isOnce: true,
       readsFirst: true,
-      result: true,
+      result: { state: 'waiting' },
       leaves: [pathOf(id), { dead: 0 }],
     }),
   'JobQueue.purge': (id) => inOwnQueue(id, { args: [], isOnce: true, leaves: [pathOf(id), { backlog: 0 }] }, INPUT),
+  'JobQueue.schedules': () => inQueue('ended', { args: [], result: [] }),
   'JobQueue.counts': () => inQueue('ended', { args: [], result: { waiting: 0, dead: 1 } }),
   'JobQueue.pause': (id) => inOwnQueue(id, { args: [], leaves: [pathOf(id), { paused: true }] }),
   'JobQueue.resume': (id) =>
@@ -183,6 +184,7 @@ export const TYPESCRIPT_CALLS: Table = {
   'Worker.run': working,
   ...JOB_QUEUE_CALLS,
   'JobQueue.configure': (id) => configuring(id, { args: [{ attemptsMax: 7 }] }),
+  'JobQueue.list': () => inQueue('ended', { args: [{ state: 'dead' }], result: [{ id: 'failed' }] }),
   'JobQueue.addMany': (id) => adding({ args: [[{ value: { id }, id, tags: ['tag'] }]], result: [{ id }] }),
   'JobQueue.addBatch': (id) =>
     adding({ args: [[{ id }], { final: ['x'], id: `batch:${id}` }], result: { id: `batch:${id}` } }),
@@ -268,6 +270,7 @@ export const PYTHON_CALLS: Table = {
   'Worker.run': working,
   ...JOB_QUEUE_CALLS,
   'JobQueue.configure': (id) => configuring(id, { args: [], kwargs: { attempts_max: 7 } }),
+  'JobQueue.list': () => inQueue('ended', { args: [], kwargs: { state: 'dead' }, result: [{ id: 'failed' }] }),
   'JobQueue.add_many': TYPESCRIPT_CALLS['JobQueue.addMany'],
   'JobQueue.add_batch': (id) =>
     adding({ args: [[{ id }]], kwargs: { final: ['x'], id: `batch:${id}` }, result: { id: `batch:${id}` } }),

@@ -139,7 +139,7 @@ test('a repeat with an idempotency key is not stored at another priority', () =>
 
 test.each([
   ['a failure', 2, 5, 2],
-  ['a failure', 9, 3, 3],
+  ['a failure', 9, 3, 9],
   ['an expired lease', 2, 0, 2],
   ['a failure after a restart', 2, 5, 2],
 ])('after %s each time, a job with %d attempts in a queue with %d runs %d times', (how, own, attemptsMax, expected) => {

@@ -269,11 +269,10 @@ describe.each([
   [WAIT_MS, 0],
   [WAIT_MS, WAIT_MS],
 ])('of two jobs with one id and the delays %d and %d', (first, second) => {
-  test('a repeated cancellation leaves one', () => {
+  test('a cancellation without `all` is refused', () => {
     const rig = JobRig.with().send(first).send(second)
-    for (const { delayed, leavesDelayed = false } of [rig.cancel(), rig.cancel()])
-      expect([delayed !== undefined, leavesDelayed]).toEqual([first > 0 && second > 0, first > 0 || second > 0])
-    expect(rig.drain()).toBe(1)
+    expect(() => rig.cancel()).toThrow('ambiguous-id')
+    expect(rig.drain()).toBe(2)
   })
 
   test('cancelling all leaves none', () => {
@@ -317,15 +316,6 @@ describe.each([0, 600])('with %d other jobs in between', (count) => {
     },
   )
 
-  test('an id selects the job that was appended last', () => {
-    const rig = JobRig.with()
-      .send(2_000)
-      .send()
-      .add(count + 1)
-    rig.pass(3_000)
-    expect(rig.cancel().job).toMatchObject({ offset: count + 2 })
-  })
-
   test('a delayed job is cancelled after an earlier job with its id has run', () => {
     const rig = JobRig.with()
       .send()
@@ -333,23 +323,6 @@ describe.each([0, 600])('with %d other jobs in between', (count) => {
     rig.drain()
     expect([rig.send(WAIT_MS).cancel().isCancelled, rig.cancel().isCancelled, rig.drain()]).toEqual([true, true, 0])
   })
-
-  test('a repeated cancellation spares a delayed job after the queue has passed the cancelled one', () => {
-    const rig = JobRig.with()
-      .send()
-      .add(count + 1)
-      .send(9 * WAIT_MS)
-    const result = { job: { offset: 0 }, isCancelled: true, leavesDelayed: true }
-    expect([rig.cancel(), rig.drain(), rig.cancel()]).toMatchObject([result, 0, result])
-  })
-})
-
-test('a waiting job is cancelled while the coordinator of delayed jobs does not respond', () => {
-  const rig = JobRig.with().send()
-  rig.broker.schedules.serveJobs = () => new Promise(() => {})
-  expect([rig.cancel().isCancelled, rig.drain()]).toEqual([true, 0])
-  // A delayed job with the id may have been sent since.
-  expect(() => rig.cancel()).toThrow('unreadable')
 })
 
 test('a repeated search finds the newest job with an id among indexed records', () => {

@@ -7,6 +7,8 @@ import type { QueueView } from '../machine/commands.ts'
 import type { JobFinderContext } from './job-finder.ts'
 
 const RETRY_TIMEOUT_MS = 3_000
+/** It ends the wait for a coordinator that hangs, and is shorter than the timeout of a forwarded request. */
+const REPLY_TIMEOUT_MS = 10_000
 /** The longest ids then fit in the header of a peer message. */
 const IDS_PER_REQUEST = 100
 const CONCURRENT_REQUESTS_MAX = 32
@@ -18,13 +20,14 @@ export async function askDelayedJobs<Reply extends { readonly kind: string }, Ki
   expected: Kind,
   attempt: () => Promise<Reply>,
 ): Promise<Extract<Reply, { kind: Kind }> | null> {
-  const reply = await retrier.acrossFailovers({
+  const asking = retrier.acrossFailovers({
     attempt,
     mayRepeat: ({ kind }) => kind !== expected,
     untilMs: timers.nowMs() + RETRY_TIMEOUT_MS,
     leader: () => coordinatorNodeOf(schedules.remoteCoordinator(topicId)),
   })
-  return reply.kind === expected ? (reply as Extract<Reply, { kind: Kind }>) : null
+  const reply = await timers.within(REPLY_TIMEOUT_MS, asking)
+  return reply?.kind === expected ? (reply as Extract<Reply, { kind: Kind }>) : null
 }
 
 /** Returns the delayed jobs of each id that has some, newest first. Null if they are unavailable. */

@@ -2,7 +2,7 @@
 // next lookup rebuilds it.
 
 import type { QueueState } from '../machine/state/queue.ts'
-import type { JobFinderContext, LocatedQueue } from './job-finder.ts'
+import type { JobFinderContext, LoadedQueue } from './job-finder.ts'
 import { UnfinishedIds } from './unfinished-ids.ts'
 
 /** A table that has not been used for this long gives way to others, and is dropped once its jobs have finished. */
@@ -32,7 +32,7 @@ export class IdTables {
     return this.#entries.values().reduce((sum, { ids }) => sum + ids.bytes, 0)
   }
 
-  of({ coordinator }: LocatedQueue, queue: QueueState): UnfinishedIds {
+  of({ coordinator }: LoadedQueue, queue: QueueState): UnfinishedIds {
     const entry = this.#entries.getOrInsertComputed(queue, () => ({
       ids: new UnfinishedIds(this.#context, queue, () => this.#makeRoom(queue)),
       isCurrent: () => coordinator.queue(queue.name) === queue,

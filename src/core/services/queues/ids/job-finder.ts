@@ -16,10 +16,8 @@ import type { DeliveryReceipt, QueueId, QueueView } from '../machine/commands.ts
 import type { QueueSettings } from '../machine/stored/settings.ts'
 import type { JobFindRequest, JobSearchResult, JobTerms, QueueServiceRefusal, RecordLocation } from '../requests.ts'
 import { describeResultsRefusal } from '../results/results-monitor.ts'
-import type { RewindingQueueOperations } from '../delivery/truncation-detector.ts'
+import type { QueueOperations } from '../queue-operations.ts'
 import type { QueueState } from '../machine/state/queue.ts'
-import type { ReceiverTracker } from '../receiver-tracker.ts'
-import type { QueueTurns } from '../scheduling/queue-turns.ts'
 
 const DURATION_MS_MAX = 3_000
 /** Reads that return no record may have built the skip index, so up to this much of their time does not count. */
@@ -51,13 +49,11 @@ export interface JobFinderContext {
 }
 
 /** A loaded queue whose earlier changes are committed. */
-export interface LocatedQueue {
+export interface LoadedQueue {
   readonly view: QueueView
   readonly route: TopicRoutingTable
-  readonly coordinator: RewindingQueueOperations & {
-    turnsOf(queue: QueueState): QueueTurns
-    receiversOf(name: QueueId): ReceiverTracker | null
-    timerExpiryLookup(name: QueueId): Promise<(timer: string | null) => number | null>
+  readonly coordinator: QueueOperations & {
+    rewindIfTruncated(queue: QueueState, partition: number): Promise<string>
   }
 }
 

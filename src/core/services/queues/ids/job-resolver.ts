@@ -1,18 +1,19 @@
 // Collects what the broker has under some ids, at the queue's coordinator.
 // A job moves from the delayed records to its queue, and stores a result before it leaves that. The reads have this order.
 
-import { ADDED_BY_HEADER, isValidResourceName } from '../../../foundation/base/index.ts'
+import { ADDED_BY_HEADER, BATCH_ID_PREFIX, isValidResourceName } from '../../../foundation/base/index.ts'
 import { hashRecordKey, type ProduceService } from '../../../data/produce/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import { isTransactional, leaderEpochOf, readRecordHeader } from '../../../storage/record/index.ts'
-import type { ScheduleIdState } from '../../schedules/index.ts'
-import { classifyJob, recallEnding } from '../inspection/job-ending.ts'
+import { SCHEDULED_AT_HEADER, type ScheduleIdState } from '../../schedules/index.ts'
+import { classifyJob, recallEnding } from './job-ending.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 import type { JobFindRequest, QualifiedQueueName, QueueServiceRefusal, RecordLocation } from '../requests.ts'
 import { askDelayedJobs, findDelayedJobs } from './delayed-jobs.ts'
 import { IdTables } from './id-tables.ts'
-import { decideJob, type EndedJob, isResultOf, type Job, type JobFacts, type QueuedJob } from './job.ts'
-import { JobFinder, type JobFinderContext, type LocatedQueue, positionOfId, readJobsAt } from './job-finder.ts'
+import { isFinished, type Job } from '../job.ts'
+import { decideJob, type EndedJob, isResultOf, type JobFacts, type QueuedJob } from './job-facts.ts'
+import { JobFinder, type JobFinderContext, type LoadedQueue, positionOfId, readJobsAt } from './job-finder.ts'
 
 export interface JobResolverContext extends JobFinderContext {
   readonly producePath: Pick<ProduceService, 'findRecordKeys'>
@@ -54,19 +55,19 @@ export class JobResolver {
   }
 
   /**
-   * Resolves one id. If it is free, the history is searched for a finished job, unless the request declines that.
+   * Resolves one id. If it has no unfinished job, the history is searched for its newest one, unless the request declines that.
    * `isComplete` is false if that search has not covered the whole topic.
    */
   async resolveOne(
-    located: LocatedQueue,
+    located: LoadedQueue,
     request: JobFindRequest,
   ): Promise<(ResolvedJob & { readonly isComplete: boolean }) | QueueServiceRefusal> {
     let resolved = await this.resolve(located, request, [request.id])
     let isComplete = true
-    if (!('kind' in resolved) && resolved.jobs[0].job === null && request.search !== 'none') {
+    if (!('kind' in resolved) && request.search !== 'none' && isOver(resolved.jobs[0])) {
       const finder = new JobFinder(this.#context, located.route, located.view.settings, request)
       const record = await finder.findRecord()
-      if (record === null) isComplete = finder.isComplete
+      if (record === null) isComplete = finder.isComplete || resolved.jobs[0].job !== null
       else resolved = await this.resolve(located, request, [request.id], record)
     }
     return 'kind' in resolved ? resolved : { ...resolved.jobs[0], isComplete }
@@ -74,7 +75,7 @@ export class JobResolver {
 
   /** `ids` must be distinct. `hint` is the position of a job that was found in the history. */
   async resolve(
-    located: LocatedQueue,
+    located: LoadedQueue,
     address: QualifiedQueueName,
     ids: readonly string[],
     hint: RecordLocation | null = null,
@@ -86,6 +87,7 @@ export class JobResolver {
     if (delayed === null || recent === null) return UNREADABLE
     const table = this.tables.of(located, queue)
     const ends = await table.catchUp(located)
+    if (coordinator.queue(view) !== queue) return LOADING
     if (typeof ends === 'string') return ends === 'full' ? { kind: 'too-many-ids', queue: view.queue } : UNREADABLE
     const candidates = ids.flatMap((id): Candidate[] =>
       [...table.find(id), positionOfId(id), hint].flatMap((position) =>
@@ -117,13 +119,16 @@ export class JobResolver {
     const jobs = ids.map((id, i): ResolvedJob => {
       const result = results[i]
       const all = [...(found.get(id) ?? []), ...(named.get(id) ?? [])].sort(newestFirst)
-      const ended = all.filter((job) => 'cause' in job).find((job) => !result || isResultOf(result, job, createdAt))
       const facts: JobFacts = {
         id,
         delayed: delayed.get(id) ?? [],
         queued: all.filter((job) => 'state' in job),
         result,
-        ended: ended ?? null,
+        ended: selectEnded(
+          all.filter((job) => 'cause' in job),
+          result,
+          createdAt,
+        ),
         scheduled: recent.states[i]?.state ?? null,
       }
       return { ...facts, job: decideJob(facts, createdAt) }
@@ -131,7 +136,13 @@ export class JobResolver {
     // The states may be uncommitted, and a failed write replaces the queue's state.
     const confirmed = await coordinator.submit({ kind: 'describe', ...queue.name })
     if (confirmed.kind !== 'described') return confirmed
-    return coordinator.queue(view) === queue ? { jobs, ends } : LOADING
+    if (coordinator.queue(view) !== queue) return LOADING
+    // The jobs of a batch have no keys, so only their records show that they were purged or have expired.
+    const mayBeSkipped =
+      ids.length === 1 && ids[0].startsWith(BATCH_ID_PREFIX) && (queue.history?.skips.length ?? 0) > 0
+    if (!mayBeSkipped || hint !== null || jobs[0].job !== null) return { jobs, ends }
+    const record = await new JobFinder(this.#context, route, view.settings, { ...address, id: ids[0] }).findRecord()
+    return record === null ? { jobs, ends } : this.resolve(located, address, ids, record)
   }
 
   /**
@@ -139,7 +150,7 @@ export class JobResolver {
    * of a job taken that leaves no result, so that a late retry cannot run it again. Null if they are unavailable.
    */
   async #recall(
-    { route: { topic }, view: { queue } }: LocatedQueue,
+    { route: { topic }, view: { queue } }: LoadedQueue,
     ids: readonly string[],
   ): Promise<{ candidates: Candidate[]; states: readonly (ScheduleIdState | null)[] } | null> {
     const { schedules, producePath, fetchPath } = this.#context
@@ -169,7 +180,7 @@ export class JobResolver {
 
   /** Returns the candidates that have their ids, with their states. It reads each stored batch once. */
   async #read(
-    { route }: LocatedQueue,
+    { route }: LoadedQueue,
     queue: QueueState,
     candidates: readonly Candidate[],
   ): Promise<FoundJobs | QueueServiceRefusal> {
@@ -185,11 +196,13 @@ export class JobResolver {
         partition,
         [...unread.keys()],
         (job, record, isHidden) => {
-          const { id, offset, appendedAt, keyHash, batch } = job
+          const { id, offset, keyHash, batch } = job
           const isWanted = unread.get(offset)?.some((one) => one.id === id) === true
           unread.delete(offset)
           if (!isWanted || queue.record === null) return
           isPending ||= isHidden && isTransactional(batch, 0)
+          const appendedAt =
+            (job.isCancelled && Number(readRecordHeader(record, SCHEDULED_AT_HEADER))) || job.appendedAt
           const addedBy = readRecordHeader(record, ADDED_BY_HEADER)
           const placed = { partition, offset, appendedAt, keyHash, epoch: leaderEpochOf(batch, 0), addedBy }
           const { state, ending, outcome } = classifyJob(fetchPath.codec, queue, job, true)
@@ -217,6 +230,17 @@ export class JobResolver {
   }
 }
 
+function isOver({ job, queued, delayed }: ResolvedJob): boolean {
+  return job === null || (isFinished(job) && queued.length + delayed.length === 0)
+}
+
 function newestFirst(a: QueuedJob | EndedJob, b: QueuedJob | EndedJob): number {
-  return a.partition === b.partition ? b.offset - a.offset : b.appendedAt - a.appendedAt
+  return b.appendedAt - a.appendedAt || b.offset - a.offset
+}
+
+/** Returns the newest finished job, unless it may be older than the one that the result names. */
+function selectEnded(ended: readonly EndedJob[], result: JobFacts['result'], topicCreatedAt: number): EndedJob | null {
+  const named = result === null ? undefined : ended.find((job) => isResultOf(result, job, topicCreatedAt))
+  const isGone = named !== undefined && named.epoch === undefined
+  return (isGone && ended[0].appendedAt <= result!.storedAt ? named : ended.at(0)) ?? null
 }

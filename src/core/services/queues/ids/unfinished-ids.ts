@@ -11,7 +11,7 @@ import { jobStateOf } from '../machine/state/job-state.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 import { listUnfinished } from '../machine/state/unfinished.ts'
 import type { RecordLocation } from '../requests.ts'
-import type { JobFinderContext, LocatedQueue } from './job-finder.ts'
+import type { JobFinderContext, LoadedQueue } from './job-finder.ts'
 
 /** A lookup waits this long for the table, which continues to grow afterwards. */
 const INDEX_WAIT_MS = 5_000
@@ -61,7 +61,7 @@ export class UnfinishedIds {
   }
 
   /** Indexes all committed records, and resolves to the end of each partition. */
-  async catchUp(located: LocatedQueue): Promise<Map<number, number> | Obstacle> {
+  async catchUp(located: LoadedQueue): Promise<Map<number, number> | Obstacle> {
     const { partitions } = located.route.topic
     for (const known of this.#partitions.keys()) if (!located.route.has(known)) this.#partitions.delete(known)
     const ends = await Promise.all(partitions.map(({ partition }) => this.#catchUp(located, partition)))
@@ -87,7 +87,7 @@ export class UnfinishedIds {
       }
   }
 
-  async #catchUp(located: LocatedQueue, partition: number): Promise<number | Obstacle> {
+  async #catchUp(located: LoadedQueue, partition: number): Promise<number | Obstacle> {
     const { fetchPath, timers, routes } = this.#context
     const queue = this.#queue
     const { topicId } = queue.name
@@ -116,7 +116,7 @@ export class UnfinishedIds {
   }
 
   async #read(
-    { route }: LocatedQueue,
+    { route }: LoadedQueue,
     partition: number,
     ids: PartitionIds,
     { logStartOffset, highWatermark }: { logStartOffset: number; highWatermark: number },

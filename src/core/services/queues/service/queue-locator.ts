@@ -3,7 +3,7 @@
 import type { CoordinatorRegistry } from '../../coordinator/index.ts'
 import { DEAD_LETTER_POLL_INTERVAL_MS } from '../dead-letters/bulk-operation-runner.ts'
 import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
-import type { LocatedQueue } from '../ids/job-finder.ts'
+import type { LocatedQueue } from '../inspection/job-inspector.ts'
 import type { QualifiedQueueName, QueueCoordinatorReply, QueueServiceRefusal, QueueStartPosition } from '../requests.ts'
 import type { QueueCommand, QueueCommandKind, QueueReply } from '../machine/commands.ts'
 import { QueueCoordinator } from '../queue-coordinator.ts'

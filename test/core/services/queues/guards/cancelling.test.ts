@@ -1,8 +1,7 @@
-// Tests cancellations whose search fails, continues or is overtaken.
+// Tests cancellations whose lookup fails or is overtaken.
 
 import { afterEach, expect, mock, spyOn, test } from 'bun:test'
 import * as groups from '../../../../../src/core/services/groups/index.ts'
-import { JobFinder } from '../../../../../src/core/services/queues/ids/job-finder.ts'
 import { JobResultWriter } from '../../../../../src/core/services/queues/results/job-result-writer.ts'
 import { countCancelled } from '../../../../../src/core/services/queues/index.ts'
 import type { JobCancelRequest } from '../../../../../src/core/services/queues/requests.ts'
@@ -49,7 +48,7 @@ test.each(['reads', 'bounds'] as const)(
     send(rig, 1, 60_000).fail(what)
     expect([at(1), { id: 'j' }].map((job) => cancel(rig, job))).toMatchObject([
       { kind: 'unreadable' },
-      { ...NOT_FOUND, before: [{ partition: 0 }] },
+      { kind: 'unreadable' },
     ])
   },
 )
@@ -64,11 +63,11 @@ test('a cancellation does not reach a queue that has replaced its own during the
   expect([cancel(rig, at(0)), offsetsOf(rig.receive(9))]).toEqual([{ kind: 'coordinator-loading' }, [0]])
 })
 
-test('cancelling all counts each job once, and its continuation takes only older records', () => {
+test('cancelling all counts each job once', () => {
   const rig = send(GuardRig.with(), 1, 1, 1, 9_000, 9_000)
   rig.settle(rig.receive(1))
-  const results = [{ before: [at(2)] }, {}, {}].map((more) => cancel(rig, { id: 'j', all: true, ...more }))
-  expect(results).toMatchObject([1, 3, 0].map((count) => ({ count, isCancelled: true })))
+  const results = [1, 2].map(() => cancel(rig, { id: 'j', all: true }))
+  expect(results).toMatchObject([4, 0].map((count) => ({ count, isCancelled: true })))
   rig.pass(10_000)
   expect([cancel(rig, at(3)), rig.receive(9)]).toEqual([
     { job: { ...at(3), state: 'finished' }, isCancelled: true },
@@ -93,61 +92,21 @@ test.each([1, 60_000])(
   },
 )
 
-test('without the coordinator of delayed jobs, a waiting job is cancelled, but no answer is guessed', () => {
+test.each(['refuses', 'hangs'])('while the coordinator of delayed jobs %s, no answer is guessed', (fault) => {
   const rig = send(GuardRig.with(), 1, 60_000)
-  rig.broker.schedules.serveJobs = () => Promise.resolve({ kind: 'coordinator-loading' })
-  const startMs = rig.broker.nowMs()
-  expect([cancel(rig, { id: 'j' }), rig.broker.nowMs() - startMs < 1_000]).toMatchObject([{ isCancelled: true }, true])
+  rig.broker.schedules.serveJobs = () =>
+    fault === 'hangs' ? new Promise(() => {}) : Promise.resolve({ kind: 'coordinator-loading' })
   expect([{ id: 'j' }, { id: 'other' }, { id: 'j', all: true }].map((job) => cancel(rig, job))).toMatchObject(
     Array(3).fill({ kind: 'unreadable' }),
   )
 })
 
-const FAILOVER_MS = 7_000
-
-test.each(
-  ['hangs', 'refuses', 'is slow'].flatMap((fault) =>
-    ['c', 'sc', 'scc', 'dc', 'dcc', 'dscc', 'scdc', 'srdc', 'dsa'].map((steps) => [steps, fault]),
-  ),
-)('the steps %s end alike if the coordinator of delayed jobs %s during the last one', (steps, fault) => {
-  const [healthy, impaired] = [false, true].map((isImpaired) => {
-    const rig = GuardRig.with()
-    const actions = {
-      s: () => send(rig, 1),
-      d: () => send(rig, 60_000),
-      r: () => rig.settle(rig.receive(1)),
-      c: () => cancel(rig, { id: 'j' }),
-      a: () => cancel(rig, { id: 'j', all: true }),
-    }
-    for (const step of steps.slice(0, -1)) actions[step]()
-    const { schedules } = rig.broker
-    const serve = schedules.serveJobs.bind(schedules)
-    const recoveryMs = rig.clock.monotonic() + FAILOVER_MS
-    schedules.serveJobs = (command) => {
-      if (!isImpaired || command.kind !== 'find-delayed-jobs') return serve(command)
-      if (fault === 'is slow')
-        return new Promise((resolve) =>
-          rig.clock.wakeAt(rig.clock.monotonic() + FAILOVER_MS, () => resolve(serve(command))),
-        )
-      if (rig.clock.monotonic() >= recoveryMs) return serve(command)
-      return fault === 'hangs' ? new Promise(() => {}) : Promise.resolve({ kind: 'coordinator-loading' })
-    }
-    const result = actions[steps.at(-1)]()
-    const isPrompt = fault === 'is slow' || rig.clock.monotonic() < recoveryMs + 2_000
-    rig.pass(70_000)
-    return { result, isPrompt, delivered: offsetsOf(rig.receive(9)) }
-  })
-  expect(impaired).toEqual(healthy)
-})
-
-test('a job that moves after a long lookup is searched again', () => {
+test('a job that moves after its lookup is looked up again', () => {
   const rig = send(GuardRig.with(), 60_000)
   const { schedules } = rig.broker
   const serve = schedules.serveJobs.bind(schedules)
-  const recoveryMs = rig.clock.monotonic() + FAILOVER_MS
   let moves = 1
   schedules.serveJobs = (command) => {
-    if (rig.clock.monotonic() < recoveryMs) return new Promise(() => {})
     const hasMoved = command.kind === 'cancel-delayed-jobs' && moves-- > 0
     return hasMoved ? Promise.resolve({ kind: 'delayed-jobs-cancelled', places: [] }) : serve(command)
   }
@@ -181,13 +140,13 @@ test.each([
   ['moved', 'unreadable', 'unreadable'],
 ])('the refusal %s is reported as %s, or as %s once something has changed', (refusal, untouched, changed) => {
   const rig = send(GuardRig.with().create('results', 1, { keyIndex: 'on' }), 1, 1)
-  refuse(rig, 0, refusal)
+  refuse(rig, 1, refusal)
   const all = { id: 'j', all: true }
   const answers = [
-    cancel(rig, at(0)),
+    cancel(rig, at(1)),
     cancel(rig, all),
     cancel(rig, all),
-    cancel(rig.put({ results: 'results' }), at(0)),
+    cancel(rig.put({ results: 'results' }), at(1)),
   ]
   expect(answers).toEqual([untouched, changed, untouched, changed].map((kind) => expect.objectContaining({ kind })))
 })
@@ -210,23 +169,8 @@ test('a cancellation starts again after a rewind, and needs no read for a job th
   expect([cancel(rig, at(0)), cancel(rig, at(0))]).toMatchObject([{ isCancelled: true }, { isCancelled: true }])
 })
 
-test.each([
-  [[1], false],
-  [[60_000], false],
-  [[60_000, 1], true],
-  [[60_000, 60_000], true],
-])('among jobs with the delays %j, a cancellation leaves a delayed one: %p', (delaysMs, leavesDelayed) => {
-  expect('leavesDelayed' in cancel(send(GuardRig.with(), ...delaysMs), { id: 'j' })).toBe(leavesDelayed)
-})
-
 test('a job that may wait behind an open transaction is not reported as missing or finished', () => {
   const rig = send(GuardRig.with(), 1)
-  rig.settle(rig.receive())
-  spyOn(JobFinder.prototype, 'isHidden').mockResolvedValue(true)
-  expect(['j', 'other'].map((id) => cancel(rig, { id }))).toEqual(Array(2).fill({ kind: 'job-hidden' }))
-  expect([cancel(send(rig, 1), { id: 'j' }), cancel(rig, { id: 'j' })]).toMatchObject(
-    Array(2).fill({ isCancelled: true }),
-  )
   spyOn(groups, 'fetchOffsetBounds').mockResolvedValue({ visibleEnd: 2, nextOffset: 3, highWatermark: 4 } as never)
   expect([2, 3, 4].map((offset) => cancel(rig, at(offset)))).toEqual([NOT_FOUND, { kind: 'job-hidden' }, NOT_FOUND])
 })
@@ -245,14 +189,4 @@ test('a retry is judged by a known earlier job, or by the current time, if its o
   expect(isLate(10_000)).toBe(false)
   expect(spyOn(host, 'positionIn')).not.toHaveBeenCalled()
   expect([isLate(70_000), isLate(110_000)]).toEqual([false, true])
-})
-
-test('while reads fail, a delayed job is cancelled only once no running job can have its id', () => {
-  const rig = send(GuardRig.with(), 1, 1, 60_000)
-  rig.settle(rig.receive(1))
-  const running = rig.receive(1)
-  rig.fail('reads')
-  expect(cancel(rig, { id: 'j' })).toMatchObject(NOT_FOUND)
-  rig.settle(running)
-  expect(cancel(rig, { id: 'j' })).toHaveProperty('delayed')
 })

@@ -1,7 +1,7 @@
 // Checks the rules for job endings one by one, without a broker. `endings.test.ts` checks them together.
 
 import { expect, test } from 'bun:test'
-import { classifyJob } from '../../../../../src/core/services/queues/inspection/job-ending.ts'
+import { classifyJob } from '../../../../../src/core/services/queues/ids/job-ending.ts'
 import {
   type EndingRange,
   isEndingRange,

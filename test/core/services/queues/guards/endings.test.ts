@@ -192,7 +192,6 @@ test.each<[string, (rig: QueueRig) => unknown]>([
   expect(found).toMatchObject({
     job: { offset: 1, attempts: 0, ending: { cause } },
     hasOtherResult: true,
-    mayBeOlder: false,
   })
 })
 

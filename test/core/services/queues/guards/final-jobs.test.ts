@@ -230,17 +230,6 @@ test('a queue forgets the redrives of final jobs that have ended', () => {
   ])
 })
 
-test.each([
-  [3, 2, ['job-attempts-limited']],
-  [2, 2, []],
-  [3, 0, []],
-])('jobs that ask for %d attempts of a queue that allows %d cause the warnings %j', (wanted, attemptsMax, warnings) => {
-  const job = { value: 'v', headers: { 'naru-attempts-max': `${wanted}` } }
-  const rig = start({ attemptsMax }, job, job)
-  for (let i = 0; i < 2; i++) rig.receive(1)
-  expect(rig.complaints).toEqual(warnings)
-})
-
 test('a count of final jobs says if the backlog was too long to search', () => {
   const rig = start({}, finalJob())
   const count = () => rig.run(rig.broker.queues.jobs.countFinalJobs(JOBS_QUEUE))

@@ -240,13 +240,6 @@ test('cancelling keeps the deferred keys, their counts and the highest epoch of 
   expect([partition.deferred, partition.cancelledEpoch]).toEqual([[{ ...first, count: first.count - 2 }, second], 7])
 })
 
-test('a job that is passed over is never cancelled', () => {
-  const rig = LeaseRig.with()
-  expect(rig.cancel(0, { isPassedOver: true })).toMatchObject({ isCancelled: false })
-  rig.cancel(1)
-  expect(rig.lease(unread(0, null, null))).toEqual([0])
-})
-
 test('a lease that covers more jobs than fit in one decision expires in steps', () => {
   const rig = LeaseRig.with({ order: 'key' })
   for (let partition = 0; partition < 40; partition++)

@@ -14,7 +14,7 @@ export function FindJobForm({ queue }: { queue: Queue }) {
   const [id, setId] = useState('')
   const find = useAsyncAction(async () => {
     const text = await fetchText(withQueryParams(`${queuePath(queue)}/job`, { id }))
-    const { job, delayed, result, searchTruncated, hint = '' } = JSON.parse(text) as JobSearch
+    const { summary, job, result, searchTruncated, hint = '' } = JSON.parse(text) as JobSearch
     if (job !== null) {
       const tab =
         job.state !== 'finished'
@@ -27,8 +27,9 @@ export function FindJobForm({ queue }: { queue: Queue }) {
       navigateTo(linkToQueue(queue, tab, { at: formatRecordPosition(job) }))
       if (hint !== '') throw new Error(hint)
     } else if (result !== null) navigateTo(linkToQueue(queue, 'results', { id }))
-    else if (delayed?.isCancelled === true) throw new Error('The job was cancelled before it was due.')
-    else if (delayed !== undefined) navigateTo(linkToQueue(queue, 'delayed'))
+    else if (summary?.state === 'delayed') navigateTo(linkToQueue(queue, 'delayed'))
+    else if (summary?.state === 'removed') throw new Error(`The job has left the queue (${summary.reason}).`)
+    else if (summary) throw new Error(`The job was ${summary.state}.`)
     else if (searchTruncated) throw new Error('The job is not among the newest records. Search the jobs of one state.')
     else throw new Error(`The queue has no job with this id. ${hint}`)
   })

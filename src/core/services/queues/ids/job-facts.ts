@@ -1,27 +1,15 @@
-// The one answer about a job, and the pure function that derives it from what the broker has under the job's id.
+// Derives the answer about a job from what the broker has under its id.
 
 import type { DelayedJob } from '../../schedules/index.ts'
 import type { JobEnding } from '../explanations.ts'
-import { JOB_STATES, type JobState } from '../machine/commands.ts'
+import type { Job } from '../job.ts'
+import type { JobState } from '../machine/commands.ts'
 import type { RecordLocation } from '../requests.ts'
 import type { StoredJobResult } from '../results/job-result-record.ts'
 
-const FINISHED_STATES = ['completed', 'cancelled', 'removed'] as const
-export const ALL_JOB_STATES = ['delayed', ...JOB_STATES, ...FINISHED_STATES] as const
-
-export interface Job {
-  readonly id: string
-  readonly state: (typeof ALL_JOB_STATES)[number]
-  readonly attempts: number
-  /** Why the last attempt has failed, or how the job was removed. */
-  readonly reason?: string | undefined
-  readonly deliverAt?: number | undefined
-  /** Present for a cancelled job. */
-  readonly wasRunning?: boolean | undefined
-}
-
 /** A record in the queue's topic. */
 export interface PlacedJob extends RecordLocation {
+  /** For a job that was cancelled before it was due, the time at which it was sent. */
   readonly appendedAt: number
   readonly keyHash: number | null
   /** The leader epoch of the record. It is undefined if the record has been deleted. */
@@ -48,14 +36,10 @@ export interface JobFacts {
   readonly delayed: readonly DelayedJob[]
   readonly queued: readonly QueuedJob[]
   readonly result: StoredJobResult | null
-  /** The finished job that the result names. Without a result, it is the latest one that is remembered. */
+  /** The latest finished job that is remembered. */
   readonly ended: EndedJob | null
   /** The state of the delayed record that adding the job has stored. */
   readonly scheduled: 'pending' | 'delivered' | 'cancelled' | null
-}
-
-export function isFinished({ state }: Job): boolean {
-  return (FINISHED_STATES as readonly string[]).includes(state)
 }
 
 /** Whether a result is that of a record. A result outlives its topic, and a new topic has the same positions. */
@@ -74,9 +58,16 @@ export function decideJob(facts: JobFacts, topicCreatedAt: number): Job | null {
   // A job can finish before its delivery has been recorded.
   const pending = delayed.find(({ isCancelled, deliverAt }) => !isCancelled && deliverAt > (result?.storedAt ?? 0))
   if (pending !== undefined) return { id, state: 'delayed', attempts: 0, deliverAt: pending.deliverAt }
-  const attempts = result?.run?.attempts ?? 0
+  // The first success stays the result, however a job has ended that was produced with the same id afterwards.
+  const isLatest =
+    result !== null &&
+    (delayed.at(0)?.scheduledAt ?? 0) <= result.storedAt &&
+    (ended === null ||
+      isResultOf(result, ended, topicCreatedAt) ||
+      (result.run === null && ended.appendedAt <= result.storedAt))
+  const attempts = isLatest ? (result.run?.attempts ?? 0) : 0
   const cancelled = { id, state: 'cancelled', attempts, reason: 'cancelled', wasRunning: false } as const
-  if (result !== null) {
+  if (isLatest) {
     if (!result.isFailure) return { id, state: 'completed', attempts }
     if (result.cancellation !== null) return { ...cancelled, wasRunning: result.cancellation === 'running' }
     const cause = ended?.cause ?? 'unknown'

@@ -1,0 +1,267 @@
+// The cases of a queue with one name that the model of a job queue leaves out.
+
+import { describe, expect, spyOn, test } from 'bun:test'
+import { FetchSession } from '../../../src/core/data/fetch/index.ts'
+import { jobQueueGrants } from '../../../src/core/foundation/access/index.ts'
+import { JobFinder } from '../../../src/core/services/queues/ids/job-finder.ts'
+import { FrontEndRig } from './front-end-rig.ts'
+
+const DAY_MS = 86_400_000
+
+const start = (settings = {}, rig = new FrontEndRig()) => (rig.start().http('PUT', 'queues/mail', settings), rig)
+const add = (rig: FrontEndRig, query = 'id=a', key?: string) =>
+  rig.http('POST', `queues/mail/jobs?${query}`, 'to ann', key === undefined ? {} : { 'idempotency-key': key })
+const addMany = (rig: FrontEndRig, count: number, prefix = 'j', queue = 'mail') =>
+  rig.http('POST', `queues/${queue}/jobs?format=record`, {
+    records: Array.from({ length: count }, (_, i) => ({
+      value: `${i}`.padEnd(100),
+      headers: { 'job-id': prefix + i },
+    })),
+  })
+const get = (rig: FrontEndRig, id = 'a') => rig.http('GET', `queues/mail/job?id=${id}&search=none`).summary
+const receive = (rig: FrontEndRig, limit = 1) => rig.http('POST', `queues/mail/receive?wait=1s&limit=${limit}`).records
+const settle = (rig: FrontEndRig, operation: string, fields = {}, records = receive(rig)) =>
+  rig.http('POST', `queues/mail/${operation}`, { receipts: records.map(({ receipt }) => receipt), ...fields })
+const countsOf = (rig: FrontEndRig) => rig.http('GET', 'queues/mail').jobs
+
+describe('ids', () => {
+  test('the retry of a job with a time and no id stores nothing after that time', () => {
+    const rig = start()
+    const query = `at=@${new Date(rig.clock.now() + 2_000).toISOString()}`
+    const { id } = add(rig, query, 'k')
+    rig.pass(5_000)
+    expect(add(rig, query, 'k')).toMatchObject({ id, state: 'waiting' })
+    expect(rig.values('mail')).toHaveLength(1)
+  })
+
+  test('without results, a retry with reuseId does not run its own job again, and another request does', () => {
+    const rig = start({ results: null })
+    add(rig, 'id=a&reuseId=true', 'k')
+    settle(rig, 'ack')
+    expect(add(rig, 'id=a&reuseId=true', 'k')).toMatchObject({ state: 'completed', duplicate: false })
+    expect(add(rig, 'id=a&reuseId=true', 'other')).toMatchObject({ state: 'waiting', duplicate: false })
+    expect(rig.values('mail')).toHaveLength(2)
+  })
+
+  test('a reuse that the topic refuses keeps the earlier result', () => {
+    const rig = start()
+    add(rig)
+    settle(rig, 'ack', { values: [7] })
+    expect(add(rig, 'id=a&reuseId=true&priority=3').ok).toBe(false)
+    expect(rig.http('GET', 'queues/mail/result?id=a').value).toBe(7)
+  })
+
+  test('reuseId is refused until the feature level is raised', () => {
+    const rig = start({}, new FrontEndRig({ raisePolicy: 'hold' }))
+    expect(add(rig, 'id=a&reuseId=true')).toMatchObject({ code: 'unsupported', outcome: 'none' })
+  })
+
+  test('an unknown id is not searched for', () => {
+    const rig = start()
+    using search = spyOn(JobFinder.prototype, 'findRecord')
+    expect(get(rig)).toBeNull()
+    expect(rig.http('POST', 'queues/mail/cancel', { id: 'a', search: 'none' }).summary).toBeNull()
+    expect(rig.http('GET', 'queues/mail/result?id=a').job).toBeNull()
+    expect(search).not.toHaveBeenCalled()
+  })
+
+  test('repeating a request after a restart, and listing its dead jobs, read each batch a few times at most', () => {
+    const rig = start()
+    addMany(rig, 1_000)
+    settle(rig, 'nack', { dead: true }, receive(rig, 100))
+    rig.pass(2_000)
+    rig.restart().pass(2_000)
+    using reads = spyOn(FetchSession.prototype, 'read')
+    expect(addMany(rig, 1_000).jobs.filter(({ duplicate }) => duplicate)).toHaveLength(900)
+    expect(rig.http('GET', 'queues/mail/jobs?state=dead&order=newest').jobs).toHaveLength(100)
+    expect(reads.mock.calls.length).toBeWithin(2, 10)
+  })
+
+  test('at the memory budget, only the largest queue refuses ids, until its jobs have finished', () => {
+    const rig = start({}, new FrontEndRig({ budgets: { jobIdBytesMax: 30_000 } }))
+    for (const prefix of ['a', 'b', 'c']) addMany(rig, 1_000, prefix)
+    expect(add(rig)).toMatchObject({ code: 'limit-reached', outcome: 'none' })
+    expect(add(rig, '')).toMatchObject({ duplicate: false })
+    for (const prefix of ['a', 'b']) expect(addMany(rig, 1, prefix, 'small').ok).toBe(true)
+    rig.http('POST', 'queues/mail/purge')
+    rig.http('POST', 'queues/small/purge')
+    rig.pass(6_000)
+    expect(add(rig)).toMatchObject({ duplicate: false })
+    settle(rig, 'ack')
+    rig.pass(130_000)
+    expect(rig.broker.queues.idTables.bytes).toBe(0)
+  })
+
+  test('cancelling an id that two produced jobs share needs `all`', () => {
+    const rig = start()
+    rig.produce(
+      'mail',
+      ['1', '2'].map((value) => ({ value, headers: { 'job-id': 'a' } })),
+    )
+    expect(rig.http('POST', 'queues/mail/cancel', { id: 'a' }).detail).toEndWith('position: 0:1, 0:0.')
+    expect(rig.http('POST', 'queues/mail/cancel', { id: 'a', all: true })).toMatchObject({ count: 2 })
+  })
+})
+
+describe('answers', () => {
+  test('a requester learns that a job is retrying, but not why', () => {
+    const rig = start()
+    add(rig)
+    settle(rig, 'nack', { reason: 'secret', delayMs: 60_000 })
+    rig.serve(jobQueueGrants('requester', ['mail']))
+    expect(rig.http('GET', 'queues/mail/result?id=a').job).toEqual({ id: 'a', state: 'retrying', attempts: 1 })
+    expect(add(rig)).not.toHaveProperty('reason')
+  })
+
+  test('a wait reports a dead job whose result has expired, and a discarded job is not advised to be retried', () => {
+    const rig = start()
+    add(rig)
+    settle(rig, 'nack', { dead: true, reason: 'expired' })
+    rig.pass(2_000)
+    rig.http('DELETE', 'topics/mail.results/keys/mail:mail:a')
+    expect(rig.http('GET', 'queues/mail/result?id=a&wait=20s')).toMatchObject({
+      reason: 'expired',
+      job: { state: 'dead' },
+    })
+    rig.http('POST', 'queues/mail/discard', { records: [{ partition: 0, offset: 0 }] })
+    expect(add(rig).detail).toContain('(discarded). Use a new id, or set "reuseId"')
+  })
+
+  test('a delayed job whose record is cancelled for every reader is cancelled', () => {
+    const rig = start()
+    add(rig, 'id=a&delay=1h')
+    expect(rig.http('DELETE', 'topics/mail/scheduled/job.a').ok).toBe(true)
+    expect(get(rig).state).toBe('cancelled')
+    add(rig, 'id=a&reuseId=true')
+    rig.http('POST', 'queues/mail/purge')
+    expect(get(rig)).toMatchObject({ state: 'removed', reason: 'purged' })
+  })
+
+  test('a watch reports a cancellation that has preceded it, and otherwise waits', () => {
+    const rig = start()
+    add(rig)
+    const records = receive(rig)
+    const startedAt = rig.clock.now()
+    expect(settle(rig, 'extend', { watchMs: 3_000 }, records).hasCancellation).toBe(false)
+    expect(rig.clock.now() - startedAt).toBeGreaterThanOrEqual(3_000)
+    rig.http('POST', 'queues/mail/cancel', { id: 'a' })
+    expect(settle(rig, 'extend', { watchMs: 3_000 }, records).hasCancellation).toBe(true)
+  })
+})
+
+describe('a job runs as it was asked to', () => {
+  test.each(['nack', 'expiry'])("its own attempts exceed the queue's, with a restart before each %s", (ending) => {
+    const rig = start({ attemptsMax: 2, backoffMs: [0], stallsMax: 0 })
+    add(rig, 'id=a&attemptsMax=4')
+    for (let attempt = 1; attempt <= 4; attempt++) {
+      const records = receive(rig)
+      expect(records).toMatchObject([{ attempt }])
+      rig.restart()
+      if (ending === 'nack') settle(rig, 'nack', {}, records)
+      else rig.pass(45_000)
+    }
+    expect(get(rig)).toMatchObject({ state: 'dead', attempts: 4 })
+  })
+
+  test("a job without one of its queue's tags is refused", () => {
+    const rig = start({ tags: ['eu'] })
+    for (const query of ['id=a', 'id=a&tag=us', 'id=a&delay=1h', 'id=batch:a&checkBatch=true'])
+      expect(add(rig, query)).toMatchObject({ code: 'invalid', outcome: 'none' })
+    expect(add(rig, 'id=a&tag=eu')).toMatchObject({ duplicate: false })
+  })
+
+  function sendBatch(rig: FrontEndRig, needsSuccess: boolean) {
+    const batch = { topic: 'mail', queue: 'mail', results: 'mail.results', id: 'b', count: 1, deadlineMs: 60_000 }
+    const after = JSON.stringify({ ...batch, needsSuccess })
+    rig.produce('mail', [
+      { value: 'final', headers: { 'job-id': 'b', 'naru-job-after': after } },
+      { value: 'member', headers: { 'job-id': 'b.0' } },
+    ])
+  }
+
+  test.each([
+    [{ dead: true }, 'has failed'],
+    [{ delayMs: DAY_MS }, 'had no result at the deadline'],
+  ])('a final job dies after the nack %j, and runs once its batch has completed', (nack, fate) => {
+    const [rig, lenient] = [true, false].map((needsSuccess) => {
+      const rig = start()
+      sendBatch(rig, needsSuccess)
+      settle(rig, 'nack', nack)
+      rig.pass(70_000)
+      return rig
+    })
+    expect(receive(lenient)).toMatchObject([{ value: 'final' }])
+    expect([...receive(rig), ...receive(rig)]).toEqual([])
+    expect(get(rig, 'b')).toMatchObject({ state: 'dead', reason: `the job b.0 of its batch ${fate}` })
+    expect(rig.http('GET', 'topics/mail.results/keys/mail:mail:b').status).toBe('failed')
+    rig.http('POST', 'queues/mail/redrive')
+    rig.http('POST', 'queues/mail/retry')
+    const members = receive(rig, 5)
+    expect(members).toMatchObject([{ value: 'member' }])
+    settle(rig, 'ack', {}, members)
+    expect(receive(rig)).toMatchObject([{ value: 'final' }])
+  })
+
+  test('a final job whose batch has completed runs, also if it is first seen after its deadline', () => {
+    const rig = start()
+    sendBatch(rig, true)
+    settle(rig, 'ack')
+    rig.restart(DAY_MS)
+    expect(rig.http('POST', 'queues/mail/receive?wait=5s').records).toMatchObject([{ value: 'final' }])
+  })
+
+  const putSchedule = (rig: FrontEndRig, name: string, fields = {}) =>
+    rig.http('PUT', `schedules/${name}`, { every: '10s', topic: 'mail', record: { value: 1 }, ...fields })
+
+  test.each(['mail.sync', 'x'.repeat(249)])(
+    'a schedule that skips has one waiting job, and a running one skips nothing',
+    (name) => {
+      const rig = start()
+      expect(putSchedule(rig, name, { ifWaiting: 'skip' }).ifWaiting).toBe('skip')
+      rig.pass(35_000)
+      rig.restart().pass(30_000)
+      expect(countsOf(rig).waiting).toBe(1)
+      receive(rig)
+      rig.pass(21_000)
+      expect(countsOf(rig)).toMatchObject({ inFlight: 1, waiting: 1 })
+      putSchedule(rig, name)
+      rig.pass(20_000)
+      expect(countsOf(rig).waiting).toBeGreaterThanOrEqual(3)
+    },
+  )
+
+  test('a schedule may skip only if one queue is the only reader of its topic', () => {
+    const rig = start()
+    expect(putSchedule(rig, 's', { ifWaiting: 'skip', topic: 'none' }).detail).toContain('has no queue')
+    rig.http('PUT', 'topics/mail/queues/audit', {})
+    expect(putSchedule(rig, 's', { ifWaiting: 'skip' }).detail).toContain('several readers')
+  })
+
+  test("a queue neither replaces nor deletes another queue's schedule of the same full name", () => {
+    const rig = start()
+    putSchedule(rig, 'mail.eu.daily')
+    expect(putSchedule(rig, 'mail.eu.daily', { topic: 'mail.eu' }).code).toBe('invalid')
+    expect(rig.http('DELETE', 'schedules/mail.eu.daily?topic=mail.eu').code).toBe('unknown-schedule')
+    expect(rig.http('DELETE', 'schedules/mail.eu.daily?topic=mail').ok).toBe(true)
+  })
+
+  test('deleting a queue keeps a key store that is older than it', () => {
+    const rig = new FrontEndRig().start().create('mail.results', 1, { keyIndex: 'on' })
+    rig.pass(10)
+    add(rig)
+    rig.http('PUT', 'topics/mail.results/keys/ann', 97)
+    expect(rig.http('DELETE', 'queues/mail?topics=true').topics).not.toContain('mail.results')
+    expect(rig.values('mail.results')).toEqual(['97'])
+  })
+
+  test('a queue does not start with the results of the one that it replaces', () => {
+    const rig = start()
+    add(rig)
+    settle(rig, 'ack')
+    rig.http('DELETE', 'queues/mail')
+    expect(rig.http('PUT', 'queues/mail', { from: 'earliest' }).detail).toContain('topic "mail.results"')
+    rig.http('DELETE', 'topics/mail.results')
+    expect(rig.http('PUT', 'queues/mail', { from: 'earliest' }).ok).toBe(true)
+    expect(get(rig).state).toBe('waiting')
+  })
+})
