@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { binaryPath, BrokerProcess, createScratchFolder } from '../support/broker-process.ts'
 import { releasedBinary } from '../support/released.ts'
 import { LATEST_RELEASE } from '../support/releases.ts'
+import { SKIPS_REPETITIONS } from '../support/repetitions.ts'
 import { testRequiring } from '../support/requirements.ts'
 import { readUnreleasedChanges } from './changelog.ts'
 import { CORPUS } from './meaning/corpus.ts'
@@ -53,7 +54,9 @@ testRequiring('git history')(
     expect(differences.filter((line) => !CORRECTIONS.some(({ difference }) => difference.test(line))).sort()).toEqual(
       [],
     )
-    expect(CORRECTIONS.filter(({ difference }) => !differences.some((line) => difference.test(line)))).toEqual([])
+    // A sample of the corpus may lack the cases of a correction.
+    if (!SKIPS_REPETITIONS)
+      expect(CORRECTIONS.filter(({ difference }) => !differences.some((line) => difference.test(line)))).toEqual([])
     // Two versions also agree on a corpus that both reject.
     expect(storingCount).toBeGreaterThan(CORPUS.length / 3)
   },

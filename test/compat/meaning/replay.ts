@@ -25,7 +25,7 @@ export interface Outcome {
 
 /** Fields that contain message text, or that differ between two runs of one version. Only their types are compared. */
 const VARYING_FIELD =
-  /^(detail|title|message|hint|id|topicId|routing|cursor|before|etag|leaderEpoch|partitionEpoch|receipt|instance|requestId|\w+At|leasedUntil)$/
+  /^(detail|title|message|hint|id|topicId|routing|cursor|before|etag|leaderEpoch|partitionEpoch|receipt|instance|requestId|\w+At|at|timestamp|leasedUntil)$/
 /** Fields that contain the user's data, in which an added field is a difference too. */
 const USER_FIELDS = ['value', 'headers']
 
