@@ -111,7 +111,7 @@ test('reports a reused id as a duplicate or a conflict, by the state of its job'
       'key-conflict: dead',
       'key-conflict: cancelled',
       'key-conflict: cancelled',
-      'key-conflict: removed',
+      'key-conflict: purged',
     ])
   expect(ran).toEqual(['due', 'done', 'dead'])
   expect(warnings).toEqual([expect.stringContaining('has already completed')])

@@ -124,7 +124,7 @@ describe('answers', () => {
       job: { state: 'dead' },
     })
     rig.http('POST', 'queues/mail/discard', { records: [{ partition: 0, offset: 0 }] })
-    expect(add(rig).detail).toContain('(discarded). Use a new id, or set "reuseId"')
+    expect(add(rig).detail).toContain('is discarded. Use a new id, or set "reuseId"')
   })
 
   test('a delayed job whose record is cancelled for every reader is cancelled', () => {
