@@ -35,6 +35,7 @@
 // Trace columns: virtual time in ms, replica, role, term, commit index, applied index, last index and event. Group
 // traces have only the time and the event.
 
+import { QUEUE_CLEANUPS } from '../../test/sim/cluster/kept-job-clients.ts'
 import { parseArgs } from 'node:util'
 import { DiskError } from '../../src/core/foundation/ports/index.ts'
 import { type BackupSimResult, runBackupSim } from '../../test/sim/cluster/backup/run.ts'
@@ -139,7 +140,8 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       queueBatches: queues,
       results: queues || options.bug === 'settle-before-result' || options.bug === 'overwrite-result',
       deleteDone: queues,
-      keptJobs: values.keep || CLEANUP_BUGS.has(options.bug) ? 'run' : undefined,
+      keptJobs: values.keep || values['keep-queues'] || CLEANUP_BUGS.has(options.bug) ? 'run' : undefined,
+      queueCleanup: QUEUE_CLEANUPS.find((one) => one === values['keep-queues']),
       jobRuns: values['job-runs'] || JOB_RUN_BUGS.has(options.bug) ? 'run' : undefined,
       jobFeatures: values['job-features'] || JOB_FEATURE_BUGS.has(options.bug) ? 'run' : undefined,
       debounce: schedules,
@@ -176,7 +178,8 @@ const BACKUP: World<BackupSimResult, BugDetectedBy<'backup'>> = {
       keys,
       resizes,
       filters: values.filters,
-      keptJobs: values.keep ? 'leave' : undefined,
+      keptJobs: values.keep || values['keep-queues'] ? 'leave' : undefined,
+      queueCleanup: QUEUE_CLEANUPS.find((one) => one === values['keep-queues']),
       jobFeatures: values['job-features'] ? 'leave' : undefined,
       jobRuns: values['job-runs'] ? 'leave' : undefined,
       alone: values['job-features'] || values['job-runs'],
@@ -244,6 +247,7 @@ const { values } = parseArgs({
     kafka: { type: 'boolean', default: false },
     'kafka-only': { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
+    'keep-queues': { type: 'string' },
     'large-records': { type: 'boolean', default: false },
     relays: { type: 'boolean', default: false },
     'job-features': { type: 'boolean', default: false },

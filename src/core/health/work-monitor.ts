@@ -1,8 +1,8 @@
 // Reports the unfinished work of this broker's queues and groups that cleanup is about to delete, or has deleted.
 
-import { isBugInjected, limits, type TopicId } from '../foundation/base/index.ts'
+import { isBugInjected, limits, type TopicId, type AgePause } from '../foundation/base/index.ts'
 import type { Broker } from '../broker/index.ts'
-import { retentionPeriodMs, retentionSizeBytes, type TopicConfig, compactsJobs } from '../cluster/metadata/index.ts'
+import { retentionPeriodMs, retentionSizeBytes, type TopicConfig, compactsJobs, isArchived, jobRetentionMs } from '../cluster/metadata/index.ts'
 import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
 import { QUEUE_LOSS_REPORT_MS, sqsAdviceFor } from './coordinator-findings.ts'
 import { DeadLetterMonitor } from './dead-letter-findings.ts'
@@ -18,6 +18,7 @@ interface Work {
   readonly group?: string
   /** The time of its retry. */
   readonly dueAt?: number | undefined
+  readonly isBacklog?: true
 }
 
 type Statuses = Awaited<ReturnType<Broker['statuses']>>
@@ -39,6 +40,9 @@ const LOSS_REPORT_MS = 7 * 24 * HOUR_MS
 /** A job on a compacted topic is reported once it has waited this long. */
 const COMPACTION_EXPOSURE_MS = 60_000
 const SIZE_ADVICE = 'Process the backlog, or raise `retentionBytes` of the topic, which overrides `keep`.'
+const BACKLOG_ADVICE =
+  'Start its workers, or delete the queue. The topic keeps the jobs, and refuses writes once a partition holds more ' +
+  'than `overdueBytesMax` beyond its retention.'
 
 export class WorkMonitor {
   readonly #broker: Broker
@@ -86,7 +90,7 @@ export class WorkMonitor {
       const { config } = broker.metadataRouteOf(topic)
       const statuses = retentionSizeBytes(config) === Infinity ? null : await broker.statuses(topic)
       for (const work of works.sort((a, b) => a.appendedAt - b.appendedAt)) {
-        const risk = this.#assess(work, config, statuses)
+        const risk = this.#assess(work, config, statuses, topic.config.agePause)
         if (risk === null) continue
         const subject = {
           topic: topic.name,
@@ -115,11 +119,14 @@ export class WorkMonitor {
     ]
   }
 
-  #assess(work: Work, config: TopicConfig, statuses: Statuses | null): Pick<HealthFinding, 'what' | 'doNext'> | null {
+  #assess(work: Work, config: TopicConfig, statuses: Statuses | null, pause: AgePause | undefined): Pick<HealthFinding, 'what' | 'doNext'> | null {
     const share = NARU_INJECT_BUGS && isBugInjected('miss-aging-work') ? 2 : limits.RETENTION_NOTICE_PERCENT / 100
-    const ageMs = this.#broker.nowMs() - work.appendedAt
-    const periodMs = retentionPeriodMs(config)
-    const isDueLater = (work.dueAt ?? 0) >= work.appendedAt + periodMs
+    const agingFrom = work.appendedAt + (pause !== undefined && work.appendedAt < pause.until ? pause.ms : 0)
+    const ageMs = this.#broker.nowMs() - agingFrom
+    if (work.isBacklog && config.retentionMs >= 0 && !isArchived(config) && ageMs >= share * config.retentionMs)
+      return { what: `that have waited for ${Math.floor(ageMs / HOUR_MS)} hours`, doNext: BACKLOG_ADVICE }
+    const periodMs = work.queue === undefined ? retentionPeriodMs(config) : jobRetentionMs(config)
+    const isDueLater = (work.dueAt ?? 0) >= agingFrom + periodMs
     if (isDueLater || ageMs >= share * periodMs) {
       const hoursLeft = Math.floor((periodMs - ageMs) / HOUR_MS)
       const deadline = hoursLeft < 2 ? 'within two hours' : `in ${hoursLeft} hours`

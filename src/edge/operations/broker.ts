@@ -6,6 +6,7 @@ import type { Broker as CoreBroker } from '../../core/broker/index.ts'
 export type Broker = Omit<CoreBroker, 'submit' | 'trim' | 'openProduce' | 'produceBatches' | 'changes' | 'queues'> & {
   readonly changes: {
     readonly survey: Pick<CoreBroker['changes']['survey'], 'hasKafkaListener' | 'hasLocalKafkaListener'>
+    readonly adopter: Pick<CoreBroker['changes']['adopter'], 'preview' | 'adopt'>
   }
   readonly queues: Omit<CoreBroker['queues'], 'put' | 'setOrder' | 'setPaused' | 'purge' | 'delete'>
 }

@@ -3,7 +3,7 @@
 // numbered as in ../ledger/run.ts:
 //
 //   L2  Every replica has every unfinished job, and each of them runs in the end, also after a restore.
-//   L5  At rest, no replica has a finished job.
+//   L5  At rest, no replica has a finished job, apart from the newest of each key if the topic is compacted.
 
 import type { Broker } from '../../../src/core/broker/index.ts'
 import { ProduceSession } from '../../../src/core/data/produce/index.ts'
@@ -24,6 +24,10 @@ const TOPIC = 'errands'
 const QUEUE = { topic: TOPIC, queue: 'q' }
 const MONTH_MS = 30 * 86_400_000
 const TIMEOUT_MS = 120_000
+const KEY_COUNT = 31
+
+export const QUEUE_CLEANUPS = ['delete', 'compact', 'both', 'keys'] as const
+export type QueueCleanup = (typeof QUEUE_CLEANUPS)[number]
 
 /** What the clients knew at some point in time. */
 export interface KeptJobs {
@@ -39,10 +43,13 @@ export class KeptJobClients {
   readonly #cluster: ClusterSimulation
   readonly #random: SimRandom
   readonly #order: 'key' | 'none'
+  readonly #queueCleanup: QueueCleanup | undefined
   #hasQueue = false
   #count = 0
 
-  constructor(cluster: ClusterSimulation, random: SimRandom) {
+  /** With `queueCleanup`, the topic has that `cleanup` and `keep: queues`. */
+  constructor(cluster: ClusterSimulation, random: SimRandom, queueCleanup?: QueueCleanup) {
+    this.#queueCleanup = queueCleanup
     this.#cluster = cluster
     this.#random = random
     this.#order = random.pick(['key', 'none'])
@@ -60,7 +67,9 @@ export class KeptJobClients {
   async #produce(broker: Broker): Promise<void> {
     const random = this.#random
     if (broker.image.topicNamed(TOPIC) === null) {
-      const config = { keep: random.pick(['unfinished', 'both']), retentionMs: 1_000, segmentMs: 1_000 }
+      const cleanup = this.#queueCleanup
+      const keeping = cleanup === undefined ? { keep: random.pick(['unfinished', 'both']) } : { keep: 'queues', cleanup, deleteRetentionMs: 0, compactionLagMsMax: 1_000 }
+      const config = { ...keeping, retentionMs: 1_000, segmentMs: 1_000 }
       return void (await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 2, config }))
     }
     const settings = { order: this.#order, leaseMs: 500, attemptsMax: 0, backoffMs: [0] }
@@ -70,7 +79,7 @@ export class KeptJobClients {
     if (!this.#hasQueue) return
     if (this.#count === 60 && random.chance(0.4)) await broker.submit({ kind: 'resize-topic', name: TOPIC, count: 1 })
     const records = Array.from({ length: 6 }, () => ({
-      key: `k${random.int(0, 30)}`,
+      key: `k${random.int(0, KEY_COUNT - 1)}`,
       value: `errand.${this.#count++}`,
     }))
     const transaction = random.chance(0.2) ? new DeferredTransactionHandle() : null
@@ -117,7 +126,8 @@ export class KeptJobClients {
       if (stored === null) return false
       const missing = [...unfinished.difference(stored.everywhere)]
       assertGuarantee(missing.length === 0, `L2: a replica lacks the unfinished jobs ${missing.join()}`)
-      return stored.anywhere.isDisjointFrom(acknowledged)
+      const keptMax = (this.#queueCleanup ?? 'delete') === 'delete' ? 0 : KEY_COUNT
+      return stored.anywhere.intersection(acknowledged).size <= keptMax
     })
     if (!leavesJobs) runKeptJobs(cluster, unfinished, acknowledged)
   }

@@ -79,6 +79,8 @@ export interface RequiredWorkloads {
   readonly deleteDone?: boolean
   /** With `leave`, the unfinished jobs stay for a backup. */
   readonly keptJobs?: 'run' | 'leave' | undefined
+  /** Gives the topic of `keptJobs` this `cleanup`, and `keep: queues`. */
+  readonly queueCleanup?: 'delete' | 'compact' | 'both' | 'keys' | undefined
   /** With `leave`, a backlog stays for a backup. */
   readonly jobFeatures?: 'run' | 'leave' | undefined
   /** Adds `JobRunClients`, with the same values. It cannot be combined with `push`. */

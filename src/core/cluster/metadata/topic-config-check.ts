@@ -1,6 +1,7 @@
 // Validates a client's topic configuration for known keys, types and bounds. All errors are reported together, each
 // with a JSON pointer. If `mayClear` is set, `null` resets a setting.
 
+import { schema } from '../../foundation/base/index.ts'
 import { TOPIC_CONFIG_KEYS, TOPIC_SETTINGS, type TopicConfigKey, type TopicConfigPatch } from './topic-config.ts'
 
 /** An error quotes only this much of an unknown name, so that it fits in a reply of the controller even if escaped. */
@@ -51,7 +52,15 @@ export function checkTopicConfig(
  * Checks only the keys and types of a stored configuration, because the bounds may have changed since it was stored.
  */
 export function isStoredTopicConfig(value: unknown): value is TopicConfigPatch {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return false
+  if (!schema.isObject(value)) return false
+  const { inherited = {}, agePause, ...stated } = value
+  return areStoredSettings(stated) && areStoredSettings(inherited) && isAgePause(agePause)
+}
+
+const isAgePause = schema.optional(schema.objectWith({ until: schema.isCount, ms: schema.isCount }))
+
+function areStoredSettings(value: unknown): boolean {
+  if (!schema.isObject(value)) return false
   return Object.entries(value).every(([key, stored]: [string, unknown]) => {
     if (!isTopicConfigKey(key)) return false
     const setting = TOPIC_SETTINGS[key]

@@ -3,6 +3,7 @@
 // `ROUND_DURATION_MS`. Compaction runs in the background, one log at a time, which bounds the memory used for key
 // tables.
 
+import { type ClusterImage, hasFeature, lacksDefaults } from '../../cluster/metadata/index.ts'
 import { TimeSlicer, type TopicId } from '../../foundation/base/index.ts'
 import { PeriodicTask, type Timers } from '../../foundation/timers/index.ts'
 import type { Clock } from '../../foundation/ports/index.ts'
@@ -25,6 +26,7 @@ interface ErasureSchedule {
 
 export class ReplicaMaintenance {
   readonly #erasures: ErasureSchedule
+  readonly #image: () => ClusterImage
   readonly #clock: Clock
   readonly #task: PeriodicTask
   readonly #space: DiskSpaceMonitor
@@ -43,9 +45,11 @@ export class ReplicaMaintenance {
     space: DiskSpaceMonitor,
     replicas: ReplicaManager,
     erasures: ErasureSchedule,
+    image: () => ClusterImage,
     halt: (why: string, error: unknown) => void,
   ) {
     this.#erasures = erasures
+    this.#image = image
     this.#clock = clock
     this.#space = space
     this.#replicas = replicas
@@ -82,6 +86,8 @@ export class ReplicaMaintenance {
       if (this.#task.isClosed) return
       // Housekeeping may snapshot producer state, which is incomplete until the corrupt batches are repaired.
       if (localPartition.isClosed || localPartition.repair?.isPossible === true) continue
+      // The topic is about to get defaults that spare jobs and keys.
+      if (lacksDefaults(localPartition.topic) && hasFeature(this.#image(), 'keeping') && !this.#space.isSoftLow) continue
       localPartition.live.erasurePlan = this.#erasures.planFor(localPartition)
       await localPartition.live.maintain(this.#erasures.overdueAgeMsOf(localPartition.topicId))
       if (localPartition.live.isCompactionDue) this.#compactionQueue.add(localPartition)

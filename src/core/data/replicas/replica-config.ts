@@ -22,6 +22,8 @@ export function resolveReplicaConfig(topic: TopicImage, defaults: TopicConfigPat
   const dirtyRatio = topic.kafkaSettings?.[DIRTY_RATIO_SETTING]
   return {
     ...config,
+    ...resolveCleanup(config),
+    agePause: topic.config.agePause,
     ...(isInternalName(topic.name) && { compactionLagMsMax: internalLagMsMax(config) }),
     // The compaction that removes tombstones also finds the next ones. It would recur daily, and each backup would then
     // copy all delayed records again.
@@ -29,7 +31,22 @@ export function resolveReplicaConfig(topic: TopicImage, defaults: TopicConfigPat
     ...(dirtyRatio !== undefined && { dirtyRatioMin: Number(dirtyRatio) }),
     // Kafka leaves the last segment of an idle partition open unless `max.compaction.lag.ms` is set, so its last record
     // stays. Clients such as Faust wait for that record when they restore a table.
-    keepsFinalTombstone: config.kafkaProducers === 'on' && config.compactionLagMsMax < 0,
+    keepsFinalTombstone: config.kafkaProducers === 'on' && config.compactionLagMsMax < 0 && config.cleanup !== 'keys',
+  }
+}
+
+/** `cleanup: keys` is a compaction that begins where retention would delete. */
+function resolveCleanup(config: TopicConfig): Partial<PartitionConfig> & Pick<PartitionConfig, 'cleanup'> {
+  const { cleanup, retentionMs } = config
+  if (cleanup !== 'keys') return { cleanup }
+  if (retentionMs < 0) return { cleanup: 'delete' }
+  const compactionLagMs = Math.max(retentionMs, config.compactionLagMs)
+  return {
+    cleanup: config.retentionBytes < 0 ? 'compact' : 'both',
+    retentionMs: -1,
+    keepsOnlyValues: true,
+    compactionLagMs,
+    compactionLagMsMax: compactionLagMs + config.segmentMs,
   }
 }
 

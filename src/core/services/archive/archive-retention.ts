@@ -53,8 +53,12 @@ export class ArchiveRetentionTask {
       // If the storage was emptied or belongs to another cluster, local segments must not be deleted.
       replica.markArchived(isOurs ? archive.endOffset : 0)
       if (!isOurs || this.#task.isClosed || replica.isRemoved) continue
-      const ageMsOf = (stamp: number): number => clock.now() - replica.wallMsOf(stamp)
       const { config } = replica.cleanupAccess
+      const { until = 0, ms: pausedMs = 0 } = config.agePause ?? {}
+      const ageMsOf = (stamp: number): number => {
+        const appendedAt = replica.wallMsOf(stamp)
+        return clock.now() - appendedAt - (appendedAt < until ? pausedMs : 0)
+      }
       const start = archive.retainedStart(config, ageMsOf, replica.cleanupAccess.deletableEnd('archive-age'))
       if (start <= archive.startOffset) continue
       const isExcess = start === archive.retainedStart(config, ageMsOf, 0)

@@ -6,6 +6,7 @@ export interface TargetCluster {
   readonly hasArchive: boolean
   readonly brokerCount: number
   readonly hasKafkaListener?: boolean
+  readonly featureLevel?: number | undefined
 }
 
 export interface Adaptation {

@@ -31,6 +31,10 @@ export interface Use {
   readonly hasTags?: boolean | undefined
   readonly isOrdered?: boolean | undefined
   readonly deletesDone?: boolean | undefined
+  /** Whether cleanup has deleted waiting jobs of the queue. */
+  readonly hasLostJobs?: boolean | undefined
+  /** Whether a queue with two names merges its jobs without `mergeKeepsLast`. */
+  readonly dropsLastValues?: boolean | undefined
   /** Whether the queue forgets its dead jobs, so that these dead letters are their only copies. */
   readonly hasOnlyCopies?: boolean | undefined
   /** Whether it writes records that a compacted topic refuses. */

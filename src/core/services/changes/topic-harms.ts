@@ -1,17 +1,6 @@
 // What a change to the settings of a topic can do to its uses.
 
-import {
-  isArchived,
-  retentionPeriodMs,
-  retentionSizeBytes,
-  type TopicConfig,
-  compactsJobs,
-  isCompacted,
-  isKeyed,
-  isLower,
-  refusedCopies,
-  type PartitionImage,
-} from '../../cluster/metadata/index.ts'
+import { isArchived, retentionPeriodMs, retentionSizeBytes, type TopicConfig, compactsJobs, isCompacted, isKeyed, isLower, refusedCopies, type PartitionImage, holdsForAllReaders, jobRetentionMs } from '../../cluster/metadata/index.ts'
 import { limits, type Partitioner } from '../../foundation/base/index.ts'
 import { type Harm, hasRecords, implied, note, type RuleTable, selectRules } from './effect.ts'
 
@@ -116,10 +105,13 @@ export function finishedKeysMessage(who: string, topic: string): string {
 
 function* deletion(before: TopicState, after: TopicState): Iterable<Harm> {
   const isSmaller = retentionSizeBytes(after) < retentionSizeBytes(before)
-  const startsCompacting = compactsJobs(after) && !compactsJobs(before)
-  if (isSmaller || startsCompacting || retentionPeriodMs(after) < retentionPeriodMs(before)) {
+  for (const reader of ['queue', 'group'] as const) {
+    const periodMs = reader === 'queue' ? jobRetentionMs : retentionPeriodMs
+    const compacts = (state: TopicState): boolean => reader === 'queue' ? compactsJobs(state) : isCompacted(state) && !holdsForAllReaders(state)
+    const startsCompacting = compacts(after) && !compacts(before)
+    if (!isSmaller && !startsCompacting && periodMs(after) >= periodMs(before)) continue
     const canKeep = !isSmaller && !after.isSqs
-    const harm = { kind: 'deletes', code: 'unfinished-work', on: ['queue', 'group'] } as const
+    const harm = { kind: 'deletes', code: 'unfinished-work', on: [reader] } as const
     const fate = startsCompacting
       ? 'compaction deletes if a later record has their key'
       : 'cleanup can now delete sooner'
@@ -132,15 +124,16 @@ function* deletion(before: TopicState, after: TopicState): Iterable<Harm> {
     yield {
       ...harm,
       when: (use) => !hasRecords(use),
-      isImplied: before.cleanup === after.cleanup && before.keep === after.keep,
+      isImplied: before.cleanup === after.cleanup && (reader === 'queue' ? before.keep === after.keep : holdsForAllReaders(before) === holdsForAllReaders(after)),
       message: (who) =>
         `${who} is idle now, but can later have unfinished records, which ${fate}. ` +
         (canKeep ? keepAdvice(after.name) : 'Leave room for its longest backlog.'),
     }
   }
   const endsHold =
-    before.keep !== 'recent' && after.keep === 'recent' && (historyMs(after) < Infinity || isCompacted(after))
-  const isShorter = endsHold || historyMs(after) < historyMs(before)
+    holdsForAllReaders(before) && !holdsForAllReaders(after) && (historyMs(after) < Infinity || isCompacted(after))
+  const endsKeys = before.cleanup === 'keys' && after.cleanup !== 'keys' && historyMs(after) < Infinity
+  const isShorter = endsHold || endsKeys || historyMs(after) < historyMs(before)
   if (isSmaller || isShorter)
     yield {
       kind: 'deletes',
@@ -302,7 +295,7 @@ export function* unindexedHarms({ name }: TopicState): Iterable<Harm> {
 }
 
 function* expiringKeys(_before: TopicState, after: TopicState): Iterable<Harm> {
-  const limits = (['retentionMs', 'retentionBytes'] as const).filter((name) => after[name] >= 0)
+  const limits = (['retentionMs', 'retentionBytes'] as const).filter((name) => after[name] >= 0 && (name === 'retentionBytes' || after.cleanup !== 'keys'))
   if (after.keyIndex === 'off' || after.cleanup === 'compact' || limits.length === 0) return
   yield note(
     'keys-expire',

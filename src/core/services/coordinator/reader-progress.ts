@@ -4,7 +4,7 @@
 import { type Infer, schema } from '../../foundation/base/index.ts'
 import { isWorkHolder } from '../../data/forwarding/index.ts'
 
-const { isCount, isPartitionNumber, isString, nullable } = schema
+const { isCount, isPartitionNumber, isString, nullable, optional } = schema
 
 export const PARTITION_PROGRESS_SCHEMA = {
   partition: isPartitionNumber,
@@ -13,6 +13,8 @@ export const PARTITION_PROGRESS_SCHEMA = {
   /** The first unfinished offset, and the reader that needs it. */
   firstOffset: isCount,
   holder: isWorkHolder,
+  /** The reader that is at `nextOffset`, if that is not `holder`. */
+  slowest: optional(isWorkHolder),
   /** The leader epoch of the last record that was read, and of the last data loss that was noticed. Both reveal reused offsets. */
   epoch: nullable(isCount),
   lossEpoch: isCount,
@@ -53,8 +55,11 @@ export function combineProgress(entries: Iterable<PartitionProgress>): Partition
   const combined = new Map<number, PartitionProgress>()
   for (const one of entries) {
     const known = combined.get(one.partition) ?? one
+    const { slowest: _, ...first } = one.firstOffset < known.firstOffset ? one : known
+    const { holder, slowest = holder } = one.nextOffset < known.nextOffset ? one : known
     combined.set(one.partition, {
-      ...(one.firstOffset < known.firstOffset ? one : known),
+      ...first,
+      ...(slowest !== first.holder && { slowest }),
       nextOffset: Math.min(known.nextOffset, one.nextOffset),
       epoch: known.epoch === null ? one.epoch : Math.min(known.epoch, one.epoch ?? Infinity),
       lossEpoch: Math.min(known.lossEpoch, one.lossEpoch),

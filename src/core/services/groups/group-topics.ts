@@ -2,7 +2,7 @@
 // locally open partitions.
 
 import { isInternalName, type TopicId } from '../../foundation/base/index.ts'
-import type { TopicImage } from '../../cluster/metadata/index.ts'
+import { type TopicImage, holdsForAllReaders } from '../../cluster/metadata/index.ts'
 import type { GroupTopicLookup } from './machine/state/topics.ts'
 import type { Replica, TopicRouter } from '../../data/replicas/index.ts'
 import { leaderEpochBeforeOffset } from './fetch-positions.ts'
@@ -25,7 +25,7 @@ export function createGroupTopicLookup(routes: TopicRouter, nodeId: number): Gro
       }
     },
     imageOf: (topicId) => routes.image.topicById(topicId),
-    keepsUnfinished: (topicId) => (routes.image.topicById(topicId)?.config.keep ?? 'recent') !== 'recent',
+    keepsUnfinished: (topicId) => holdsForAllReaders(routes.image.topicById(topicId)?.config ?? {}),
     isDeleted: (topicId) => routes.image.isDeleted(topicId),
     hasPartition(topicId, partition) {
       const topic = routes.image.topicById(topicId)

@@ -1,6 +1,7 @@
 // Uses this broker's metadata to determine which topics and partitions are permanently removed. State machines that
 // keep per-topic state use this lookup.
 
+import { holdsForAllReaders } from '../../cluster/metadata/index.ts'
 import type { QueueTopicLookup } from './machine/queue-machine.ts'
 import type { TopicRouter } from '../../data/replicas/index.ts'
 
@@ -8,7 +9,7 @@ export function createQueueTopicLookup(routes: TopicRouter): QueueTopicLookup {
   return {
     imageOf: (topicId) => routes.image.topicById(topicId),
     priorityLevels: (topicId) => routes.image.topicById(topicId)?.config.priorities ?? 1,
-    keepsUnfinished: (topicId) => (routes.image.topicById(topicId)?.config.keep ?? 'recent') !== 'recent',
+    keepsUnfinished: (topicId) => holdsForAllReaders(routes.image.topicById(topicId)?.config ?? {}),
     isDeleted: (topicId) => routes.image.isDeleted(topicId),
     losses: (topicId, partition) => routes.image.losses(topicId, partition),
     partitionsWithLosses: (topicId) =>

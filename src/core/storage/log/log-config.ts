@@ -1,5 +1,7 @@
 // The settings of a log: its segments, its cleanup and its syncs.
 
+import type { AgePause } from '../../foundation/base/index.ts'
+
 export interface LogConfig {
   /** Maximum segment size. If the next batch would exceed this size, the segment is sealed first. */
   readonly segmentBytes: number
@@ -11,12 +13,15 @@ export interface LogConfig {
   readonly deleteRetentionMs: number
   /** If true, compaction retains a tombstone until a later record is compacted too. */
   readonly keepsFinalTombstone?: boolean
+  /** If true, compaction also removes the records without a key, and treats an expired record as a tombstone. */
+  readonly keepsOnlyValues?: boolean
   /** If true, expired tombstones start no compaction while there is dirty data. Its compaction must be due in a bounded time. */
   readonly defersTombstones?: boolean
   /** The share of uncompacted bytes above which a compaction may run early. At one half, it is due in any case. */
   readonly dirtyRatioMin?: number
   /** Maximum age of records, or -1 for no limit. */
   readonly retentionMs: number
+  readonly agePause?: AgePause | undefined
   /** Size limit of the log, or -1 for no limit. */
   readonly retentionBytes: number
   /**

@@ -16,7 +16,7 @@ export interface CleanupConfig extends LogConfig {
   archiveRetentionMs?: number
   archiveRetentionBytes?: number
   keyIndex?: 'off' | 'on'
-  keep?: 'recent' | 'unfinished' | 'both'
+  keep?: 'recent' | 'queues' | 'unfinished' | 'both'
 }
 
 /** States which records of a replica every queue and group has finished. It lapses with the leader epoch. */
@@ -27,6 +27,8 @@ export interface CleanupRelease {
   readonly finishedEnd: number
   /** Below this offset, the records that `findUnfinished` does not select may be removed. 0 forbids sparse cleaning. */
   readonly cleanableEnd: number
+  /** Under `keep: queues`, compaction may run below this offset if it spares what `findUnfinished` selects. */
+  readonly readEnd?: number
   /** Whether some records below `finishedEnd` were only skipped. They stay until their retention ends. */
   readonly mayHaveUnclaimed: boolean
   readonly findUnfinished: CleaningOptions['findUnfinished']
@@ -88,10 +90,13 @@ const DELETION_RULES = {
 
 export type DeletionReason = keyof typeof DELETION_RULES
 
+/** `keep: queues` stops only these deletions. For the others, a user has stated a limit or `deleteDone`. */
+const STOPPED_BY_QUEUES: ReadonlySet<DeletionReason> = new Set(['age', 'archive-age', 'compaction'])
+
 /** Returns the offset below which records may be deleted for a reason. */
 export function computeDeletableEnd(reason: DeletionReason, holds: CleanupHolds): number {
   const rule: DeletionRule = DELETION_RULES[reason]
-  return Math.min(uploadBound(rule, holds), backupBound(rule, holds), workBound(rule, holds))
+  return Math.min(uploadBound(rule, holds), backupBound(rule, holds), workBound(reason, holds))
 }
 
 function uploadBound({ upload }: DeletionRule, { config, archivedEnd }: CleanupHolds): number {
@@ -105,16 +110,19 @@ function backupBound({ backup }: DeletionRule, { backupOffset, isDiskLow }: Clea
   return isDiskLow ? Infinity : backupOffset
 }
 
-function workBound({ work }: DeletionRule, { config, release }: CleanupHolds): number {
+function workBound(reason: DeletionReason, { config, release }: CleanupHolds): number {
+  const { work }: DeletionRule = DELETION_RULES[reason]
   const { cleanup, keyIndex, keep = 'recent' } = config
   if (work === 'spared') {
-    // Sparing an old value while removing a later one could revive a deleted key.
-    const keysReplace = cleanup !== 'delete' || keyIndex === 'on'
+    // Sparing an old value while removing a later one could revive a deleted key. See `sparingNewest` for the exception.
+    const keysReplace = cleanup !== 'delete' || (keyIndex === 'on' && keep !== 'queues')
     return keysReplace ? 0 : (release?.cleanableEnd ?? 0)
   }
+  if (keep === 'queues' && !STOPPED_BY_QUEUES.has(reason)) return Infinity
   const holdsWork = keep !== 'recent' || (NARU_INJECT_BUGS && isBugInjected('hold-without-keep'))
   if (!holdsWork || work === 'overridden' || (work === 'stops-unless-archived' && isArchived(config))) return Infinity
   if (release === null) return NARU_INJECT_BUGS && isBugInjected('expire-without-release') ? Infinity : 0
+  if (reason === 'compaction') return release.readEnd ?? release.finishedEnd
   return work === 'stops-unless-passed' ? release.passedEnd : release.finishedEnd
 }
 

@@ -3,7 +3,7 @@
 // `Partition` uses this class.
 
 import type { CleanupConfig } from './cleanup-holds.ts'
-import { isBugInjected, limits, SerialExecutor } from '../../foundation/base/index.ts'
+import { isBugInjected, limits, SerialExecutor, ageLimitMs } from '../../foundation/base/index.ts'
 import type { Log, LogContext, LogMaintenanceOptions } from '../log/index.ts'
 import type { CommitOutcome } from './high-watermark.ts'
 import type { ProducerStateManager } from './producer-state-manager.ts'
@@ -86,7 +86,7 @@ export class PartitionMaintenance {
       const { cleanup, compactionLagMs: lagMs = 0, compactionLagMsMax: lagMsMax = -1 } = config
       if (cleanup === 'delete') return
       const nowMs = clock.stampMs(appendedAtMax)
-      if (lagMs > 0) this.#aged = { lagMs, endOffset: await this.#log.offsetAtTime(nowMs - lagMs) }
+      if (lagMs > 0) this.#aged = { lagMs, endOffset: await this.#log.offsetAtTime(nowMs - ageLimitMs(lagMs, nowMs, config.agePause)) }
       const laggingEnd = lagMsMax < 0 ? 0 : await this.#log.offsetAtTime(nowMs - lagMsMax)
       this.compactionOverdueEnd = Math.max(laggingEnd, overdueEnd)
     })

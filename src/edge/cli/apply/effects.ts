@@ -1,7 +1,7 @@
 // Plans the steps of a manifest with the state and the uses that the cluster reports. Unlike a dry run on the broker,
 // this needs no permission to make the changes, and each step sees the topic as the earlier steps leave it.
 
-import { resolveTopicConfig, effectiveMinInSyncReplicas } from '../../../core/cluster/metadata/index.ts'
+import { resolveTopicConfig, effectiveMinInSyncReplicas, TOPIC_SETTINGS, type TopicConfigKey } from '../../../core/cluster/metadata/index.ts'
 import {
   type Change,
   planChange,
@@ -148,7 +148,7 @@ function stateOf(
 ): TopicState {
   const merged = { ...settings, ...declared }
   const own = groupOf(merged, 'config')!
-  const { config } = resolveTopicConfig({ ...inheritedConfig, ...own })
+  const { config } = resolveTopicConfig({ ...storedDefaultsOf(inheritedConfig), ...own })
   const { sources } = resolveTopicConfig(own)
   return {
     ...config,
@@ -160,6 +160,14 @@ function stateOf(
     isSqs: isSqsQueue,
     inSyncReplicas: countInSyncReplicas(partitions),
   }
+}
+
+/** Leaves out the defaults that depend on other settings, so that they are derived from the declared ones. */
+function storedDefaultsOf(inheritedConfig: Settings = {}): Settings {
+  if (inheritedConfig['keep'] !== 'queues') return inheritedConfig
+  const { keep: _, ...values } = inheritedConfig
+  const isGiven = ([key, value]: [string, unknown]): boolean => value !== 'keys' && value !== TOPIC_SETTINGS[key as TopicConfigKey]?.default
+  return { inherited: Object.fromEntries(Object.entries(values).filter(isGiven)) }
 }
 
 /** A value that a dry run cannot read counts as equal to that in `other`. */

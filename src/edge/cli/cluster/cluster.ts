@@ -128,13 +128,18 @@ async function upgrade(options: ClusterOptions & { level?: number; dryRun?: bool
   const request = { ...(level === undefined ? {} : { level }), ...(dryRun === true ? { dryRun } : {}) }
   const upgraded = await new ApiClient(options).call<FeatureLevelUpgradeView>('POST', '/v1/cluster/upgrade', request)
   if (options.json === true) return printJson(upgraded)
-  const { featureLevel, was } = upgraded
+  const { featureLevel, was, changes = [] } = upgraded
   if (featureLevel === was) return print(`feature level ${was} is already active\n`)
   await print(
     dryRun === true
       ? `all brokers support feature level ${featureLevel}; the active level is ${was}\n`
       : `raised the feature level from ${was} to ${featureLevel}\n`,
   )
+  if (changes.length > 0)
+    await printTable(
+      ['TOPIC', 'QUEUE', 'SETTING', 'FROM', 'TO'],
+      changes.map(({ topic, queue, setting, from, to }) => [topic, queue, setting, from, to]),
+    )
 }
 
 /** Adds (PUT) or removes (DELETE) a voter and prints the resulting voter set. */

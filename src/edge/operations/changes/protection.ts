@@ -4,7 +4,7 @@ import {
   isCompacted,
   type ProtectedAction,
   protectsData,
-  retentionPeriodMs,
+  holdsForAllReaders, jobRetentionMs,
   retentionSizeBytes,
 } from '../../../core/cluster/metadata/index.ts'
 import type { TopicId } from '../../../core/foundation/base/index.ts'
@@ -65,7 +65,7 @@ async function listHeldPlaces(broker: Broker, group: string): Promise<GroupParti
 
 function holdsForGroups(broker: Broker, topic: string): boolean {
   const { changes, image } = coreOf(broker)
-  return protectsData(image.topicNamed(topic)?.config ?? {}) && changes.stateOf(topic).keep !== 'recent'
+  return protectsData(image.topicNamed(topic)?.config ?? {}) && holdsForAllReaders(changes.stateOf(topic))
 }
 
 /** Resets a group, and warns of each protected topic in which that skips records that `keep` has held for it. */
@@ -143,8 +143,8 @@ export async function checkCopyTarget(
   // `keep` has held nothing for a new queue, and holds nothing in a topic without a queue.
   const own = isNewQueue ? { ...source, keep: 'recent' as const } : source
   // A topic that is about to be created may get any retention.
-  const ownPeriodMs = broker.image.topicNamed(topic) === null ? Infinity : retentionPeriodMs(own)
-  const periodMs = Math.min(ownPeriodMs, Math.max(...protectors.map(retentionPeriodMs)))
+  const ownPeriodMs = broker.image.topicNamed(topic) === null ? Infinity : jobRetentionMs(own)
+  const periodMs = Math.min(ownPeriodMs, Math.max(...protectors.map(jobRetentionMs)))
   const sizeBytes = Math.min(retentionSizeBytes(source), Math.max(...protectors.map(retentionSizeBytes)))
   const holders = new Set([target])
   for (const name of holders) {
@@ -155,7 +155,7 @@ export async function checkCopyTarget(
       (deleteDone || state.keep === 'unfinished') && (tags.length > 0 || merge)
     const isHeld = settings.some(({ tags }) => tags.length === 0)
     const deletesSooner =
-      retentionPeriodMs(isHeld ? state : { ...state, keep: 'recent' }) < periodMs ||
+      jobRetentionMs(isHeld ? state : { ...state, keep: 'recent' }) < periodMs ||
       retentionSizeBytes(state) < sizeBytes ||
       isCompacted(state) ||
       settings.some(dropsSkipped)

@@ -63,7 +63,7 @@ export function explainMissingJob(
 
 /** Explains why an offset within the log has no record. */
 export function explainGap(keep: string | undefined): string {
-  const cleanup = keep === 'unfinished' || keep === 'both' ? `compaction or keep=${keep}` : 'compaction'
+  const cleanup = keep === 'unfinished' || keep === 'both' ? `compaction or keep=${keep}` : 'compaction or retention'
   return (
     'The offset may belong to an aborted transaction, whose records are never delivered, or to the end marker of a ' +
     `transaction. A read with isolation=uncommitted shows aborted records. Otherwise, ${cleanup} has removed the record.`

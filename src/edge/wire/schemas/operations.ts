@@ -60,6 +60,18 @@ export const FeatureLevelUpgradeRequestSchema = z
 export const FeatureLevelUpgradeResponseSchema = z
   .object({
     featureLevel: FeatureLevel.describe('Feature level after the request.'),
+    changes: z
+      .array(
+        z.object({
+          topic: z.string().describe('Topic name.'),
+          queue: z.string().optional().describe('The queue whose jobs the setting affects.'),
+          setting: z.string().describe('Name of the topic or queue setting.'),
+          from: z.string().describe('The value before the upgrade.'),
+          to: z.string().describe('The value after the upgrade.'),
+        }),
+      )
+      .optional()
+      .describe('In a dry run, the topics and queues whose behaviour the upgrade changes. Absent if there are none.'),
     was: FeatureLevel.describe('Feature level before the request.'),
     dryRun: z.boolean().optional().describe('True if this was a dry run and the level was not changed.'),
   })

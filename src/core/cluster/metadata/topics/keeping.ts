@@ -1,5 +1,7 @@
 // Validates the topic settings `keep` and `overdueBytesMax`, and derives how long unfinished records last.
 
+import { hasFeature } from '../features.ts'
+import type { ClusterImage } from '../image.ts'
 import type { InvalidField } from '../topic-config-check.ts'
 import { resolveTopicConfig, type TopicConfig, type TopicConfigPatch } from '../topic-config.ts'
 import { isArchived } from './archiving.ts'
@@ -7,12 +9,18 @@ import { isKeyed } from './key-rules.ts'
 
 /** Validates the explicit settings that a topic would have after a change. */
 export function validateKeep(
+  image: ClusterImage,
   patch: TopicConfigPatch,
   brokerDefaults: TopicConfigPatch,
   isSqs: boolean,
 ): InvalidField[] {
   const { keep, cleanup, keyIndex } = resolveTopicConfig(patch, brokerDefaults).config
   const invalid = (message: string): InvalidField[] => [{ pointer: '/config/keep', code: 'bounds', message }]
+  if (!hasFeature(image, 'keeping') && (keep === 'queues' || cleanup === 'keys')) {
+    const [key, value] = keep === 'queues' ? ['keep', keep] : ['cleanup', cleanup]
+    const message = `cannot be "${value}" until the cluster has been upgraded. Run naru cluster upgrade`
+    return [{ pointer: `/config/${key}`, code: 'bounds', message }]
+  }
   if (keep !== 'recent' && isSqs)
     return invalid('must be "recent" for an SQS queue, whose messages expire with its MessageRetentionPeriod')
   if (keep === 'unfinished' && isKeyed({ cleanup, keyIndex }))
@@ -22,9 +30,19 @@ export function validateKeep(
   return []
 }
 
-/** Returns how long a topic keeps an unfinished record in any tier, or infinity if time does not delete it. */
+/** Whether `keep` holds records for groups and for future queues, and not only for the queues that exist. */
+export function holdsForAllReaders({ keep }: Pick<TopicConfigPatch, 'keep'>): boolean {
+  return keep === 'both' || keep === 'unfinished'
+}
+
+/** Returns how long a topic keeps an unfinished job of a queue, or infinity if time does not delete it. */
+export function jobRetentionMs(config: Readonly<TopicConfig>): number {
+  return config.keep === 'queues' ? Infinity : retentionPeriodMs(config)
+}
+
+/** Returns how long a topic keeps a record that a group has not read, or infinity if time does not delete it. */
 export function retentionPeriodMs(config: Readonly<TopicConfig>): number {
-  if (config.cleanup === 'compact' || config.keep !== 'recent') return Infinity
+  if (config.cleanup === 'compact' || holdsForAllReaders(config)) return Infinity
   return longest(config.retentionMs, isArchived(config) ? config.archiveRetentionMs : 0)
 }
 

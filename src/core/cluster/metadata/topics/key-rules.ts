@@ -6,12 +6,12 @@ type KeySettings = Partial<Pick<TopicConfig, 'cleanup' | 'keyIndex'>>
 
 /** A compacted topic refuses records without a key or with a TTL. */
 export function isCompacted({ cleanup = 'delete' }: KeySettings): boolean {
-  return cleanup !== 'delete'
+  return cleanup === 'compact' || cleanup === 'both'
 }
 
 /** Whether a record replaces the earlier ones with its key. */
 export function isKeyed(config: KeySettings): boolean {
-  return isCompacted(config) || config.keyIndex === 'on'
+  return (config.cleanup ?? 'delete') !== 'delete' || config.keyIndex === 'on'
 }
 
 export function compactsJobs(config: TopicConfig): boolean {

@@ -48,7 +48,7 @@ export function planTopicRestore(
     ...Object.entries(settings).map(([setting, to]) => ({
       topic: name,
       setting,
-      from: before[setting as keyof TopicConfigPatch],
+      from: before[setting as keyof TopicState],
       to,
     })),
     ...deleting.map((queue) => ({ topic: name, queue, setting: 'deleteDone', from: true, to: false })),

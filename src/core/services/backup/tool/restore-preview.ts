@@ -1,5 +1,6 @@
 // Finds the effects of a restore that an operator must know beforehand.
 
+import { type TopicId } from '../../../foundation/base/index.ts'
 import { parsePortableRecord, QUEUES_TOPIC } from '../../../cluster/metadata/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import { batchBytesOf, RecordAttribute, RecordReader } from '../../../storage/record/index.ts'
@@ -42,6 +43,8 @@ export class QueueCollector {
   readonly #topicNames: ReadonlyMap<string, string>
   /** The latest settings of each queue, by record key. */
   readonly #latest = new Map<string, { readonly offset: number; readonly queue: StoredQueue | null }>()
+  /** The topic of each queue that has lost waiting jobs, by the key of its totals. */
+  readonly #lossy = new Map<string, { readonly offset: number; readonly topicId: TopicId | null }>()
 
   constructor({ topics }: Manifest, codec: Codec) {
     this.#codec = codec
@@ -52,6 +55,10 @@ export class QueueCollector {
     return [...this.#latest.keys()].sort().flatMap((key) => this.#latest.get(key)!.queue ?? [])
   }
 
+  get lossyTopicIds(): ReadonlySet<TopicId | null> {
+    return new Set(this.#lossy.values().map(({ topicId }) => topicId))
+  }
+
   read({ topicId }: PartitionBackupManifest, bytes: Uint8Array): void {
     if (this.#topicNames.get(topicId) !== QUEUES_TOPIC) return
     const reader = new RecordReader()
@@ -60,12 +67,15 @@ export class QueueCollector {
       for (let record = reader.next(); record !== null; record = reader.next()) {
         const key = record.key.subarray(record.keyStart, record.keyEnd)
         const name = decoder.decode(key)
-        if (!name.startsWith('queue/') || record.offset < (this.#latest.get(name)?.offset ?? 0)) continue
+        const { offset } = record
+        if (offset < ((this.#latest.get(name) ?? this.#lossy.get(name))?.offset ?? 0)) continue
         const isTombstone = (record.attributes & RecordAttribute.tombstone) !== 0
-        const queue = isTombstone
-          ? null
-          : this.#decodeQueue(key, record.value.subarray(record.valueStart, record.valueEnd))
-        this.#latest.set(name, { offset: record.offset, queue })
+        const value = isTombstone ? null : record.value.subarray(record.valueStart, record.valueEnd)
+        if (name.startsWith('queue/')) this.#latest.set(name, { offset, queue: value && this.#decodeQueue(key, value) })
+        if (!name.startsWith('totals/')) continue
+        const stored = queueRecordCodec.decode({ key, value })
+        const hasLost = stored.kind === 'totals' && stored.totals.lost > 0 && stored.totals.lostBy === undefined
+        this.#lossy.set(name, { offset, topicId: hasLost ? stored.topicId : null })
       }
     }
   }

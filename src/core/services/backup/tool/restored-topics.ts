@@ -1,23 +1,44 @@
 // Decides the settings with which a topic is restored, and which of its records have expired since the backup.
 
 import { isBugInjected, isInternalName } from '../../../foundation/base/index.ts'
-import { isArchived, mayTopicBeArchived, resolveTopicConfig } from '../../../cluster/metadata/index.ts'
+import { isArchived, mayTopicBeArchived, resolveTopicConfig, adoptDefaults, lacksDefaults, type RetentionUses } from '../../../cluster/metadata/index.ts'
 import { appendedAtOf, ttlMsOf } from '../../../storage/record/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { type Adaptation, replaceArchive } from '../topic-adaptation.ts'
 import type { Manifest, PartitionBackupManifest } from './manifest.ts'
 
-/**
- * Returns the topic as it is restored with `--keep-expired`. Time does not delete its records, and a retiring partition
- * stays for as long as it had left when the backup was taken.
- */
-export function withoutExpiry(topic: TopicDefinition, ageMs: number): TopicDefinition {
+/** Returns the topic as it is restored with `--keep-expired`. Time does not delete its records. */
+export function withoutExpiry(topic: TopicDefinition): TopicDefinition {
   if (isInternalName(topic.name)) return topic
-  return {
-    ...topic,
-    config: { ...topic.config, retentionMs: -1, archiveRetentionMs: -1 },
-    retiring: topic.retiring.map((one) => ({ ...one, removeAt: one.removeAt + Math.max(0, ageMs) })),
-  }
+  return { ...topic, config: { ...topic.config, retentionMs: -1, archiveRetentionMs: -1 } }
+}
+
+/** Gives each retiring partition as long as it had left when the backup was taken. */
+export function withPausedRetirement(topic: TopicDefinition, ageMs: number): TopicDefinition {
+  return { ...topic, retiring: topic.retiring.map((one) => ({ ...one, removeAt: one.removeAt + ageMs })) }
+}
+
+/**
+ * Returns the topic as a cluster with the feature `keeping` gets it. It stores its defaults, and the time since the
+ * backup does not count toward the age of its records.
+ */
+export function withKeeping(
+  topic: TopicDefinition,
+  { topicDefaults, createdAt }: Manifest,
+  uses: RetentionUses,
+  nowMs: number,
+): TopicDefinition {
+  if (isInternalName(topic.name)) return topic
+  const { sqs, isDataProtected } = topic
+  const stored = { ...topic.config, ...(isDataProtected && { protected: 'data' as const }) }
+  const { protected: _, ...adopted } = adoptDefaults(stored, topicDefaults, { ...uses, isSqs: sqs !== undefined })
+  const config = lacksDefaults(topic) ? adopted : topic.config
+  // The records of an earlier restore may still be young only because of its pause.
+  const { retentionMs, archiveRetentionMs } = resolveTopicConfig(config).config
+  const { until = -Infinity, ms = 0 } = config.agePause ?? {}
+  const earlierMs = createdAt - until < Math.max(retentionMs, archiveRetentionMs) ? ms : 0
+  const agePause = { until: Math.floor(nowMs), ms: Math.max(0, Math.ceil(nowMs - createdAt)) + earlierMs }
+  return { ...topic, config: { ...config, agePause } }
 }
 
 /**

@@ -2,7 +2,7 @@
 // time of one earlier job usually proves a retry safe without a read.
 
 import { isBugInjected } from '../../../foundation/base/index.ts'
-import { retentionPeriodMs } from '../../../cluster/metadata/index.ts'
+import { jobRetentionMs } from '../../../cluster/metadata/index.ts'
 import { appendedAtOffset, type FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import type { Timers } from '../../../foundation/timers/index.ts'
 import type { QueuePartition } from '../machine/state/queue-partition.ts'
@@ -25,7 +25,7 @@ export class LateRetryDetector {
   async hasAny(queue: QueueState, jobs: readonly RecordLocation[]): Promise<boolean> {
     const { topicId } = queue.name
     const route = this.#host.route(topicId)
-    const periodMs = route === null ? Infinity : retentionPeriodMs(route.config)
+    const periodMs = route === null ? Infinity : jobRetentionMs(route.config)
     if (periodMs === Infinity || (NARU_INJECT_BUGS && isBugInjected('accept-late-retry'))) return false
     for (const { partition, offset } of jobs.toSorted((a, b) => a.offset - b.offset)) {
       const at = queue.partitions.get(partition)

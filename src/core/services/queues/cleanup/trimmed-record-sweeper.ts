@@ -6,6 +6,7 @@
 // its jobs, so that it does not hold them. It also moves past the jobs that compaction has deleted, which counts them.
 // With `deadLetterExpired`, it marks the expired jobs of a queue without receivers as dead.
 
+import { isCompacted } from '../../../cluster/metadata/index.ts'
 import { assert } from '../../../foundation/base/index.ts'
 import type { TimerListener, TimerHandle, Timers } from '../../../foundation/timers/index.ts'
 import { type QueueId, type QueueView, type NextDeliverableRecords } from '../machine/commands.ts'
@@ -111,12 +112,16 @@ export class TrimmedRecordSweeper implements TimerListener {
         const route = fetchPath.route(view.topicId)
         if (route === null) continue
         const unknownStarts = await this.#storeStarts(view, route)
-        const statuses = isFull && route.config.cleanup !== 'delete' ? await fetchPath.statuses(route.topic) : null
+        const { keep, cleanup } = route.config
+        const mayHold = keep === 'queues' && this.#isUnserved(this.#coordinator.queue(view))
+        const statuses = isFull && (cleanup !== 'delete' || mayHold) ? await fetchPath.statuses(route.topic) : null
         for (const { partition } of route.topic.partitions) {
           const state = this.#coordinator.queue(view)?.partitions.get(partition)
           const isDue = isFull || SWEPT_STATES.some((one) => (state?.unacknowledgedCounts[one] ?? 0) > 0)
           if (!isDue || unknownStarts.has(partition) || this.#isClosed) continue
-          const staysPut = route.config.keep === 'recent' && !view.settings.deadLetterExpired
+          // Under the default, a queue skips nothing before it holds up a cleanup, because its tags may still change.
+          const isInTheWay = keep === 'queues' ? isCompacted(route.config) || Boolean(statuses?.get(partition)?.heldWork) : keep !== 'recent'
+          const staysPut = !isInTheWay && !view.settings.deadLetterExpired
           const skipEnd = staysPut ? (statuses?.get(partition)?.compactedEnd ?? 0) : Infinity
           while (await this.#sweep(view, route, partition, skipEnd)) await fetchPath.waiting.yieldToEventLoop()
           await fetchPath.waiting.yieldToEventLoop()
@@ -231,9 +236,10 @@ export class TrimmedRecordSweeper implements TimerListener {
     return Math.max(0, Math.min(OFFSETS_PER_READ, Math.floor(room)))
   }
 
-  #isUnserved({ name, record }: QueueState): boolean {
-    const silentMs = this.#coordinator.receiversOf(name)?.silentMs(this.#context.timers.nowMs()) ?? 0
-    return record!.settings.paused || silentMs >= UNSERVED_AFTER_MS
+  #isUnserved(queue: QueueState | null): boolean {
+    if (!queue?.record) return false
+    const silentMs = this.#coordinator.receiversOf(queue.name)?.silentMs(this.#context.timers.nowMs()) ?? 0
+    return queue.record.settings.paused || silentMs >= UNSERVED_AFTER_MS
   }
 
   /** Returns the first ready jobs that a receiver would find expired, and would mark as dead. */
@@ -311,7 +317,6 @@ export class TrimmedRecordSweeper implements TimerListener {
     logStartOffset: number,
   ): Promise<number[]> {
     const { deadLetterExpired } = queue.record!.settings
-    const isCompacted = route.config.cleanup !== 'delete'
     const gone = state.evicted.lowest(OFFSETS_MAX, 0, logStartOffset)
     // The count of unread losses needs the cancelled offsets until the queue has passed them.
     gone.push(...state.cancelled.lowest(OFFSETS_MAX, 0, Math.min(logStartOffset, state.nextOffset ?? 0)))
@@ -320,7 +325,7 @@ export class TrimmedRecordSweeper implements TimerListener {
       gone.push(...offsets.filter((offset) => offset < logStartOffset))
       // Keep an expired record if it is dead or will be marked as dead, so that users can inspect it.
       const takesExpired = one === 'dead' || deadLetterExpired
-      if (takesExpired && !isCompacted) continue
+      if (takesExpired && route.config.cleanup === 'delete') continue
       const stored = offsets.filter((offset) => offset >= logStartOffset)
       gone.push(...(await this.#findMissing(route, state.partition, stored, takesExpired)))
     }

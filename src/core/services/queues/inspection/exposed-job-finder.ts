@@ -1,4 +1,5 @@
 // Finds the jobs of each queue that cleanup would delete first: the oldest in each partition, and the latest retry.
+// Under `keep: queues`, it finds the oldest job that waits for a worker.
 
 import { retentionPeriodMs, retentionSizeBytes, compactsJobs } from '../../../cluster/metadata/index.ts'
 import { type FetchSessionDependencies, OldestUnreadTimestampCache, RecordCounter } from '../../../data/fetch/index.ts'
@@ -11,6 +12,8 @@ interface JobPlace extends QueueId {
   readonly partition: number
   readonly nextOffset: number
   readonly dueAt?: number | undefined
+  /** Set for the oldest job that waits for a worker under `keep: queues`. A backlog of them stops the producers. */
+  readonly isBacklog?: true
 }
 
 export type ExposedJob = JobPlace & { readonly appendedAt: number }
@@ -41,7 +44,13 @@ export class ExposedJobFinder {
           const from = Math.max(startOffset, at?.nextOffset ?? 0)
           const hasUnread = (at?.countUncancelled(from, end) ?? end - from) > 0
           const unread = { topicId, partition, from, end, tags: record!.settings.tags }
-          const nextOffset = at?.view.firstHeld ?? (hasUnread ? await counter.skipUnreadable(unread) : end)
+          const findUnread = async (): Promise<number> => (hasUnread ? counter.skipUnreadable(unread) : end)
+          if (route.config.keep === 'queues') {
+            const waiting = at?.offsetsIn('ready', 1)[0] ?? at?.deferred[0]?.offset ?? (await findUnread())
+            if (waiting < end) jobs.push({ ...name, partition, nextOffset: waiting, isBacklog: true })
+            if (retentionSizeBytes(route.config) === Infinity) continue
+          }
+          const nextOffset = at?.view.firstHeld ?? (await findUnread())
           if (nextOffset < end) jobs.push({ ...name, partition, nextOffset })
           if (at?.has('waiting') === true) jobs.push({ ...name, partition, ...findLatestRetry(at) })
         }
@@ -53,6 +62,7 @@ export class ExposedJobFinder {
 }
 
 function mayDeleteJobs({ config }: NonNullable<ReturnType<FetchSessionDependencies['route']>>): boolean {
+  if (config.keep === 'queues') return true
   return Math.min(retentionPeriodMs(config), retentionSizeBytes(config)) < Infinity || compactsJobs(config)
 }
 

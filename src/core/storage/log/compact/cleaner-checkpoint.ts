@@ -1,7 +1,7 @@
 // The cleaner checkpoint records compaction progress: keys are unique below `end`, and tombstones can next be removed
 // at `nextHorizon`. File `compacted`, little-endian:
 //
-//   0 u32 CRC of the remaining bytes · 4 u64 end · 12 i64 nextHorizon, ms
+//   0 u32 CRC of the remaining bytes · 4 u64 end · 12 i64 nextHorizon, ms · 20 u64 sparedFrom, if it is set
 //
 // `nextHorizon` is negated if `isFinalTombstone` is set. To an older version, that makes one compaction due.
 //
@@ -21,11 +21,14 @@ export interface CleanerCheckpointFields {
   readonly nextHorizon: number
   /** Set if the only record that awaits its removal is a final tombstone. See `CompactionPlan.keepsFinalTombstone`. */
   readonly isFinalTombstone?: true
+  /** Set if keys are unique only below this offset, because replaced records were spared as unfinished jobs. */
+  readonly sparedFrom?: number
 }
 
 export const NO_DELETE_HORIZON = Number.MAX_SAFE_INTEGER
 
 const FILE_BYTES = 20
+const SPARED_FILE_BYTES = 28
 const EMPTY_CHECKPOINT: CleanerCheckpointFields = { end: 0, nextHorizon: NO_DELETE_HORIZON }
 
 export class CleanerCheckpoint {
@@ -52,13 +55,15 @@ export class CleanerCheckpoint {
 
   write(fields: CleanerCheckpointFields): void {
     this.#fields = fields
-    const bytes = new Uint8Array(FILE_BYTES)
+    const bytes = new Uint8Array(fields.sparedFrom === undefined ? FILE_BYTES : SPARED_FILE_BYTES)
+    if (fields.sparedFrom !== undefined) writeU64(bytes, FILE_BYTES, fields.sparedFrom)
     writeU64(bytes, 4, fields.end)
     writeU64(bytes, 12, fields.isFinalTombstone ? -fields.nextHorizon : fields.nextHorizon)
     writeU32(bytes, 0, this.#codec.crc32(bytes.subarray(4)))
     try {
       const file = this.#disk.open(this.#path, 'create')
       file.write(bytes, 0)
+      if (file.size() > bytes.length) file.truncate(bytes.length)
       file.close()
     } catch (error) {
       // The checkpoint is optional. Without it, the next compaction starts at the beginning of the log.
@@ -76,7 +81,7 @@ export class CleanerCheckpoint {
 
   #read(): CleanerCheckpointFields {
     if (!this.#disk.exists(this.#path)) return EMPTY_CHECKPOINT
-    const bytes = new Uint8Array(FILE_BYTES)
+    const bytes = new Uint8Array(SPARED_FILE_BYTES)
     let count = 0
     try {
       const file = this.#disk.open(this.#path, 'read')
@@ -85,8 +90,8 @@ export class CleanerCheckpoint {
     } catch (error) {
       if (!(error instanceof DiskError)) throw error
     }
-    if (count < FILE_BYTES || readU32(bytes, 0) !== this.#codec.crc32(bytes.subarray(4))) return EMPTY_CHECKPOINT
+    if (count < FILE_BYTES || readU32(bytes, 0) !== this.#codec.crc32(bytes.subarray(4, count))) return EMPTY_CHECKPOINT
     const horizon = readI64(bytes, 12)
-    return { end: readU64(bytes, 4), nextHorizon: Math.abs(horizon), ...(horizon < 0 && { isFinalTombstone: true }) }
+    return { end: readU64(bytes, 4), nextHorizon: Math.abs(horizon), ...(horizon < 0 && { isFinalTombstone: true }), ...(count === SPARED_FILE_BYTES && { sparedFrom: readU64(bytes, FILE_BYTES) }) }
   }
 }

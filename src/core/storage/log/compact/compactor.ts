@@ -18,6 +18,7 @@ import {
   type CompactionTarget,
   Compaction,
   type CompactionOutcome,
+  type CompactionPlan,
   isDeleteHorizonTooFarInFuture,
 } from './compaction.ts'
 
@@ -43,7 +44,7 @@ export interface CompactableLog {
   swap(group: readonly Segment[], end: number, fresh: Segment): Promise<boolean>
 }
 
-export interface CompactionOptions {
+export interface CompactionOptions extends Pick<CompactionPlan, 'isUnfinished' | 'expiredEnd'> {
   /** All records below this offset are committed and will not be truncated. */
   readonly upTo: number
   /** Every replica has synced all records below this offset. Omit it if there are no other replicas. */
@@ -90,7 +91,7 @@ export class Compactor implements CompactionTarget {
     return this.#log.folder
   }
 
-  /** Below this offset, keys are unique and no batch is transactional. */
+  /** Below this offset, keys are unique, apart from spared jobs, and no batch is transactional. */
   get cleanEnd(): number {
     return this.#checkpoint.fields.end
   }
@@ -145,6 +146,8 @@ export class Compactor implements CompactionTarget {
       identityMs,
       isAborted = () => false,
       slotsMax,
+      isUnfinished,
+      expiredEnd,
       stableEnd = Number.POSITIVE_INFINITY,
       markersEnd = Number.POSITIVE_INFINITY,
     }: CompactionOptions,
@@ -156,8 +159,14 @@ export class Compactor implements CompactionTarget {
     const { clock, events } = this.#context
     const startedMs = clock.monotonic()
     const before = this.#log.segments
+    const { end: cleanEnd, sparedFrom } = this.#checkpoint.fields
     const compaction = new Compaction(this, this.#context, {
-      from: cleanSparsely ? end : Math.min(Math.max(this.#checkpoint.fields.end, this.#log.startOffset), end),
+      from: cleanSparsely ? end : Math.min(Math.max(sparedFrom ?? cleanEnd, this.#log.startOffset), end),
+      ...(sparedFrom !== undefined && { cleanEnd }),
+      isUnfinished,
+      expiredEnd,
+      keepsOnlyValues: this.#log.config.keepsOnlyValues === true,
+      segmentMs: this.#log.config.segmentMs,
       upTo: end,
       stableEnd,
       nowMs: clock.now(),

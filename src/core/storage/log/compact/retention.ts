@@ -3,6 +3,7 @@
 // segment is eligible once all of its records have expired. The resulting start offset never exceeds `limit`, the
 // synced end of the log.
 
+import { ageLimitMs } from '../../../foundation/base/index.ts'
 import type { LogConfig } from '../log-config.ts'
 
 interface RetainedSegment {
@@ -47,11 +48,12 @@ export async function computeRetentionStartOffset<S extends RetainedSegment>(
 ): Promise<number> {
   const { config, clock } = log
   const nowMs = clock.nowMs()
+  const limitMs = ageLimitMs(config.retentionMs, nowMs, config.agePause)
   const isExpired = async (segment: S, end: number): Promise<boolean> => {
     if (config.retentionMs < 0 || end > expirableEnd) return false
     // Append times never decrease, so the last batch has not expired if the first has not.
-    if (nowMs - clock.wallMsOf(segment.firstAppendedAt ?? Number.NaN) <= config.retentionMs) return false
-    return nowMs - clock.wallMsOf(await lastAppendedAt(segment)) > config.retentionMs
+    if (nowMs - clock.wallMsOf(segment.firstAppendedAt ?? Number.NaN) <= limitMs) return false
+    return nowMs - clock.wallMsOf(await lastAppendedAt(segment)) > limitMs
   }
   let start = log.startOffset
   let bytes = log.bytes

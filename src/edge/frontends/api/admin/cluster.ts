@@ -2,7 +2,7 @@
 // changes are sent to the controller.
 
 import { unreachable } from '../../../../core/foundation/base/index.ts'
-import { partitionHealth, NEWEST_FEATURE_LEVEL } from '../../../../core/cluster/metadata/index.ts'
+import { partitionHealth, NEWEST_FEATURE_LEVEL, hasFeature } from '../../../../core/cluster/metadata/index.ts'
 import type {
   QuorumReply,
   FeatureLevelUpgradeReply,
@@ -168,7 +168,12 @@ async function upgradeCluster({ broker }: ControlPathDeps, { body }: ControlRequ
   const reply = await broker.member.upgrade(command)
   if (reply.kind === 'level-refused') return problemResponse(featureLevelProblem(reply))
   if (reply.kind !== 'level-raised') return problemResponse(refusalToProblem(reply))
+  const { adopter } = broker.changes
+  const changes = isDryRun && hasFeature(reply.level, 'keeping') ? await adopter.preview() : []
+  if (changes === null) return problemResponse(refusalToProblem({ kind: 'loading' }))
+  if (!isDryRun && (await broker.member.catchUp()) === null) await adopter.adopt()
   const view: FeatureLevelUpgradeView = {
+    ...(changes.length > 0 && { changes }),
     featureLevel: reply.level,
     was: reply.was,
     ...(isDryRun ? { dryRun: true } : {}),

@@ -4,7 +4,7 @@
 // record. If it finds none, a gap batch moves the client to the end of the partition.
 
 import { type MemoryReservation, assert } from '../../../../core/foundation/base/index.ts'
-import { findPartition, type TopicImage, usesAppendTime } from '../../../../core/cluster/metadata/index.ts'
+import { findPartition, type TopicImage, usesAppendTime, holdsForAllReaders } from '../../../../core/cluster/metadata/index.ts'
 import { FetchSession } from '../../../../core/data/fetch/index.ts'
 import type { Replica } from '../../../../core/data/replicas/index.ts'
 import {
@@ -220,7 +220,7 @@ export class PartitionFetch {
     const config = broker.route(this.#topic.id)?.config
     // Compaction and sparse cleaning could remove a record of a shared range.
     // A topic that uses append times is not shared either.
-    this.#shares = config?.cleanup === 'delete' && config.keep === 'recent' && !usesAppendTime(this.#topic)
+    this.#shares = config?.cleanup === 'delete' && !holdsForAllReaders(config) && !usesAppendTime(this.#topic)
     this.#isFollowed = this.#shares && context.converted.noteReader(this.replica, this.#call.session, this.#offset)
     const session = await broker.openFetch({
       topics: [this.#topic.name],

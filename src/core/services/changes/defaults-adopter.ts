@@ -1,0 +1,113 @@
+// Gives the topics and queues from before the feature `keeping` their new defaults, once the cluster has that feature.
+// Each topic changes in one metadata record. Until then, its replicas delete nothing (see data/replicas/maintenance.ts).
+
+import {
+  adoptDefaults,
+  type ClusterImage,
+  hasFeature,
+  lacksDefaults,
+  resolveTopicConfig,
+  type RetentionUses,
+  type TopicCommand,
+  type TopicConfigPatch,
+  type TopicImage,
+} from '../../cluster/metadata/index.ts'
+import type { EventLogger } from '../../foundation/ports/index.ts'
+import { PeriodicTask, type Timers } from '../../foundation/timers/index.ts'
+import type { CoordinatorServiceLifecycle } from '../coordinator/index.ts'
+import type { Use } from './effect.ts'
+import type { UseSurvey } from './use-survey.ts'
+
+export interface DefaultChange {
+  readonly topic: string
+  readonly queue?: string
+  readonly setting: string
+  readonly from: string
+  readonly to: string
+}
+
+interface DefaultsAdopterContext {
+  readonly timers: Timers
+  readonly events: EventLogger
+  readonly survey: UseSurvey
+  readonly topicDefaults: TopicConfigPatch
+  readonly image: () => ClusterImage
+  readonly isController: () => boolean
+  readonly submit: (command: TopicCommand) => Promise<{ readonly kind: string }>
+}
+
+const CHECK_INTERVAL_MS = 1_000
+const CONCURRENT_TOPICS_MAX = 16
+
+export class DefaultsAdopter implements CoordinatorServiceLifecycle {
+  readonly #context: DefaultsAdopterContext
+  readonly #task: PeriodicTask
+
+  constructor(context: DefaultsAdopterContext) {
+    this.#context = context
+    this.#task = new PeriodicTask(context.timers, CHECK_INTERVAL_MS, async () => {
+      if (context.isController()) await this.adopt()
+    })
+  }
+
+  start(): void {
+    this.#task.start()
+  }
+
+  topicChanged(): void {}
+
+  close(): Promise<void> {
+    void this.#task.close()
+    return Promise.resolve()
+  }
+
+  /** Lists the changes of behaviour that `adopt` would make. Resolves to null if a coordinator has not answered. */
+  async preview(): Promise<DefaultChange[] | null> {
+    const changes: DefaultChange[] = []
+    let isComplete = true
+    await this.#forEachOlderTopic(async (topic) => {
+      const usage = await this.#context.survey.collectForUpgrade(topic.name, false)
+      isComplete &&= usage.isComplete
+      changes.push(...this.#listChanges(topic, usage.uses))
+    })
+    return isComplete ? changes.sort((a, b) => Number(a.topic > b.topic) - Number(a.topic < b.topic)) : null
+  }
+
+  /** A topic whose coordinators do not all answer waits for the next call. */
+  async adopt(): Promise<void> {
+    const { image, survey, submit, events } = this.#context
+    if (!hasFeature(image(), 'keeping')) return
+    await this.#forEachOlderTopic(async ({ id, name }) => {
+      const { uses, isComplete } = await survey.collectForUpgrade(name, true)
+      const topic = image().topicById(id)
+      if (!isComplete || this.#task.isClosed || topic === null || !lacksDefaults(topic)) return
+      const { kind } = await submit({ kind: 'alter-topic', name, config: {}, adopts: { id, ...retentionUsesOf(uses) } })
+      const queue = uses.find(({ hasLostJobs }) => hasLostJobs)?.name
+      if (kind === 'altered' && queue !== undefined) events.warn('jobs-not-kept', { topic: name, queue })
+    })
+  }
+
+  *#listChanges({ name: topic, config, sqs }: TopicImage, uses: readonly Use[]): Iterable<DefaultChange> {
+    const { topicDefaults } = this.#context
+    const adopted = adoptDefaults(config, topicDefaults, { ...retentionUsesOf(uses), isSqs: sqs !== undefined })
+    const [before, after] = [config, adopted].map((patch) => resolveTopicConfig(patch, topicDefaults).config)
+    if (before.cleanup !== after.cleanup) yield { topic, setting: 'cleanup', from: before.cleanup, to: after.cleanup }
+    for (const { name: queue = '', dropsLastValues } of uses.filter(({ kind }) => kind === 'queue')) {
+      if (before.keep !== after.keep) yield { topic, queue, setting: 'keep', from: before.keep, to: after.keep }
+      if (dropsLastValues) yield { topic, queue, setting: 'mergeKeepsLast', from: 'false', to: 'true' }
+    }
+  }
+
+  async #forEachOlderTopic(visit: (topic: TopicImage) => Promise<void>): Promise<void> {
+    const topics = [...this.#context.image().topics()].filter((one) => lacksDefaults(one) && one.restoreId === undefined)
+    while (topics.length > 0 && !this.#task.isClosed)
+      await Promise.all(topics.splice(0, CONCURRENT_TOPICS_MAX).map(visit))
+  }
+}
+
+function retentionUsesOf(uses: readonly Use[]): RetentionUses {
+  return {
+    hasResults: uses.some(({ kind }) => kind === 'results' || kind === 'progress'),
+    losesJobs: uses.some(({ hasLostJobs }) => hasLostJobs),
+  }
+}

@@ -1,0 +1,268 @@
+// The rule: the built-in retention never deletes an unfinished job or a live key, and a retention that a user states does.
+
+import { describe, expect, test } from 'bun:test'
+import type { TopicDefaults } from '../../../src/core/cluster/metadata/index.ts'
+import { MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
+import { withInjectedBug } from '../../sim/injected-bugs.ts'
+import { DAY_MS } from './erasure-rig.ts'
+import { KeepingRig } from './keeping-rig.ts'
+
+const QUEUE = 'topics/t/queues/q'
+const LARGE = 'x'.repeat(30_000)
+
+function start(config: object = {}, settings?: ConstructorParameters<typeof KeepingRig>[0]): KeepingRig {
+  const rig = new KeepingRig(settings).start()
+  rig.call('PUT', 'topics/t', { partitions: 1, config })
+  return rig
+}
+
+const dieIf = (name: string) => (value: string) => (value === name ? 'dead' : 'ack')
+const deleteKey = (rig: KeepingRig, key: string) => rig.call('POST', 'topics/t/records', [{ key, tombstone: true }])
+
+describe('a ledger of everything that was created without options', () => {
+  const TOPICS = {
+    plain: {},
+    compacted: { cleanup: 'compact' },
+    both: { cleanup: 'both' },
+    indexed: { keyIndex: 'on' },
+    indexedLog: { keyIndex: 'on', cleanup: 'delete' },
+    guarded: { protected: 'data' },
+    guardedKeys: { protected: 'data', keyIndex: 'on' },
+  }
+  const QUEUES = [...Object.keys(TOPICS), 'auto', 'single'].map((topic) => ({
+    topic,
+    path: topic === 'single' ? 'queues/single' : `topics/${topic}/queues/q`,
+  }))
+  const FATES = { done1: 'ack', dead1: 'dead', retried1: 'retry', running1: null } as const
+
+  function fill(rig: KeepingRig): void {
+    for (const [topic, config] of Object.entries(TOPICS)) rig.call('PUT', `topics/${topic}`, { config })
+    for (const { topic, path } of QUEUES) {
+      rig.call('PUT', path, {})
+      rig.add(topic, Object.keys(FATES).join(' '))
+      rig.serveQueue(path, (value) => FATES[value as keyof typeof FATES])
+      // Each of these replaces an unfinished job.
+      rig.add(topic, 'dead2 retried2 running2 waiting1 waiting2')
+      rig.add(`${topic}?delay=30d`, 'delayed1')
+    }
+    rig.call('PUT', 'topics/store', { config: { keyIndex: 'on' } })
+    rig.add('store', 'quiet1 replaced1 replaced2 deleted1').call('DELETE', 'topics/store/keys/deleted')
+    rig.call('PUT', 'schedules/yearly', { topic: 'other', cron: '0 0 29 2 *', record: { value: 1 } })
+  }
+
+  function check(rig: KeepingRig): void {
+    for (const { topic, path } of QUEUES) {
+      const { dead, lost } = rig.call('GET', path)
+      rig.call('POST', `${path}/redrive`, {})
+      const jobs = [...rig.serveQueue(path), ...rig.serveQueue(path)].sort().join(' ')
+      expect({ topic, dead, lost, jobs }).toEqual({
+        topic,
+        dead: 1,
+        lost: 0,
+        jobs: 'dead1 dead2 delayed1 retried1 retried2 running1 running2 waiting1 waiting2',
+      })
+    }
+    expect(rig.values('store')).toEqual(['quiet1', 'replaced2'])
+    expect(['quiet', 'replaced', 'deleted'].map((key) => rig.key('store', key))).toEqual(['quiet1', 'replaced2', null])
+    expect([rig.key('indexed', 'done'), rig.key('guardedKeys', 'done')]).toEqual(['done1', 'done1'])
+    expect(rig.http('GET', 'schedules/yearly').ok).toBe(true)
+    expect(rig.halts).toEqual([])
+  }
+
+  const passYear = (rig: KeepingRig): KeepingRig => rig.skip(9).skip(180).skip(180)
+
+  test.each(['new', 'upgraded', 'restored', 'restored from before the upgrade'])('keeps %s data for a year', (kind) => {
+    let rig = new KeepingRig(kind.includes('upgrade') ? { raisePolicy: 'hold' } : {}).start()
+    fill(rig)
+    if (kind === 'upgraded') rig.call('POST', 'cluster/upgrade', {})
+    if (kind.startsWith('restored')) {
+      const files = new MemoryBackupFiles()
+      const point = rig.backUp(files)
+      rig = new KeepingRig().start().skip(9).restore(files, point)
+    }
+    check(passYear(rig))
+  })
+
+  test('fails if retention ignores the queues', () => {
+    const rig = new KeepingRig().start()
+    fill(rig)
+    expect(() => withInjectedBug('expire-held-jobs', () => check(passYear(rig)))).toThrow()
+  })
+})
+
+describe('keep=queues', () => {
+  test.each([
+    [{}, 'queues', 'delete'],
+    [{ retentionMs: -1 }, 'queues', 'delete'],
+    [{ retentionBytes: 1e9 }, 'queues', 'delete'],
+    [{ retentionMs: 7 * DAY_MS }, 'recent', 'delete'],
+    [{ archive: 'copy', archiveRetentionMs: DAY_MS }, 'recent', 'delete'],
+    [{ cleanup: 'compact', retentionMs: DAY_MS }, 'queues', 'compact'],
+    [{ cleanup: 'compact', compactionLagMsMax: DAY_MS }, 'recent', 'compact'],
+    [{ keyIndex: 'on' }, 'queues', 'keys'],
+    [{ keyIndex: 'on', protected: 'data' }, 'queues', 'keys'],
+    [{ keyIndex: 'on', retentionMs: DAY_MS }, 'recent', 'delete'],
+    [{ keyIndex: 'on', retentionMs: DAY_MS, cleanup: 'keys', keep: 'queues' }, 'queues', 'keys'],
+  ])('a topic with %j has keep=%s and cleanup=%s', (config, keep, cleanup) => {
+    expect(start(config).call('GET', 'topics/t').config).toMatchObject({ keep: { value: keep }, cleanup: { value: cleanup } })
+  })
+
+  test('lets the messages of an SQS queue expire, even without a stated retention', () => {
+    const rig = new KeepingRig().start()
+    rig.sqs('CreateQueue', { QueueName: 't' })
+    rig.call('PATCH', 'topics/t', { config: { retentionMs: null } })
+    expect(rig.setting('t', 'keep')).toStartWith('recent')
+  })
+
+  test('holds nothing for a group, or after the last queue is deleted', () => {
+    const rig = start().add('t', 'a1')
+    rig.call('PUT', QUEUE, {})
+    const offsets = [{ topicId: rig.broker.image.topicNamed('t')!.id, partition: 0, nextOffset: 0 }]
+    rig.run(rig.broker.groups.commit({ group: 'g', member: null, generation: null, offsets }))
+    expect(rig.skip(8).values('t')).toEqual(['a1'])
+    rig.call('DELETE', QUEUE)
+    rig.pass(30_000)
+    expect(rig.values('t')).toEqual([])
+  })
+
+  test('names an abandoned queue before its jobs are due, and in the error that stops its producers', () => {
+    const rig = start({ overdueBytesMax: 65_536 })
+    rig.call('PUT', QUEUE, {})
+    rig.add('t', 'a1').serveQueue(QUEUE, () => 'dead')
+    rig.call('PUT', 'topics/t/queues/forgotten', { from: 'latest' })
+    rig.add('t', 'b1 c1 d1', { value: `<${LARGE}>` }).serveQueue(QUEUE)
+    expect(rig.skip(6).risks).toEqual(['work-at-risk forgotten'])
+    const write = () => rig.http('POST', 'topics/t/records', [{ value: 1 }])
+    expect(write().ok).toBe(true)
+    rig.skip(2)
+    expect(write()).toMatchObject({ code: 'work-overdue', detail: expect.stringContaining('queue "forgotten"') })
+    rig.call('DELETE', 'topics/t/queues/forgotten')
+    rig.pass(10_000)
+    expect(write().ok).toBe(true)
+  })
+
+  test('moves an idle queue past the records that lack its tags', () => {
+    const rig = start()
+    rig.call('PUT', QUEUE, { tags: ['mine'] })
+    rig.add('t', 'a1').add('t', 'b1', { tags: ['mine'] }).add('t', 'c1')
+    rig.skip(8).pass(90_000)
+    expect(rig.values('t')).toEqual(['b1'])
+  })
+
+  test.each([{}, { cleanup: 'compact' }, { cleanup: 'both' }, { keyIndex: 'on' }, { keyIndex: 'on', cleanup: 'delete' }])(
+    'keeps the disk use of %j flat for a year with a few dead jobs',
+    (config) => {
+      const rig = start({ ...config, overdueBytesMax: 200_000 })
+      rig.call('PUT', QUEUE, {})
+      const counts: number[] = []
+      for (let round = 0; round < 26; round++) {
+        if (round % 10 === 0) rig.add('t', 'a1')
+        rig.add('t', 'a2 b2', { value: `<${LARGE}>` }).serveQueue(QUEUE, dieIf('a1'))
+        counts.push(rig.skip(14).values('t').length)
+      }
+      expect(Math.max(...counts)).toBeLessThanOrEqual(3 + 4)
+      expect(rig.call('GET', QUEUE)).toMatchObject({ dead: 3, lost: 0 })
+      expect(rig.risks).toEqual([])
+    },
+  )
+
+  describe.each([{ cleanup: 'compact' }, { cleanup: 'both' }, { keyIndex: 'on' }])('with %j', (config) => {
+    function holdDeletedKey(): KeepingRig {
+      const rig = start(config)
+      rig.call('PUT', QUEUE, {})
+      rig.add('t', 'a1 a2 b1 b2').serveQueue(QUEUE, dieIf('a1'))
+      deleteKey(rig, 'a')
+      deleteKey(rig, 'b')
+      for (const { receipt } of rig.call('POST', `${QUEUE}/receive?limit=9`).records)
+        rig.call('POST', `${QUEUE}/ack`, { receipts: [receipt] })
+      return rig.skip(9).skip(2).skip(2)
+    }
+
+    test('keeps the tombstone of a key for as long as its older job is unfinished', () => {
+      const rig = holdDeletedKey()
+      expect(rig.values('t')).toEqual(['a1', ''])
+      rig.call('DELETE', QUEUE)
+      expect(rig.skip(2).values('t')).not.toContain('a1')
+      expect(rig.skip(2).values('t')).toEqual([])
+    })
+
+    test('shows a compaction that removes that tombstone', () => {
+      expect(withInjectedBug('revive-held-value', holdDeletedKey).values('t')).toEqual(['a1'])
+    })
+  })
+})
+
+describe('cleanup=keys', () => {
+  test('removes everything but the live values once retention would', () => {
+    const rig = start({ keyIndex: 'on' }).add('t', 'a1 b1 b2 c1 d1 e1')
+    rig.add('t?ttl=1h', 'c2').add('t?ttl=20d', 'd2')
+    rig.call('POST', 'topics/t/records', [{ value: '<keyless>' }])
+    deleteKey(rig, 'e')
+    expect(rig.skip(6).values('t')).toEqual(expect.arrayContaining(['b1', 'keyless']))
+    expect(rig.skip(3).skip(2).values('t')).toEqual(['a1', 'b2', 'd2'])
+    expect(rig.http('PUT', 'topics/t/keys/a', 1, { 'if-none-match': '*' }).code).toBe('precondition-failed')
+    rig.skip(10).skip(2)
+    expect(['a', 'b', 'c', 'd', 'e'].map((key) => rig.key('t', key))).toEqual(['a1', 'b2', null, null, null])
+    expect(rig.broker.route(rig.broker.image.topicNamed('t')!.id)!.replica(0)!.bytes).toBeLessThan(1_000)
+  })
+
+  test('does not apply to results, unless their topic already had keys', () => {
+    const rig = start()
+    for (const name of ['empty', 'store']) rig.call('PUT', `topics/${name}`, { config: { keyIndex: 'on' } })
+    rig.add('store', 'a1')
+    const cleanups = ['new', 'empty', 'store'].map((results) => {
+      rig.call('PUT', `topics/t/queues/${results}`, { results })
+      return rig.setting(results, 'cleanup')
+    })
+    expect(cleanups).toEqual(['delete (default)', 'delete (default)', 'keys (default)'])
+  })
+})
+
+describe('the defaults of a broker', () => {
+  test.each(['lone', 'hold'] as const)('stay with a topic that has stored them (%s)', (raisePolicy) => {
+    const topicDefaults: TopicDefaults = { partitions: 1, replicationFactor: 1, config: { retentionMs: -1 } }
+    const rig = start({}, { topicDefaults, raisePolicy }).add('t', 'a1')
+    rig.call('POST', 'cluster/upgrade', {})
+    topicDefaults.config = { segmentMs: 1_000 }
+    expect(rig.skip(9).values('t')).toEqual(['a1'])
+    expect([rig.setting('t', 'retentionMs'), rig.setting('t', 'segmentMs')]).toEqual(['-1 (broker)', `${DAY_MS} (default)`])
+  })
+})
+
+describe('the upgrade', () => {
+  test('lists its changes, and leaves results and a topic that has lost jobs as they were', () => {
+    const rig = start({}, { raisePolicy: 'hold' })
+    rig.call('PUT', 'topics/lossy/queues/q', {})
+    rig.add('lossy', 'a1').skip(8)
+    rig.call('PUT', QUEUE, { results: 'results', order: 'key', merge: true, mergeKeepsLast: false })
+    rig.call('PUT', 'queues/single', { merge: true, mergeKeepsLast: false })
+    rig.call('PUT', 'topics/store', { config: { keyIndex: 'on' } })
+    for (const config of [{ keep: 'queues' }, { cleanup: 'keys' }])
+      expect(JSON.stringify(rig.http('PATCH', 'topics/store', { config }))).toContain('naru cluster upgrade')
+    expect(rig.call('POST', 'cluster/upgrade', { dryRun: true }).changes).toEqual([
+      { topic: 'store', setting: 'cleanup', from: 'delete', to: 'keys' },
+      { topic: 't', queue: 'q', setting: 'keep', from: 'recent', to: 'queues' },
+      { topic: 't', queue: 'q', setting: 'mergeKeepsLast', from: 'false', to: 'true' },
+    ])
+    expect(rig.setting('t', 'keep')).toBe('recent (default)')
+    rig.call('POST', 'cluster/upgrade', {})
+    expect([rig.setting('t', 'keep'), rig.setting('lossy', 'keep')]).toEqual(['queues (default)', 'recent (broker)'])
+    expect([rig.setting('store', 'cleanup'), rig.setting('results', 'cleanup')]).toEqual(['keys (default)', 'delete (default)'])
+    expect([QUEUE, 'queues/single'].map((path) => rig.call('GET', path).settings.mergeKeepsLast === true)).toEqual([true, false])
+    expect(rig.complaints).toContain('jobs-not-kept')
+  })
+})
+
+describe('a restore', () => {
+  test('does not count the time since its point toward the age of records, but toward their TTL', () => {
+    const files = new MemoryBackupFiles()
+    const source = start().add('t', 'a1').add('t?ttl=5d', 'b1').skip(2)
+    const rig = new KeepingRig().start().skip(11).restore(files, source.backUp(files))
+    expect(rig.warnings).toEqual([])
+    expect(rig.skip(4).call('GET', 'topics/t/records?from=earliest').records).toMatchObject([{ value: '<a1>' }])
+    const second = new MemoryBackupFiles()
+    const again = new KeepingRig().start().skip(30).restore(second, rig.backUp(second))
+    expect(again.skip(0.5).values('t')).toContain('a1')
+    expect([rig.skip(2).values('t'), again.skip(2).values('t')]).toEqual([[], []])
+  })
+})
