@@ -16,7 +16,7 @@ export function addBackupCommand(program: Command): void {
       `
 Examples:
   naru backup create /mnt/backups/naru        a later run copies only new records
-  naru backup create s3://bucket/naru --keep 7d
+  naru backup create s3://bucket/naru --keep 30d
   naru backup read s3://bucket/naru orders | naru produce orders --format record
   naru backup verify /mnt/backups/naru
   naru backup restore /mnt/backups/naru --server new-broker:7070`,
@@ -45,7 +45,7 @@ Examples:
   ]
   add('create', 'copy all records, group offsets, queues, schedules and keys to a folder or S3').option(
     '--keep <duration>',
-    'keep each replaced point this long, such as 7d; 0s deletes them (default: the duration of the previous run)',
+    'keep each replaced point this long, such as 30d, or 0 for none (default: the last duration given, or a point a day for a week)',
     parseKeepOption,
   )
   add('list', 'list the points in time that a backup keeps')
@@ -63,7 +63,7 @@ Examples:
 }
 
 function parseKeepOption(text: string): number {
-  const ms = parseDurationMs(text)
+  const ms = text === '0' ? 0 : parseDurationMs(text)
   if (ms === null)
     throw new InvalidArgumentError(
       'Expected a number of days, such as 7d for a week or 30d for a month. The unit m means minutes.',

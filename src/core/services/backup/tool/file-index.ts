@@ -8,6 +8,7 @@ import {
   type FileIndex,
   type IndexedFile,
   type PartitionBackupManifest,
+  type Point,
   topicPartitionMapKey,
 } from './manifest.ts'
 
@@ -27,10 +28,25 @@ export function addPoint(index: FileIndex, sequence: number, copies: readonly Pa
   })
 }
 
-/** Removes the files that only the points before `sequence` use. */
-export function dropPointsBefore(index: FileIndex, sequence: number): FileIndex {
+/** Returns the sequence number of each point. `points` are newest first, and the first has the number `newest`. */
+export function sequencesOf(points: readonly Point[], newest: number): number[] {
+  let sequence = newest + 1
+  return points.map(({ skipped = 0 }) => (sequence -= 1 + skipped))
+}
+
+/** Removes the files that none of the points with these sequence numbers uses. They must be in descending order. */
+export function retainPoints(index: FileIndex, sequences: readonly number[]): FileIndex {
+  const isUsed = ({ first, last = Infinity }: IndexedFile): boolean => {
+    let [low, high] = [0, sequences.length]
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      if (sequences[middle] > last) low = middle + 1
+      else high = middle
+    }
+    return sequences[low] >= first
+  }
   return index
-    .map((one) => ({ ...one, entries: one.entries.filter(({ last = Infinity }) => last >= sequence) }))
+    .map((one) => ({ ...one, entries: one.entries.filter(isUsed) }))
     .filter(({ entries }) => entries.length > 0)
 }
 

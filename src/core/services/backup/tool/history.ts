@@ -22,6 +22,11 @@ export function pointsOf({ id, createdAt, history }: Manifest): Point[] {
   return [{ id, createdAt }, ...(history?.earlier ?? [])]
 }
 
+/** Returns how long the location keeps its points, or undefined if no run has stated that. */
+export function statedKeepMs(manifest: Manifest | null): number | undefined {
+  return manifest?.history?.isDefault === true ? undefined : manifest?.history?.keepMs
+}
+
 function keeps(manifest: Manifest, point: Point): boolean {
   return pointsOf(manifest).some(({ id }) => id === point.id)
 }
@@ -75,12 +80,11 @@ export async function isPointDropped(context: BackupToolContext, point: Point): 
   return typeof newest !== 'string' && !keeps(newest, point)
 }
 
-/** Reads each point, newest first, and ends at one that was dropped meanwhile. A text describes a damaged manifest. */
+/** Reads each point, newest first, and skips those that were dropped meanwhile. A text describes a damaged manifest. */
 export async function* readPoints(context: BackupToolContext, newest: Manifest): AsyncGenerator<Manifest | string> {
   for (const point of pointsOf(newest)) {
     const manifest = await readPoint(context, newest, point)
-    if (typeof manifest === 'string' && (await isPointDropped(context, point))) return
-    yield manifest
+    if (typeof manifest !== 'string' || !(await isPointDropped(context, point))) yield manifest
   }
 }
 
@@ -163,7 +167,8 @@ export async function findDroppedTopics(
   next: Manifest,
 ): Promise<string[]> {
   const kept = new Set(pointsOf(next).map(({ id }) => id))
-  // A topic id never returns, so the oldest kept point has every dropped point's topic that any kept point has.
+  // A topic id never returns, so the oldest kept point has every expired point's topic that any kept point has. A point
+  // that is dropped before it expires has no topic that the next one lacks.
   const oldestKept = next.history?.earlier.at(-1)
   const seen = userTopicIds(next)
   const dropped: string[] = []

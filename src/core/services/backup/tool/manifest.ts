@@ -137,8 +137,10 @@ const MANIFEST_SCHEMA = {
     objectWith({
       /** How long a point stays after the next one was created. */
       keepMs: isCount,
-      /** The other points of the location, newest first. Only the oldest are ever dropped, so there are no gaps. */
-      earlier: listOf(objectWith({ id: isRandomId, createdAt: isCount })),
+      /** Set if no run has stated a duration. `keepMs` is then 0, because older versions cannot prune a history with gaps. */
+      isDefault: optional(schema.isBoolean),
+      /** The other points of the location, newest first. `skipped` counts the dropped points that directly followed one. */
+      earlier: listOf(objectWith({ id: isRandomId, createdAt: isCount, skipped: optional(isCount) })),
     }),
   ),
 }
@@ -146,7 +148,7 @@ const MANIFEST_SCHEMA = {
 export type Manifest = Infer<typeof MANIFEST_SCHEMA>
 export const isManifest = objectWith(MANIFEST_SCHEMA)
 
-export type Point = Pick<Manifest, 'id' | 'createdAt'>
+export type Point = NonNullable<Manifest['history']>['earlier'][number]
 export type NumberedFolder = 'points' | 'manifests' | 'uploads'
 
 export function randomId(random: Random): string {

@@ -4,6 +4,11 @@
 // A point has the time of a broker's clock, which can be wrong. The tool's clock and the times of the other points are
 // the witnesses against it. A doubtful time only ever keeps points longer.
 
+import type { Point } from './manifest.ts'
+
+const DAY_MS = 86_400_000
+/** How long a location keeps its points unless a run has stated a duration. */
+export const DEFAULT_KEEP_MS = 7 * DAY_MS
 /** Smaller differences between clocks, or between two intervals of a schedule, raise no doubt. */
 export const CLOCK_TOLERANCE_MS = 2 * 3_600_000
 /** The time that an operator has to correct a clock that has jumped. It ends before the next daily run. */
@@ -22,6 +27,17 @@ export function countKeptPoints(
 ): { count: number; doubted: number } {
   const count = countUnexpired(times, keepMs, Math.min(toolNowMs, times[0] - sumRecentJumps(times)))
   return { count, doubted: count - countUnexpired(times, keepMs, Math.min(toolNowMs, times[0])) }
+}
+
+/**
+ * Applies the default rule to the earlier points, which are newest first. The point that a run replaces is dropped if an
+ * older one is from the same day, unless it has the last copy of a topic.
+ */
+export function thinPoints(earlier: readonly Point[], hasLastCopy: boolean): readonly Point[] {
+  const [replaced, older] = [earlier.at(0), earlier.at(1)]
+  if (replaced === undefined || older === undefined || hasLastCopy) return earlier
+  if (Math.floor(replaced.createdAt / DAY_MS) !== Math.floor(older.createdAt / DAY_MS)) return earlier
+  return [{ ...older, skipped: (older.skipped ?? 0) + 1 }, ...earlier.slice(2)]
 }
 
 function countUnexpired(times: readonly number[], keepMs: number, nowMs: number): number {

@@ -3,15 +3,7 @@
 import type { TopicPartitionId } from '../../../cluster/metadata/index.ts'
 import { forEachConcurrently } from './concurrency.ts'
 import { BackupError, type BackupFiles, type BackupToolContext } from './context.ts'
-import {
-  findPoint,
-  isPointDropped,
-  readManifest,
-  readNewestPoint,
-  readPoint,
-  readPointFile,
-  readPoints,
-} from './history.ts'
+import { findPoint, isPointDropped, readManifest, readNewestPoint, readPoint, readPointFile, readPoints, statedKeepMs } from './history.ts'
 import {
   type DataFile,
   dataFileName,
@@ -138,7 +130,7 @@ async function verifyOtherFiles(
 
 /** In a history, several files describe the newest point, and reading the point has needed only one of them. */
 async function verifyNewestDocuments(context: BackupToolContext, newest: Manifest): Promise<string[]> {
-  if (newest.history === undefined) return []
+  if (newest.history === undefined || statedKeepMs(newest) === 0) return []
   const progress = await readProgress(context)
   // The first run is still writing these files.
   if (typeof progress !== 'string' && progress.id === newest.id && progress.previousId === null) return []
