@@ -243,5 +243,6 @@ function buildTopicListView(
 function toListedTopic(topic: TopicImage): ListedTopic {
   const { id, name, replicationFactor } = topic
   const partitions = topic.partitions.filter(({ partition }) => !isSealed(topic, partition))
-  return { topic: name, topicId: id, partitions: partitions.length, replicationFactor }
+  const replicas = Math.min(...partitions.map((one) => one.replicas.length - (one.adding?.length ?? 0)))
+  return { topic: name, topicId: id, partitions: partitions.length, replicationFactor, replicas }
 }
