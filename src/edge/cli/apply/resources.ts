@@ -101,6 +101,7 @@ export function defaultsOf({ kind, topic, name, settings }: Resource): Settings 
       return {
         ...tableDefaults(QUEUE_SETTINGS),
         ...(groupOf(settings, 'push') && DEFAULT_PUSH_RETRIES),
+        ...(settings['merge'] === true && { mergeKeepsLast: true }),
         deadLetter: `${topic}.${name}.dead`,
         push: null,
       }
