@@ -1,7 +1,7 @@
 export { ChangeService, type ProtectionRefusal } from './changes.ts'
 export { type Effect, EFFECT_KINDS, type Usage, type Use, USE_KINDS } from './effect.ts'
 export { type PlanOptions, type Change, planChange, UNKNOWN_USAGE } from './plan.ts'
-export { type PartitionChange, partitionChangeWarning } from './partition-harms.ts'
+export { type PartitionChange } from './partition-harms.ts'
 export { countInSyncReplicas, keepAdvice, type TopicState } from './topic-harms.ts'
 export type { WebhookChange } from './webhook-harms.ts'
 export { type QueueChange } from './queue-harms.ts'

@@ -13,7 +13,7 @@ export type PartitionChange =
 const MOVED_KEYS = 'Some keys move to another partition, so their new records may be read before their older ones.'
 
 /** Describes what adding partitions or retiring an active partition does to the keys of a topic. */
-export function partitionChangeWarning(change: 'grow' | 'retire', compacts: boolean): string {
+function partitionChangeWarning(change: 'grow' | 'retire', compacts: boolean): string {
   if (!compacts) return `${MOVED_KEYS} Use naru topic resize to keep each key in order.`
   return change === 'grow'
     ? `${MOVED_KEYS} The topic is compacted, so a moved key keeps its old value in its old partition, even after you delete the key.`

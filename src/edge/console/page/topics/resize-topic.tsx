@@ -61,7 +61,7 @@ export function ResizeTopicDialog({ topic, onClose, onDone }: ResizeTopicDialogP
         {keepsOrder
           ? 'New partitions replace the current ones, which consumers finish first.'
           : `About ${movedPercent}% of the keys will map to a new partition.`}
-        {isCompacted && ' The topic is compacted, so these keys keep their old values even after you delete them.'}
+        {isCompacted && ' The topic is compacted, so it can grow only while it is empty.'}
       </p>
     </FormDialog>
   )
