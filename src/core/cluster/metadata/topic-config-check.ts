@@ -53,7 +53,8 @@ export function checkTopicConfig(
  */
 export function isStoredTopicConfig(value: unknown): value is TopicConfigPatch {
   if (!schema.isObject(value)) return false
-  const { inherited = {}, agePause, ...stated } = value
+  const { inherited = {}, agePause, keysPlacedBy = 'user', ...stated } = value
+  if (keysPlacedBy !== 'user' && keysPlacedBy !== 'kafka') return false
   return areStoredSettings(stated) && areStoredSettings(inherited) && isAgePause(agePause)
 }
 

@@ -131,6 +131,11 @@ export class TopicRoutingTable {
     return this.active.length > 1 && (this.config.kafkaProducers === 'on' || this.partitioner !== 'naru')
   }
 
+  /** Whether Kafka clients have placed the topic's keys with a partitioner that is unknown. */
+  get lacksPartitioner(): boolean {
+    return this.topic.config.keysPlacedBy === 'kafka' && this.partitioner === 'naru' && this.active.length > 1
+  }
+
   get slots(): HashSlotToPartitionTable {
     this.#slots ??= new HashSlotToPartitionTable(this.active, this.partitioner)
     return this.#slots
