@@ -31,6 +31,8 @@ export interface Use {
   readonly hasTags?: boolean | undefined
   readonly isOrdered?: boolean | undefined
   readonly deletesDone?: boolean | undefined
+  /** The tags of a queue that has completed jobs. */
+  readonly finishedTags?: readonly string[] | undefined
   /** Whether cleanup has deleted waiting jobs of the queue. */
   readonly hasLostJobs?: boolean | undefined
   /** Whether a queue with two names merges its jobs without `mergeKeepsLast`. */
