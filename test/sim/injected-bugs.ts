@@ -30,6 +30,7 @@ const SIMULATION_BY_BUG = {
   'release-retries': 'cluster',
   'expire-without-release': 'cluster',
   'skip-cleaning': 'cluster',
+  'expire-held-jobs': 'cluster',
   'release-deferred': 'ledger',
   'forget-unfinished-ids': 'job-model',
   'hold-without-keep': 'ledger',

@@ -1,7 +1,8 @@
 // The rule: the built-in retention never deletes an unfinished job or a live key, and a retention that a user states does.
 
-import { describe, expect, test } from 'bun:test'
+import { describe, expect, spyOn, test } from 'bun:test'
 import type { TopicDefaults } from '../../../src/core/cluster/metadata/index.ts'
+import { HeldJobs } from '../../../src/core/storage/log/compact/held-jobs.ts'
 import { MemoryBackupFiles } from '../../sim/cluster/backup/tool.ts'
 import { withInjectedBug } from '../../sim/injected-bugs.ts'
 import { DAY_MS } from './erasure-rig.ts'
@@ -187,7 +188,8 @@ describe('keep=queues', () => {
     })
 
     test('shows a compaction that removes that tombstone', () => {
-      expect(withInjectedBug('revive-held-value', holdDeletedKey).values('t')).toEqual(['a1'])
+      using _ = spyOn(HeldJobs.prototype, 'mayHaveKeyOf').mockReturnValue(false)
+      expect(holdDeletedKey().values('t')).toEqual(['a1'])
     })
   })
 })
@@ -248,7 +250,7 @@ describe('the upgrade', () => {
     rig.call('POST', 'cluster/upgrade', {})
     expect([rig.setting('t', 'keep'), rig.setting('lossy', 'keep')]).toEqual(['queues (default)', 'recent (broker)'])
     expect([rig.setting('store', 'cleanup'), rig.setting('results', 'cleanup')]).toEqual(['keys (default)', 'delete (default)'])
-    expect([QUEUE, 'queues/single'].map((path) => rig.call('GET', path).settings.mergeKeepsLast === true)).toEqual([true, false])
+    expect([QUEUE, 'queues/single'].map((path) => rig.call('GET', path).mergeKeepsLast === true)).toEqual([true, false])
     expect(rig.complaints).toContain('jobs-not-kept')
   })
 })

@@ -167,8 +167,6 @@ type BrokerBug =
   | 'run-final-early'
   /** A new coordinator does not watch the batches of the final jobs that are already held. */
   | 'forget-held-finals'
-  /** Compaction removes the tombstone of a key although it spares an older job with that key. */
-  | 'revive-held-value'
   /** Under `keep: queues`, retention deletes unfinished jobs. */
   | 'expire-held-jobs'
   /** With `mergeKeepsLast`, a run covers the last job of its key although that has another value. */

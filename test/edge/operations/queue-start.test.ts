@@ -1,0 +1,39 @@
+// A new queue needs `from` if it would run finished jobs again or push a history, and merges without dropping a last value.
+
+import { expect, test } from 'bun:test'
+import { KeepingRig } from './keeping-rig.ts'
+
+const PUSH = { push: { url: 'https://example.com/hook' } }
+
+test.each([
+  ['finished', {}, {}, false],
+  ['finished', {}, { from: 'earliest' }, true],
+  ['finished', {}, { from: 'latest' }, true],
+  ['finished', {}, { tags: ['a'] }, true],
+  ['finished', { tags: ['a'] }, { tags: ['a'] }, false],
+  ['finished', { tags: ['a'] }, { tags: ['b'] }, true],
+  ['waiting', {}, {}, true],
+  ['waiting', {}, PUSH, false],
+  ['waiting', {}, { ...PUSH, from: 'latest' }, true],
+  ['no', {}, PUSH, true],
+])('with %s jobs in a queue with %j, a second queue with %j is created: %p', (jobs, first, second, isCreated) => {
+  const rig = new KeepingRig().start()
+  rig.call('PUT', 'topics/t/queues/q', first)
+  if (jobs !== 'no') rig.add('t', 'a1', { tags: ['a'] })
+  if (jobs === 'finished') rig.serveQueue('topics/t/queues/q')
+  const reply = rig.http('PUT', 'topics/t/queues/typo', second)
+  expect(reply).toMatchObject(isCreated ? { ok: true } : { code: 'queue-differs', detail: expect.stringContaining('"from"') })
+  expect(rig.http('GET', 'topics/t/queues/typo').ok).toBe(isCreated)
+  expect(rig.http('PUT', 'topics/t/queues/q', first).ok).toBe(true)
+})
+
+test.each([
+  [{}, ['a1', 'a3']],
+  [{ mergeKeepsLast: false }, ['a1']],
+])('a merging queue with two names and %j runs %j', (settings, values) => {
+  const rig = new KeepingRig().start()
+  rig.call('PUT', 'topics/t/queues/q', { order: 'key', merge: true, ...settings })
+  rig.call('PUT', 'topics/t/queues/q', { merge: true })
+  rig.add('t', 'a1 a2 a3')
+  expect([1, 2, 3].flatMap(() => rig.serveQueue('topics/t/queues/q'))).toEqual(values)
+})
