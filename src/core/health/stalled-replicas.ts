@@ -1,5 +1,5 @@
-// Detects in-sync replicas that hold back the commits of partitions that this broker leads. The metadata shows nothing
-// in this case: a leader never leaves the ISR, and a follower stays for as long as the topic's lag settings allow.
+// Detects replicas that make no progress in the partitions that this broker leads. The metadata does not show that: a
+// leader never leaves the ISR, a follower stays for as long as the topic's lag settings allow, and a move has no deadline.
 
 import type { Broker } from '../broker/index.ts'
 import { type HealthFinding, FINDING_PARTITIONS_MAX, reportWorst, formatPartitionList } from './finding.ts'
@@ -65,5 +65,52 @@ export class StalledReplicaDetector {
         }
       },
     )
+  }
+}
+
+/** How long the copies to a broker may all make no progress. They share one budget, so a single copy may wait longer. */
+export const CATCH_UP_STALLED_MS = 120_000
+
+/** Detects a live broker that stores nothing of the partitions that it has to copy from this one, as in a move. */
+export class StalledCatchUpDetector {
+  readonly #broker: Broker
+  /** The sum of the synced offsets of each broker's copies, and since when it has been the same. */
+  #progress: ReadonlyMap<number, { readonly offsets: number; readonly sinceMs: number }> = new Map()
+
+  constructor(broker: Broker) {
+    this.#broker = broker
+  }
+
+  /** Returns one finding per stalled broker. Must be called periodically. */
+  async check(): Promise<HealthFinding[]> {
+    const broker = this.#broker
+    const nowMs = broker.monotonicMs()
+    const copies: { nodeId: number; syncedEnd: number }[] = []
+    await broker.inSlices(broker.localPartitions(), ({ live: { inSync, endOffset } }) => {
+      for (const { nodeId, syncedEnd } of inSync?.lags(endOffset, nowMs) ?? [])
+        if (syncedEnd < endOffset && !inSync!.isr.includes(nodeId) && broker.image.broker(nodeId)?.isFenced === false)
+          copies.push({ nodeId, syncedEnd })
+    })
+    const before = this.#progress
+    const progress = new Map<number, { offsets: number; sinceMs: number }>()
+    const findings: HealthFinding[] = []
+    for (const [nodeId, own] of Map.groupBy(copies, (one) => one.nodeId)) {
+      const offsets = own.reduce((sum, { syncedEnd }) => sum + syncedEnd, 0)
+      const known = before.get(nodeId)
+      const sinceMs = known?.offsets === offsets ? known.sinceMs : nowMs
+      progress.set(nodeId, { offsets, sinceMs })
+      if (nowMs - sinceMs < CATCH_UP_STALLED_MS) continue
+      findings.push({
+        code: 'under-replicated',
+        subject: { broker: nodeId },
+        what:
+          `Broker ${nodeId} has copied nothing from broker ${broker.identity.nodeId} for ` +
+          `${Math.round((nowMs - sinceMs) / 1_000)} seconds (replicas that are moving or catching up: ${own.length})`,
+        doNext: `Run \`naru cluster moves\`, and check the disk and the network of broker ${nodeId}. If both work, restart it.`,
+        sinceMs: broker.nowMs() - Math.round(nowMs - sinceMs),
+      })
+    }
+    this.#progress = progress
+    return findings
   }
 }
