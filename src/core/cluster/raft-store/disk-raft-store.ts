@@ -191,7 +191,8 @@ export class DiskRaftStore implements RaftStore, LogListener {
       reading.then(
         (read) => {
           this.#isFetching = false
-          this.#fetched = this.#entriesOf(read) ?? []
+          // The entries may have been truncated during the read.
+          this.#fetched = read.kind === 'beyond-end' ? [] : (this.#entriesOf(read) ?? [])
           this.#listener?.onEntriesAvailable()
         },
         (error: unknown) => this.#fail(error),

@@ -1,8 +1,8 @@
 // Tests `DiskRaftStore` on a disk that can lose unsynced writes. Entries reported as stored must survive a restart, an
 // interrupted snapshot installation must be completed, and an inconsistent folder must be rejected.
 
-import { describe, expect, test } from 'bun:test'
-import type { LogContext } from '../../../../src/core/storage/log/index.ts'
+import { describe, expect, spyOn, test } from 'bun:test'
+import { Log, type LogContext } from '../../../../src/core/storage/log/index.ts'
 import type { StoredRecord } from '../../../../src/core/foundation/machine/index.ts'
 import { StartupRefusedError } from '../../../../src/core/cluster/raft-store/index.ts'
 import { DiskRaftStore } from '../../../../src/core/cluster/raft-store/disk-raft-store.ts'
@@ -120,6 +120,24 @@ async function readSnapshotValues(bench: RaftFolderRig): Promise<string[]> {
 }
 
 describe('DiskRaftStore', () => {
+  test('a cold read survives the truncation of its entries', () => {
+    const bench = new RaftFolderRig().open()
+    bench.folder.append(1, [buildRecordsEntry(2, 1, 'a'), buildRecordsEntry(3, 1, 'b'), buildRecordsEntry(4, 1, 'c')])
+    bench.settle()
+    // A read whose segment is removed meanwhile starts again, and then sees the shorter log.
+    const { read } = Log.prototype
+    using fail = spyOn(GroupCommit.prototype, 'fail').mockImplementation(() => {})
+    const removal = Promise.withResolvers<void>()
+    using _ = spyOn(Log.prototype, 'read').mockImplementationOnce(function (this: Log, ...range) {
+      return removal.promise.then(() => read.apply(this, range))
+    })
+    expect(bench.folder.entries(4, 4, 1 << 20)).toBeNull()
+    bench.folder.append(2, [buildRecordsEntry(2, 2, 'd')])
+    bench.settle()
+    removal.resolve()
+    expect([bench.settle().log, fail.mock.calls]).toEqual(['1/T1 2/T2', []])
+  })
+
   test('a newly bootstrapped Raft log starts at index 1 with one voter, and its entries and vote survive a restart', () => {
     const bench = new RaftFolderRig().open()
     expect([bench.log, bench.folder.vote()]).toEqual(['1/T1', { term: 1, votedFor: null }])
