@@ -146,6 +146,16 @@ testRequiring('root', 'setpriv')(
   },
 )
 
+test('serve starts with its audit log inside an empty data directory', async () => {
+  const { folder, remove } = createScratchFolder('audit-inside')
+  try {
+    const broker = await BrokerProcess.start({ data: folder, flags: ['--audit-file', `${folder}/audit.log`] })
+    expect((await fetch(`${broker.url}/v1/topics`).finally(() => broker.kill())).status).toBe(200)
+  } finally {
+    remove()
+  }
+})
+
 test.each([['--admin-key-file'], ['--audit-file'], ['--jwt-file']])(
   'serve prints one error line and exits with code 78 if %s is unusable',
   async (flag) => {

@@ -94,7 +94,7 @@ describe('CLI with a broker', () => {
     expect((await runAgainstBroker(['topic', 'create', 'orders', '--partitions', '3'])).code).toBe(0)
     expect((await runAgainstBroker(['topic', 'create', 'orders', '--partitions', '4'])).code).toBe(1)
     expect((await runAgainstBroker(['topic', 'list'])).out).toMatch(
-      /^TOPIC +PARTITIONS +REPLICAS +RECORDS +SIZE .*\norders +3 +3 +0 +0 B .* ok$/m,
+      /^TOPIC +PARTITIONS +REPLICAS +RECORDS +SIZE .*\norders +3 +1 +0 +0 B .* ok$/m,
     )
     await runAgainstBroker(['topic', 'alter', 'orders', '--config', 'retentionMs=60000'])
     const described = await runAgainstBroker(['topic', 'describe', 'orders'])

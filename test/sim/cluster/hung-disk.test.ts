@@ -53,7 +53,7 @@ test('health names a broker to which a move has copied nothing for two minutes',
     cluster.pass(ms)
     return cluster.finish(detector.check()).map(({ what }) => what)
   }
-  const stall = spyOn(CatchUpThrottle.prototype, 'readyAtMs').mockImplementation(() => leader.monotonicMs() + 1_000)
+  const stall = spyOn(CatchUpThrottle.prototype, 'waitMs').mockReturnValue(1_000)
   try {
     cluster.finish(first.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: 2 }))
     expect(findAfter(5_000)).toEqual([])
