@@ -3,12 +3,14 @@
 // never resends the marker, so readers would be blocked forever. The partition leader therefore queries the
 // coordinators about long-running open transactions. After an accepted data loss it asks about all open transactions,
 // because their markers or their coordinator's state may be lost.
+//
+// A marker can also be corrupt on the last replica. That log takes no appends, so the outcome applies only in memory.
 
 import { forEachTimeSliced, type TopicId } from '../../foundation/base/index.ts'
 import { LossObserver, TRANSACTIONS_TOPIC } from '../../cluster/metadata/index.ts'
 import type { CoordinatorServiceLifecycle } from '../coordinator/index.ts'
 import { PeriodicTask, type Timers } from '../../foundation/timers/index.ts'
-import type { OpenTransaction } from '../../storage/partition/index.ts'
+import type { OpenTransaction, Partition } from '../../storage/partition/index.ts'
 import type { Clock, Codec, EventLogger } from '../../foundation/ports/index.ts'
 import { createTransactionMarker } from '../../storage/record/index.ts'
 import { isTransactionComplete } from './machine/transaction-machine.ts'
@@ -84,20 +86,20 @@ export class LostMarkerRepair implements CoordinatorServiceLifecycle {
 
   async #check(isAfterLoss: boolean): Promise<void> {
     const open = new Set<string>()
-    const old: { readonly replica: Replica; readonly transaction: OpenTransaction }[] = []
+    const old: { readonly replica: Replica; readonly live: Partition; readonly transaction: OpenTransaction }[] = []
     await forEachTimeSliced(this.#context.clock, this.#context.localPartitions(), ({ replica, live }) => {
       if (replica === null) return
       for (const transaction of live.openTransactions) {
         const name = nameOf(replica.topicId, replica.partition, transaction)
         open.add(name)
-        if (isAfterLoss || this.#open.has(name)) old.push({ replica, transaction })
+        if (isAfterLoss || live.damage !== null || this.#open.has(name)) old.push({ replica, live, transaction })
       }
     })
     this.#open = open
-    for (const { replica, transaction } of old) await this.#repairMarker(replica, transaction)
+    for (const { replica, live, transaction } of old) await this.#repairMarker(replica, live, transaction)
   }
 
-  async #repairMarker(replica: Replica, transaction: OpenTransaction): Promise<void> {
+  async #repairMarker(replica: Replica, live: Partition, transaction: OpenTransaction): Promise<void> {
     const outcome = await this.#queryOutcome(transaction)
     if (outcome === 'open' || outcome === 'not-known') return
     // The coordinator's own marker may have arrived during the query.
@@ -105,9 +107,11 @@ export class LostMarkerRepair implements CoordinatorServiceLifecycle {
     const { codec, clock, events } = this.#context
     const { producerId, producerEpoch } = transaction
     const end = { producerId, producerEpoch, isCommitted: outcome === 'committed', atMs: clock.now() }
-    const { kind } = await awaitCommittedAppend(replica, replica.append(createTransactionMarker(codec, end), null))
+    const marker = createTransactionMarker(codec, end)
+    const appended = replica.append(marker, null)
+    const isAssumed = appended.kind === 'damaged' && live.assumeCorruptMarker(transaction, marker)
     const { topicId, partition } = replica
-    if (kind === 'kept')
+    if (isAssumed || (await awaitCommittedAppend(replica, appended)).kind === 'kept')
       events.warn('transaction-end-lost', { topicId, partition, producerId, producerEpoch, fate: outcome })
   }
 
