@@ -26,6 +26,10 @@ export type TopicList = {
          * Target number of replicas per partition.
          */
         replicationFactor: number;
+        /**
+         * Lowest number of replicas that a partition has. It is below the target if there are too few brokers.
+         */
+        replicas?: number;
         stats?: TopicStats;
     }>;
     /**
@@ -741,7 +745,7 @@ export type TopicCreate = {
  */
 export type TopicConfigPatch = {
     /**
-     * How long records are retained. A segment is deleted once its newest record is older than this limit, measured from the append time. A value of -1 retains records forever.
+     * How long records are retained. A segment is deleted once its newest record is older than this limit, measured from the append time. A value of -1 retains records forever. The default spares unfinished jobs and live keys. A value that you set deletes them too, unless you also set "keep" or "cleanup".
      */
     retentionMs?: -1 | number;
     /**
@@ -757,9 +761,9 @@ export type TopicConfigPatch = {
      */
     segmentMs?: number;
     /**
-     * Cleanup policy. "delete" removes old segments by age and size, "compact" keeps the latest record of each key, and "both" does both. With compaction, new records must have a key and no ttl; existing records without a key are retained.
+     * Cleanup policy. "delete" removes old segments by age and size, "compact" keeps the latest record of each key, and "both" does both. With compaction, new records must have a key and no ttl; existing records without a key are retained. "keys" is like "delete", but age never deletes the newest live value of a key. It is the default with keyIndex, unless the topic has its own retentionMs.
      */
-    cleanup?: 'delete' | 'compact' | 'both';
+    cleanup?: 'delete' | 'compact' | 'both' | 'keys';
     /**
      * How long compaction retains a tombstone. A consumer that lags by more than this can miss the deletion.
      */
@@ -829,9 +833,9 @@ export type TopicConfigPatch = {
      */
     kafkaProducers?: 'off' | 'on';
     /**
-     * Which records cleanup spares. With "recent", retention and compaction ignore queues and groups. With "unfinished", a record is deleted once every queue and group has finished it, whatever its age. With "both", it must also be due for retention or compaction. Trims, TTLs and size limits apply regardless.
+     * Which records cleanup spares. With "queues", retention and compaction spare the jobs that a queue has not finished. That is the default, unless the topic sets a retention time or compactionLagMsMax. With "recent", they ignore queues and groups. With "unfinished", a record is deleted once every queue and group has finished it, whatever its age. With "both", it must also be due for retention or compaction. Trims, TTLs and size limits apply regardless.
      */
-    keep?: 'recent' | 'unfinished' | 'both';
+    keep?: 'recent' | 'queues' | 'unfinished' | 'both';
     /**
      * How much "keep" may hold beyond retentionMs in a partition before new records are rejected. -1 means no limit. While disk space is low, the limit is at most one segment.
      */
@@ -929,7 +933,7 @@ export type TopicAlter = {
  */
 export type TopicConfigChange = {
     /**
-     * How long records are retained. A segment is deleted once its newest record is older than this limit, measured from the append time. A value of -1 retains records forever.
+     * How long records are retained. A segment is deleted once its newest record is older than this limit, measured from the append time. A value of -1 retains records forever. The default spares unfinished jobs and live keys. A value that you set deletes them too, unless you also set "keep" or "cleanup".
      */
     retentionMs?: -1 | number | null;
     /**
@@ -945,9 +949,9 @@ export type TopicConfigChange = {
      */
     segmentMs?: number | null;
     /**
-     * Cleanup policy. "delete" removes old segments by age and size, "compact" keeps the latest record of each key, and "both" does both. With compaction, new records must have a key and no ttl; existing records without a key are retained.
+     * Cleanup policy. "delete" removes old segments by age and size, "compact" keeps the latest record of each key, and "both" does both. With compaction, new records must have a key and no ttl; existing records without a key are retained. "keys" is like "delete", but age never deletes the newest live value of a key. It is the default with keyIndex, unless the topic has its own retentionMs.
      */
-    cleanup?: 'delete' | 'compact' | 'both' | null;
+    cleanup?: 'delete' | 'compact' | 'both' | 'keys' | null;
     /**
      * How long compaction retains a tombstone. A consumer that lags by more than this can miss the deletion.
      */
@@ -1017,9 +1021,9 @@ export type TopicConfigChange = {
      */
     kafkaProducers?: 'off' | 'on' | null;
     /**
-     * Which records cleanup spares. With "recent", retention and compaction ignore queues and groups. With "unfinished", a record is deleted once every queue and group has finished it, whatever its age. With "both", it must also be due for retention or compaction. Trims, TTLs and size limits apply regardless.
+     * Which records cleanup spares. With "queues", retention and compaction spare the jobs that a queue has not finished. That is the default, unless the topic sets a retention time or compactionLagMsMax. With "recent", they ignore queues and groups. With "unfinished", a record is deleted once every queue and group has finished it, whatever its age. With "both", it must also be due for retention or compaction. Trims, TTLs and size limits apply regardless.
      */
-    keep?: 'recent' | 'unfinished' | 'both' | null;
+    keep?: 'recent' | 'queues' | 'unfinished' | 'both' | null;
     /**
      * How much "keep" may hold beyond retentionMs in a partition before new records are rejected. -1 means no limit. While disk space is low, the limit is at most one segment.
      */
@@ -2533,7 +2537,7 @@ export type JobQueuePut = {
      */
     from?: string;
     /**
-     * If true, a new queue starts paused, which requires the `alter` permission. Ignored if the queue exists.
+     * If true, a new queue starts paused, which requires the `alter` permission. Ignored if the queue exists. Required for a push queue on a topic with records, and if another queue has already finished its jobs.
      */
     paused?: boolean;
     /**
@@ -2617,7 +2621,7 @@ export type JobQueuePut = {
      */
     stallsMax?: number;
     /**
-     * If true, a merging queue also runs the last job of each key, unless its value is the one that has just run. A backlog of a key then usually takes two runs. Requires `merge`, and ends with it. Defaults to false.
+     * If true, a merging queue also runs the last job of each key, unless its value is the one that has just run. A backlog of a key then usually takes two runs. Requires `merge`. Turning `merge` on or off does the same to it. Defaults to false.
      */
     mergeKeepsLast?: boolean;
     /**
@@ -3302,7 +3306,7 @@ export type QueuePut = {
      */
     from?: string;
     /**
-     * If true, a new queue starts paused, which requires the `alter` permission. Ignored if the queue exists.
+     * If true, a new queue starts paused, which requires the `alter` permission. Ignored if the queue exists. Required for a push queue on a topic with records, and if another queue has already finished its jobs.
      */
     paused?: boolean;
     /**
@@ -3386,7 +3390,7 @@ export type QueuePut = {
      */
     stallsMax?: number;
     /**
-     * If true, a merging queue also runs the last job of each key, unless its value is the one that has just run. A backlog of a key then usually takes two runs. Requires `merge`, and ends with it. Defaults to false.
+     * If true, a merging queue also runs the last job of each key, unless its value is the one that has just run. A backlog of a key then usually takes two runs. Requires `merge`. Turning `merge` on or off does the same to it. Defaults to false.
      */
     mergeKeepsLast?: boolean;
     /**
@@ -5197,6 +5201,31 @@ export type Upgrade = {
      */
     featureLevel: number;
     /**
+     * In a dry run, the topics and queues whose behaviour the upgrade changes. Absent if there are none.
+     */
+    changes?: Array<{
+        /**
+         * Topic name.
+         */
+        topic: string;
+        /**
+         * The queue whose jobs the setting affects.
+         */
+        queue?: string;
+        /**
+         * Name of the topic or queue setting.
+         */
+        setting: string;
+        /**
+         * The value before the upgrade.
+         */
+        from: string;
+        /**
+         * The value after the upgrade.
+         */
+        to: string;
+    }>;
+    /**
      * Feature level before the request.
      */
     was: number;
@@ -5629,6 +5658,12 @@ export type BackupCut = {
             [key: string]: number | string;
         };
         /**
+         * The settings as the topic stores them, with its inherited defaults. A restore uses them instead of `config`.
+         */
+        storedConfig?: {
+            [key: string]: unknown;
+        };
+        /**
          * Whether the setting `protected` is on. `config` omits that setting.
          */
         isProtected?: boolean;
@@ -5821,6 +5856,10 @@ export type RestoreStepResult = {
          * Number of brokers in the cluster.
          */
         brokerCount: number;
+        /**
+         * The feature level of the cluster.
+         */
+        featureLevel?: number;
     };
 };
 

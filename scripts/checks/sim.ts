@@ -113,7 +113,12 @@ const QUORUM: World<quorum.QuorumSimResult, quorum.QuorumInjectedBug> = {
     `unknown ${sum((it) => it.unknown)}`,
 }
 
-const CLEANUP_BUGS = new Set<string | undefined>(['release-retries', 'expire-without-release', 'skip-cleaning', 'expire-held-jobs'])
+const CLEANUP_BUGS = new Set<string | undefined>([
+  'release-retries',
+  'expire-without-release',
+  'skip-cleaning',
+  'expire-held-jobs',
+])
 const JOB_RUN_BUGS = new Set<string | undefined>([
   'release-seen-jobs',
   'keep-lost-jobs',
@@ -141,7 +146,8 @@ const CLUSTER: World<cluster.ClusterSimResult, BugDetectedBy<'cluster'>> = {
       results: queues || options.bug === 'settle-before-result' || options.bug === 'overwrite-result',
       deleteDone: queues,
       keptJobs: values.keep || values['keep-queues'] || CLEANUP_BUGS.has(options.bug) ? 'run' : undefined,
-      queueCleanup: options.bug === 'expire-held-jobs' ? 'delete' : QUEUE_CLEANUPS.find((one) => one === values['keep-queues']),
+      queueCleanup:
+        options.bug === 'expire-held-jobs' ? 'delete' : QUEUE_CLEANUPS.find((one) => one === values['keep-queues']),
       jobRuns: values['job-runs'] || JOB_RUN_BUGS.has(options.bug) ? 'run' : undefined,
       jobFeatures: values['job-features'] || JOB_FEATURE_BUGS.has(options.bug) ? 'run' : undefined,
       debounce: schedules,

@@ -58,7 +58,12 @@ describe('at full size', () => {
     `${MERGED_JOBS} stored jobs of ${KEYS} keys run ${KEYS} times in a topic with %s`,
     async (_, topic, layout, settings) => {
       await brokerAt(0).setUp('PUT', `/v1/topics/${topic}`, layout)
-      await brokerAt(0).setUp('PUT', `/v1/topics/${topic}/queues/q`, { order: 'key', merge: true, ...settings })
+      await brokerAt(0).setUp('PUT', `/v1/topics/${topic}/queues/q`, {
+        order: 'key',
+        merge: true,
+        mergeKeepsLast: false,
+        ...settings,
+      })
       await store(topic, MERGED_JOBS, (i) => ({
         key: `user-${i % KEYS}`,
         value: i,
@@ -210,7 +215,7 @@ test(
     app.connect(source)
     await app.admin.createTopic(topic, { config: { priorities: 3 } })
     const settings = { results: 'results', progress: 'progress', attemptsMax: 20, backoffMs: [100], leaseMs: 3_000 }
-    await app.admin.putQueue(topic, queue, { order: 'key', merge: true, ...settings })
+    await app.admin.putQueue(topic, queue, { order: 'key', merge: true, mergeKeepsLast: false, ...settings })
     cleanup.defer(() => app.stopWorkers())
 
     // The caller of a duplicate follows the run that covers it.

@@ -2,7 +2,14 @@
 
 import { isBugInjected, limits, type TopicId, type AgePause } from '../foundation/base/index.ts'
 import type { Broker } from '../broker/index.ts'
-import { retentionPeriodMs, retentionSizeBytes, type TopicConfig, compactsJobs, isArchived, jobRetentionMs } from '../cluster/metadata/index.ts'
+import {
+  retentionPeriodMs,
+  retentionSizeBytes,
+  type TopicConfig,
+  compactsJobs,
+  isArchived,
+  jobRetentionMs,
+} from '../cluster/metadata/index.ts'
 import { FINDINGS_PER_CODE_MAX, type HealthFinding } from './finding.ts'
 import { QUEUE_LOSS_REPORT_MS, sqsAdviceFor } from './coordinator-findings.ts'
 import { DeadLetterMonitor } from './dead-letter-findings.ts'
@@ -119,7 +126,12 @@ export class WorkMonitor {
     ]
   }
 
-  #assess(work: Work, config: TopicConfig, statuses: Statuses | null, pause: AgePause | undefined): Pick<HealthFinding, 'what' | 'doNext'> | null {
+  #assess(
+    work: Work,
+    config: TopicConfig,
+    statuses: Statuses | null,
+    pause: AgePause | undefined,
+  ): Pick<HealthFinding, 'what' | 'doNext'> | null {
     const share = NARU_INJECT_BUGS && isBugInjected('miss-aging-work') ? 2 : limits.RETENTION_NOTICE_PERCENT / 100
     const agingFrom = work.appendedAt + (pause !== undefined && work.appendedAt < pause.until ? pause.ms : 0)
     const ageMs = this.#broker.nowMs() - agingFrom

@@ -16,4 +16,16 @@ export const CORRECTIONS: readonly Correction[] = [
     difference: /config\.tickets\.value: "any" became "filtered"$/,
     note: 'From level 16, `tickets` defaults to `filtered`',
   },
+  {
+    difference: /\.keep(\.value)?: "recent" became "queues"$/,
+    note: 'From level 16, the default of `keep` is the new value `queues`',
+  },
+  {
+    difference: /\.cleanup\.value: "delete" became "keys"$/,
+    note: 'From level 16, an indexed topic without its own `cleanup` or `retentionMs`',
+  },
+  {
+    difference: /^purge protected data: .*\.retentionMs\.source: "topic" became "default"$/,
+    note: 'From level 16, a topic stores the values of `--topic-defaults`',
+  },
 ]

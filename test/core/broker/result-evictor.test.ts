@@ -12,7 +12,7 @@ function start(settings: object, config = {}, partitions = 1): QueueRig {
   const rig = new QueueRig({ settings })
     .start()
     .create('jobs')
-    .create('out', partitions, { keyIndex: 'on', ...config })
+    .create('out', partitions, { keyIndex: 'on', cleanup: 'delete', ...config })
   return rig.create('app', 1, { keyIndex: 'on' }).put({ results: 'out' })
 }
 

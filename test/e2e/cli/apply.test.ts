@@ -154,7 +154,7 @@ test('resets a kafkaProducers that only a manifest has set', async () => {
 })
 
 test('a deleting change on a terminal warns and continues at once', async () => {
-  await apply('topics: {prompt: {queues: {q: {}}}}')
+  await apply('topics: {prompt: {config: {keep: recent}, queues: {q: {}}}}')
   await broker.produce('prompt', [{ key: 'k', value: 1 }])
   const line = `${binaryPath()} topic alter prompt --config cleanup=compact --server ${broker.url}`
   const shown = await Bun.$`script -qec ${line} /dev/null < /dev/null`.text()
@@ -175,7 +175,7 @@ test('keeps key order if a file omits it, and warns when a file turns it off', a
 
 test('a harmful change needs --yes only with --strict, and a dry run lists its effects', async () => {
   const manifest = (tags: string) =>
-    `topics: {tenants: {queues: {a: {paused: true, ${tags} push: {url: "${endpoint.url}/"}}}}}`
+    `topics: {tenants: {config: {keep: recent}, queues: {a: {paused: true, ${tags} push: {url: "${endpoint.url}/"}}}}}`
   expect((await apply(manifest('tags: [a],'), ['--strict'])).code).toBe(0)
   await broker.produce('tenants', [{ key: 'k', value: 1 }])
   const warned = expect.stringContaining('will receive every record')
@@ -252,21 +252,19 @@ test('warns of lines that do not do what they suggest, and accepts the omission 
   expect(code).toBe(0)
 })
 
-test('a new queue on a shared topic warns of repeated jobs, and needs a confirmation only with --prune', async () => {
+test('a new queue on a shared topic needs from if it would repeat finished jobs', async () => {
   const path = '/v1/topics/shared/queues/first'
   await apply('topics: {shared: {queues: {first: {}}}}')
   await broker.produce('shared', [{ value: 1 }])
   const { records } = await broker.call<{ records: { receipt: string }[] }>('POST', `${path}/receive?wait=20s`)
   await broker.call('POST', `${path}/ack`, { receipts: [records[0].receipt] })
   const second = 'topics: {shared: {queues: {second: {}}}}'
-  for (const [options, exitCode] of [
-    [['--prune'], 1],
-    [[], 0],
-  ] as const) {
+  for (const options of [['--prune'], []]) {
     const { code, err } = await apply(second, [...options])
     expect(err).toMatch(/up to 1 record.*may repeat jobs that queue first has finished/)
-    expect(code).toBe(exitCode)
+    expect(code).toBe(1)
   }
+  expect((await apply('topics: {shared: {queues: {second: {from: earliest}}}}')).code).toBe(0)
 })
 
 test('a manifest is applied before a waiting client can create its topic, and a reader can check it', async () => {

@@ -6,12 +6,12 @@ import { BrokerProcess, createScratchFolder, waitUntil } from '../../support/bro
 const { folder, remove } = createScratchFolder('defaults')
 afterAll(remove)
 
-test('a restart with a shorter default retention is reported once, for the topics that inherit it', async () => {
+test('before the upgrade, a restart with a shorter default retention is reported once, for the topics that inherit it', async () => {
   const reports = []
   for (const retentionMs of [86_400_000, 3_600_000, 3_600_000]) {
     const broker = await BrokerProcess.start({
       data: folder,
-      flags: ['--topic-defaults', `retentionMs=${retentionMs}`],
+      flags: ['--feature-level', 'hold', '--topic-defaults', `retentionMs=${retentionMs}`],
     })
     try {
       const stored = () =>
@@ -40,3 +40,36 @@ test('a restart with a shorter default retention is reported once, for the topic
     [false, null],
   ])
 })
+
+test.each([
+  ['lone', 604_800_000],
+  ['hold', -1],
+])(
+  'with --feature-level %s, a start without the flag leaves the retention of a topic alone',
+  async (policy, ofNewTopic) => {
+    const scratch = createScratchFolder('defaults')
+    const retentions = []
+    try {
+      for (const [topic, defaults] of [
+        ['old', ['--topic-defaults', 'retentionMs=-1']],
+        ['new', []],
+      ] as const) {
+        const broker = await BrokerProcess.start({
+          data: scratch.folder,
+          flags: ['--feature-level', policy, ...defaults],
+        })
+        try {
+          await waitUntil(() => Bun.file(`${scratch.folder}/topic-defaults`).size > 0)
+          await broker.call('PUT', `/v1/topics/${topic}`)
+          for (const name of new Set(['old', topic]))
+            retentions.push((await (await fetch(`${broker.url}/v1/topics/${name}`)).json()).config.retentionMs.value)
+        } finally {
+          await broker.kill()
+        }
+      }
+    } finally {
+      scratch.remove()
+    }
+    expect(retentions).toEqual([-1, -1, ofNewTopic])
+  },
+)

@@ -118,7 +118,7 @@ test('applies nothing if a queue would run the history of an event topic', async
   await broker.produce('events', [{ value: 1 }])
   const refused = await apply({ queues: { events: {}, other: {} } })
   expect([refused.code, refused.err]).toEqual([1, expect.stringContaining('nothing was changed')])
-  expect((await broker.call('GET', '/v1/topics/events')).config.keep.value).toBe('recent')
+  expect((await broker.call('GET', '/v1/topics/events')).config.keep.value).toBe('queues')
   expect((await naru('topic list')).out).not.toContain('other')
   expect((await apply({ queues: { events: {} }, topics: { events: {} } })).err).toContain('also a topic')
   expect((await apply({ queues: { events: { from: 'latest' } } })).code).toBe(0)
@@ -138,7 +138,7 @@ test('applies nothing if the declared results topic of a new queue has no key in
 
 test.each(['', ' --dry-run'])('apply%s suggests compaction only for topics that no queue writes', async (flags) => {
   const name = flags === '' ? 'real' : 'dry'
-  const indexed = { config: { keyIndex: 'on' } }
+  const indexed = { config: { keyIndex: 'on', retentionMs: 86_400_000 } }
   const topics = {
     [`${name}.results`]: indexed,
     [`${name}.progress`]: indexed,
@@ -150,12 +150,12 @@ test.each(['', ' --dry-run'])('apply%s suggests compaction only for topics that 
   expect(err.match(/topic \S+(?=: A key of)/g)).toEqual([`topic ${name}.users`])
 })
 
-test('warns of a misspelled queue, a delay header and a first backup without a history', async () => {
+test('refuses a misspelled queue, and warns of a delay header', async () => {
   await broker.call('PUT', '/v1/topics/orders/queues/send', {})
   await broker.produce('orders', [{ value: 1 }])
   await broker.call('POST', '/v1/topics/orders/queues/send/receive?ack=now&wait=30s')
   expect((await naru('queue create orders sned')).err).toContain(
-    'has finished jobs that the new queue "sned" runs again',
+    'would run the jobs again that another queue has finished',
   )
   for (const header of ['Delay', 'X-Delay', 'Upstash-Delay', 'Naru-Delay'])
     for (const path of ['topics/orders/records', 'queues/later/jobs']) {
@@ -166,8 +166,6 @@ test('warns of a misspelled queue, a delay header and a first backup without a h
       })
       expect(await response.text()).toContain('?delay=30s')
     }
-  expect((await naru(`backup create ${folder}/backup`)).err).toContain('--keep 7d')
-  expect((await naru(`backup create ${folder}/backup`)).err).not.toContain('--keep')
 })
 
 test('names the right form for a guess, and finds escaped text', async () => {
@@ -231,7 +229,7 @@ test('every queue command that creates a queue from one name makes it keep its j
     creators.push(verb)
     expect(await settingsOf(`one-${verb}`)).toEqual({ keep: 'both', results: `one-${verb}.results` })
     await naru(`queue ${verb} two-${verb} two-${verb}${rest}`)
-    expect(await settingsOf(`two-${verb}`)).toEqual({ keep: 'recent', results: null })
+    expect(await settingsOf(`two-${verb}`)).toEqual({ keep: 'queues', results: null })
   }
   expect(creators).toEqual(['create', 'push'])
 })

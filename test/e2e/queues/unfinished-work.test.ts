@@ -121,6 +121,7 @@ test('the next push of a key waits for the response to a cancelled push', async 
 })
 
 test('a retry after the retention gets a warning, unless the topic keeps the job', async () => {
+  await admin.createTopic('late', { config: { keep: 'recent' } })
   expect((await admin.putQueue('late', 'q', { backoffMs: [MONTH_MS] })).warnings).toEqual([
     expect.stringContaining('keep=both'),
   ])
@@ -164,7 +165,7 @@ test('naru apply changes the order in place, and asks before a replacement repea
     code: 1,
     err: expect.stringContaining('that queue q has finished'),
   })
-  expect(await apply('q: {}, second: {}')).toMatchObject({ code: 0, err: expect.stringContaining('up to 3 records') })
+  expect(await apply('q: {}, second: {}')).toMatchObject({ code: 1, err: expect.stringContaining('up to 3 records') })
   expect(await apply('renamed: {from: earliest}')).toMatchObject({ code: 0 })
 })
 
@@ -182,6 +183,7 @@ test('a cursor from an empty topic learns that a partition was removed with its 
 })
 
 test('a late retry over a WebSocket gets the warning too', async () => {
+  await admin.createTopic('socket', { config: { keep: 'recent' } })
   await admin.putQueue('socket', 'q', {})
   await add('socket', 'late')
   const socket = new WebSocket(`${broker.url.replace('http', 'ws')}/v1/ws`, 'naru.v1.json')

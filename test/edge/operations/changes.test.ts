@@ -33,7 +33,12 @@ test('a harmless change has no effects', () => {
   for (const config of [{ retentionMs: -1 }, { keep: 'both' }, { compression: 'zstd' }])
     expect(alter(config, '?dryRun=true').effects).toEqual([])
   settle(4, 'ack')
-  expect(alter({ retentionMs: 3_600_000 })).not.toContainAnyKeys(['effects', 'warnings'])
+  expect(alter({ retentionMs: 3_600_000, keep: 'queues' })).not.toContainAnyKeys(['effects', 'warnings'])
+})
+
+test('a stated retention warns that it also deletes the later jobs of an idle queue', () => {
+  settle(4, 'ack')
+  expect(codesOf(alter({ retentionMs: 30 * 86_400_000 }))).toEqual(['deletes unfinished-work'])
 })
 
 test('a dry run creates neither a queue nor its topics', () => {
@@ -47,6 +52,7 @@ test('a dry run creates neither a queue nor its topics', () => {
 })
 
 test('a plan and the list of uses omit the names that a key may not see', () => {
+  alter({ keep: 'recent' })
   rig.http('PUT', 'topics/t/queues/hidden')
   rig.http('PUT', 'topics/hidden/queues/hidden', { deadLetter: 't' })
   rig.http('PUT', 'schedules/hidden', { topic: 't', every: '1d', record: { value: 1 } })
@@ -61,6 +67,7 @@ test('a plan and the list of uses omit the names that a key may not see', () => 
 })
 
 test('compaction that a Kafka client turns on while jobs wait is logged and reported for an hour', () => {
+  alter({ keep: 'recent' })
   const configs = [{ name: 'cleanup.policy', value: 'compact' }]
   rig.send('IncrementalAlterConfigs', { resources: [{ resourceType: 2, resourceName: 't', configs }] })
   expect(rig.complaints).toContain('harmful-change')
@@ -95,7 +102,12 @@ test('a results topic that is the dead-letter topic of another queue is a warnin
 })
 
 test('removing the tags of a push queue warns that its endpoint gets other records', () => {
-  rig.http('PUT', 'topics/t/queues/p', { tags: ['a'], paused: true, push: { url: 'http://127.0.0.1/' } })
+  rig.http('PUT', 'topics/t/queues/p', {
+    from: 'earliest',
+    tags: ['a'],
+    paused: true,
+    push: { url: 'http://127.0.0.1/' },
+  })
   expect(codesOf(rig.http('PUT', 'topics/t/queues/p', { tags: [] }))).toEqual([
     'exposes filter-widened',
     'note skipped-records',
@@ -172,6 +184,7 @@ test('a declared kafkaProducers counts as recorded after the first Kafka write, 
 })
 
 test('a pause warns only if it can outlast the retention of its jobs', () => {
+  alter({ keep: 'recent' })
   const pause = (query = '') => codesOf(rig.http('POST', `topics/t/queues/q/pause${query}`))
   expect([pause(), pause(`?until=${rig.broker.nowMs() + 60_000}`)]).toEqual([['note pause-outlasts-retention'], []])
   alter({ keep: 'both' })
@@ -211,7 +224,7 @@ test.each(
   expect(receive('q', '&limit=9&ack=now')).toHaveLength(8)
   if (holder !== 'a recent acknowledgement') rig.pass(35_000)
 
-  const [plan, created] = [call('PUT', '/queues/new?dryRun=true'), call('PUT', '/queues/new')]
+  const [plan, created] = ['?dryRun=true', ''].map((query) => call('PUT', `/queues/new${query}`, { from: 'earliest' }))
   expect(receive('new', '&limit=9')).toHaveLength(9)
   for (const { warnings } of [plan, created]) expect(warnings?.join()).toMatch(/finished jobs.*purge queue "new"/)
   // `--strict` has always allowed a further queue.
@@ -237,7 +250,7 @@ test('a new queue gets no warning about the archive on a topic without one, or w
   settle(2, 'ack')
   rig.http('PUT', 'topics/empty', { config: { archive: 'copy' } })
   expect(codesOf(rig.http('PUT', 'topics/empty/queues/new'))).toEqual([])
-  expect(codesOf(rig.http('PUT', 'topics/t/queues/new'))).toEqual(['note second-queue'])
+  expect(codesOf(rig.http('PUT', 'topics/t/queues/new', { from: 'earliest' }))).toEqual(['note second-queue'])
 })
 
 test('adding partitions warns that Kafka consumers can skip their first records', () => {
@@ -328,7 +341,7 @@ test('deleting the topic of an SQS dead-letter queue warns that dead letters bec
 const harmsOf = (plan: { effects?: Effect[] }) => codesOf(plan).filter((code) => !code.startsWith('note'))
 
 test.each([
-  [{}, { cleanup: 'compact' }],
+  [{ keep: 'recent' }, { cleanup: 'compact' }],
   [{ keep: 'both' }, { keep: 'recent' }],
 ])('changing an empty topic from %j to %j warns of the later jobs of its queue', (before, after) => {
   rig.http('PUT', 'topics/empty', { config: before })
@@ -418,7 +431,7 @@ test('each step of a manifest sees the queues that the earlier steps leave', () 
 
 test('removing an ordinary push header or replacing a credential is harmless', () => {
   const put = (headers: object) =>
-    harmsOf(rig.http('PUT', 'topics/t/queues/p', { push: { url: 'http://127.0.0.1/', headers } }))
+    harmsOf(rig.http('PUT', 'topics/t/queues/p', { from: 'earliest', push: { url: 'http://127.0.0.1/', headers } }))
   put({ Authorization: 'a', 'X-Routing-Key': 'b' })
   expect([put({ 'X-Api-Key': 'a' }), put({})]).toEqual([[], ['stops push-credential-removed']])
 })

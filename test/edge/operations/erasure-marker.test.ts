@@ -56,7 +56,11 @@ function plant(rig: ErasureRig): void {
   putSchedule(rig, 'replaced', { key: 'bob', value: 1 })
   rig.call('POST', 'schedules/paused/pause')
   // The endpoint refuses a request without credentials, so these jobs die.
-  rig.call('PUT', 'topics/t/queues/push', { attemptsMax: 1, push: { url: 'http://127.0.0.1:9/jobs' } })
+  rig.call('PUT', 'topics/t/queues/push', {
+    from: 'earliest',
+    attemptsMax: 1,
+    push: { url: 'http://127.0.0.1:9/jobs' },
+  })
   const hook = { keyPointer: '/key', tagPointer: '/key', idHeader: 'X-Event-Id' }
   for (const [name, more] of Object.entries({
     open: {},

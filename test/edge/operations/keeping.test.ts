@@ -105,7 +105,16 @@ describe('keep=queues', () => {
     [{ keyIndex: 'on', retentionMs: DAY_MS }, 'recent', 'delete'],
     [{ keyIndex: 'on', retentionMs: DAY_MS, cleanup: 'keys', keep: 'queues' }, 'queues', 'keys'],
   ])('a topic with %j has keep=%s and cleanup=%s', (config, keep, cleanup) => {
-    expect(start(config).call('GET', 'topics/t').config).toMatchObject({ keep: { value: keep }, cleanup: { value: cleanup } })
+    expect(start(config).call('GET', 'topics/t').config).toMatchObject({
+      keep: { value: keep },
+      cleanup: { value: cleanup },
+    })
+  })
+
+  test('stays on a protected topic that states a longer retention', () => {
+    const rig = start({ protected: 'data', keyIndex: 'on' })
+    rig.call('PATCH', 'topics/t', { config: { retentionMs: 30 * DAY_MS } })
+    expect([rig.setting('t', 'keep'), rig.setting('t', 'cleanup')]).toEqual(['queues (topic)', 'keys (topic)'])
   })
 
   test('lets the messages of an SQS queue expire, even without a stated retention', () => {
@@ -145,27 +154,33 @@ describe('keep=queues', () => {
   test('moves an idle queue past the records that lack its tags', () => {
     const rig = start()
     rig.call('PUT', QUEUE, { tags: ['mine'] })
-    rig.add('t', 'a1').add('t', 'b1', { tags: ['mine'] }).add('t', 'c1')
+    rig
+      .add('t', 'a1')
+      .add('t', 'b1', { tags: ['mine'] })
+      .add('t', 'c1')
     rig.skip(8).pass(90_000)
     expect(rig.values('t')).toEqual(['b1'])
   })
 
-  test.each([{}, { cleanup: 'compact' }, { cleanup: 'both' }, { keyIndex: 'on' }, { keyIndex: 'on', cleanup: 'delete' }])(
-    'keeps the disk use of %j flat for a year with a few dead jobs',
-    (config) => {
-      const rig = start({ ...config, overdueBytesMax: 200_000 })
-      rig.call('PUT', QUEUE, {})
-      const counts: number[] = []
-      for (let round = 0; round < 26; round++) {
-        if (round % 10 === 0) rig.add('t', 'a1')
-        rig.add('t', 'a2 b2', { value: `<${LARGE}>` }).serveQueue(QUEUE, dieIf('a1'))
-        counts.push(rig.skip(14).values('t').length)
-      }
-      expect(Math.max(...counts)).toBeLessThanOrEqual(3 + 4)
-      expect(rig.call('GET', QUEUE)).toMatchObject({ dead: 3, lost: 0 })
-      expect(rig.risks).toEqual([])
-    },
-  )
+  test.each([
+    {},
+    { cleanup: 'compact' },
+    { cleanup: 'both' },
+    { keyIndex: 'on' },
+    { keyIndex: 'on', cleanup: 'delete' },
+  ])('keeps the disk use of %j flat for a year with a few dead jobs', (config) => {
+    const rig = start({ ...config, overdueBytesMax: 200_000 })
+    rig.call('PUT', QUEUE, {})
+    const counts: number[] = []
+    for (let round = 0; round < 26; round++) {
+      if (round % 10 === 0) rig.add('t', 'a1')
+      rig.add('t', 'a2 b2', { value: `<${LARGE}>` }).serveQueue(QUEUE, dieIf('a1'))
+      counts.push(rig.skip(14).values('t').length)
+    }
+    expect(Math.max(...counts)).toBeLessThanOrEqual(3 + 4)
+    expect(rig.call('GET', QUEUE)).toMatchObject({ dead: 3, lost: 0 })
+    expect(rig.risks).toEqual([])
+  })
 
   describe.each([{ cleanup: 'compact' }, { cleanup: 'both' }, { keyIndex: 'on' }])('with %j', (config) => {
     function holdDeletedKey(): KeepingRig {
@@ -227,7 +242,10 @@ describe('the defaults of a broker', () => {
     rig.call('POST', 'cluster/upgrade', {})
     topicDefaults.config = { segmentMs: 1_000 }
     expect(rig.skip(9).values('t')).toEqual(['a1'])
-    expect([rig.setting('t', 'retentionMs'), rig.setting('t', 'segmentMs')]).toEqual(['-1 (broker)', `${DAY_MS} (default)`])
+    expect([rig.setting('t', 'retentionMs'), rig.setting('t', 'segmentMs')]).toEqual([
+      '-1 (broker)',
+      `${DAY_MS} (default)`,
+    ])
   })
 })
 
@@ -249,7 +267,10 @@ describe('the upgrade', () => {
     expect(rig.setting('t', 'keep')).toBe('recent (default)')
     rig.call('POST', 'cluster/upgrade', {})
     expect([rig.setting('t', 'keep'), rig.setting('lossy', 'keep')]).toEqual(['queues (default)', 'recent (broker)'])
-    expect([rig.setting('store', 'cleanup'), rig.setting('results', 'cleanup')]).toEqual(['keys (default)', 'delete (default)'])
+    expect([rig.setting('store', 'cleanup'), rig.setting('results', 'cleanup')]).toEqual([
+      'keys (default)',
+      'delete (default)',
+    ])
     expect([QUEUE, 'queues/single'].map((path) => rig.call('GET', path).mergeKeepsLast === true)).toEqual([true, false])
     expect(rig.complaints).toContain('jobs-not-kept')
   })

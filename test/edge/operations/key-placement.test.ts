@@ -38,7 +38,8 @@ describe('a topic with several partitions', () => {
   test.each(['murmur2', 'naru'])('refuses other keys after those of Kafka, until it states %s', (partitioner) => {
     const rig = start()
     expect(rig.write('t', KAFKA_RECORD)).toBe(0)
-    for (const path of ['records', 'partitions/0/records', 'records?delay=1h']) expect(deleteKey(rig, path).detail).toContain('--partitioner')
+    for (const path of ['records', 'partitions/0/records', 'records?delay=1h'])
+      expect(deleteKey(rig, path).detail).toContain('--partitioner')
     expect(rig.http('POST', 'topics/t/partitions/1/records', [{ value: 1 }]).ok).toBe(true)
     expect(rig.write('t', KAFKA_RECORD)).toBe(1)
     rig.call('PATCH', 'topics/t', { partitioner })

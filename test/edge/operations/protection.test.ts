@@ -226,7 +226,7 @@ test('stores the inherited retention, which a manifest may omit', () => {
   } as const
   const rig = new FrontEndRig({ topicDefaults }).start()
   rig.http('PUT', 'topics/t')
-  const pinned = { retentionMs: -1, retentionBytes: -1, cleanup: 'delete' }
+  const pinned = { inherited: { retentionMs: -1 } }
   expect(rig.broker.image.topicNamed('t')!.config).toEqual({ ...pinned, ...DATA } as never)
   const omitAll = declare('topic', 't', {
     config: { retentionMs: null, retentionBytes: null, cleanup: null, protected: null },

@@ -22,7 +22,9 @@ test.each([
   if (jobs !== 'no') rig.add('t', 'a1', { tags: ['a'] })
   if (jobs === 'finished') rig.serveQueue('topics/t/queues/q')
   const reply = rig.http('PUT', 'topics/t/queues/typo', second)
-  expect(reply).toMatchObject(isCreated ? { ok: true } : { code: 'queue-differs', detail: expect.stringContaining('"from"') })
+  expect(reply).toMatchObject(
+    isCreated ? { ok: true } : { code: 'queue-differs', detail: expect.stringContaining('"from"') },
+  )
   expect(rig.http('GET', 'topics/t/queues/typo').ok).toBe(isCreated)
   expect(rig.http('PUT', 'topics/t/queues/q', first).ok).toBe(true)
 })

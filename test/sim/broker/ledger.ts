@@ -263,7 +263,7 @@ export class GuaranteeLedger {
   #checkConfig({ name, config }: TopicImage, facts: ExpectedTopicState): void {
     const candidates = [facts.config, ...(this.#configsAsked.get(name) ?? [])]
     for (const key of Object.keys({ ...config, ...facts.config }) as (keyof TopicConfigPatch)[]) {
-      const isAsked = candidates.some((one) => one[key] === config[key])
+      const isAsked = candidates.some((one) => Bun.deepEquals(one[key], config[key]))
       assertGuarantee(
         isAsked,
         `${name} has settings ${JSON.stringify(config)}, expected ${JSON.stringify(facts.config)}`,

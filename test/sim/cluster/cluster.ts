@@ -221,7 +221,9 @@ export class ClusterSimulation {
     this.#clients.push(...(this.#results?.clients ?? []))
     this.#deleteDone = swarm.hasDeleteDone ? new DeleteDoneClients(this, new SimRandom(swarm.seed, 'chores')) : null
     this.#clients.push(...(this.#deleteDone?.clients ?? []))
-    this.keptJobs = options.keptJobs ? new KeptJobClients(this, new SimRandom(swarm.seed, 'kept jobs'), options.queueCleanup) : null
+    this.keptJobs = options.keptJobs
+      ? new KeptJobClients(this, new SimRandom(swarm.seed, 'kept jobs'), options.queueCleanup)
+      : null
     this.#clients.push(...(this.keptJobs?.clients ?? []))
     this.jobFeatures = options.jobFeatures
       ? new JobFeatureClients(this, new SimRandom(swarm.seed, 'job features'), new JobFeatureHistory())

@@ -57,7 +57,7 @@ test('health names a broker to which a move has copied nothing for two minutes',
   try {
     cluster.finish(first.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: 2 }))
     expect(findAfter(5_000)).toEqual([])
-    expect(findAfter(CATCH_UP_STALLED_MS)).toEqual([expect.stringContaining('has copied nothing')])
+    expect(findAfter(CATCH_UP_STALLED_MS + 10_000)).toEqual([expect.stringContaining('has copied nothing')])
   } finally {
     stall.mockRestore()
   }

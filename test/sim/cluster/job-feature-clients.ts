@@ -58,6 +58,7 @@ export class JobFeatureClients {
     this.#settings = {
       order: 'key',
       merge: true,
+      mergeKeepsLast: false,
       fair: random.chance(0.3),
       weights: random.chance(0.3) ? [4, 2, 1] : [],
       results: RESULTS,

@@ -68,7 +68,10 @@ export class KeptJobClients {
     const random = this.#random
     if (broker.image.topicNamed(TOPIC) === null) {
       const cleanup = this.#queueCleanup
-      const keeping = cleanup === undefined ? { keep: random.pick(['unfinished', 'both']) } : { keep: 'queues', cleanup, deleteRetentionMs: 0, compactionLagMsMax: 1_000 }
+      const keeping =
+        cleanup === undefined
+          ? { keep: random.pick(['unfinished', 'both']) }
+          : { keep: 'queues', cleanup, deleteRetentionMs: 0, compactionLagMsMax: 1_000 }
       const config = { ...keeping, retentionMs: 1_000, segmentMs: 1_000 }
       return void (await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 2, config }))
     }

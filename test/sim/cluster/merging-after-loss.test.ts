@@ -17,7 +17,7 @@ function start() {
   const cluster = startHealthyCluster()
   const brokers = cluster.brokers.map(({ life }) => life!.broker!)
   cluster.finish(brokers[0].submit({ kind: 'create-topic', name: 't', partitions: 3, replicationFactor: 1 }))
-  const settings = { order: 'key', merge: true } as const
+  const settings = { order: 'key', merge: true, mergeKeepsLast: false } as const
   const put = { ...QUEUE, settings, deadLetterIfNew: null, from: { kind: 'earliest' } } as const
   const findCoordinator = () => brokers.findIndex(({ queues }) => !('kind' in cluster.finish(queues.put(put))))
   while (findCoordinator() < 0) cluster.pass(500)

@@ -18,7 +18,9 @@ test('every leader deletes its oldest results, and the followers free their keys
   const [first] = brokers
   for (const { keyIndexTotals } of brokers) Object.assign(keyIndexTotals, { keysMax: 100 })
   cluster.finish(first.submit({ kind: 'create-topic', name: 'jobs' }))
-  cluster.finish(first.submit({ kind: 'create-topic', name: 'out', partitions: 3, config: { keyIndex: 'on' } }))
+  cluster.finish(
+    first.submit({ kind: 'create-topic', name: 'out', partitions: 3, config: { keyIndex: 'on', cleanup: 'delete' } }),
+  )
   const put = {
     topic: 'jobs',
     queue: 'q',

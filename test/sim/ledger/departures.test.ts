@@ -51,7 +51,7 @@ const SCENARIOS: Record<DepartureCause, 'simulated' | (() => unknown)> = {
     rig.pass(60_000)
   },
   merged() {
-    const rig = GuardRig.with({ order: 'key', merge: true }).add(2)
+    const rig = GuardRig.with({ order: 'key', merge: true, mergeKeepsLast: false }).add(2)
     rig.settle(rig.receive(1))
     rig.receive(1)
   },

@@ -6,14 +6,14 @@ import { runClusterSim } from '../cluster/cluster.ts'
 import { QUEUE_CLEANUPS } from '../cluster/kept-job-clients.ts'
 
 test.each([...QUEUE_CLEANUPS])('a cluster under faults keeps the unfinished jobs with cleanup=%s', (queueCleanup) => {
-  expect(runClusterSim(1, { keptJobs: 'run', queueCleanup }).failure).toBeNull()
+  expect(runClusterSim(2, { keptJobs: 'run', queueCleanup }).failure).toBeNull()
 })
 
 test('the jobs that compaction has spared run after a restore', () => {
-  expect(runBackupSim(1, { keptJobs: 'leave', queueCleanup: 'keys' }).failure).toBeNull()
+  expect(runBackupSim(2, { keptJobs: 'leave', queueCleanup: 'keys' }).failure).toBeNull()
 })
 
 test('the simulation finds a retention that ignores the queues', () => {
-  const { failure } = runClusterSim(1, { keptJobs: 'run', queueCleanup: 'delete', bug: 'expire-held-jobs' })
+  const { failure } = runClusterSim(2, { keptJobs: 'run', queueCleanup: 'delete', bug: 'expire-held-jobs' })
   expect(failure).toContain('L2')
 })

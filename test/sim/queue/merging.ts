@@ -52,6 +52,7 @@ class MergingSimulation {
     rig.put({
       order: 'key',
       merge: true,
+      mergeKeepsLast: false,
       fair: random.chance(0.3),
       tags: ['t'],
       backoffMs: [0],

@@ -2,7 +2,13 @@ export { appendResultToRefusal, isForwardableBatch } from './batches.ts'
 export { BatchBuilderPool } from './builder-pool.ts'
 export { awaitCommittedAppend } from './committed-append.ts'
 export { ProduceService } from './produce-service.ts'
-export { isMisplacedPriority, validateKeyPartition, validateKeyPlacer, findRecordFault, validateRecordForTopic } from './record-refusal.ts'
+export {
+  isMisplacedPriority,
+  validateKeyPartition,
+  validateKeyPlacer,
+  findRecordFault,
+  validateRecordForTopic,
+} from './record-refusal.ts'
 export type {
   AppendedBatch,
   ProduceSessionDependencies,

@@ -87,7 +87,8 @@ export class ReplicaMaintenance {
       // Housekeeping may snapshot producer state, which is incomplete until the corrupt batches are repaired.
       if (localPartition.isClosed || localPartition.repair?.isPossible === true) continue
       // The topic is about to get defaults that spare jobs and keys.
-      if (lacksDefaults(localPartition.topic) && hasFeature(this.#image(), 'keeping') && !this.#space.isSoftLow) continue
+      if (lacksDefaults(localPartition.topic) && hasFeature(this.#image(), 'keeping') && !this.#space.isSoftLow)
+        continue
       localPartition.live.erasurePlan = this.#erasures.planFor(localPartition)
       await localPartition.live.maintain(this.#erasures.overdueAgeMsOf(localPartition.topicId))
       if (localPartition.live.isCompactionDue) this.#compactionQueue.add(localPartition)

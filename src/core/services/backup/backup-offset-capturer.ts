@@ -21,6 +21,7 @@ import {
   TRANSACTIONS_TOPIC,
   partitionEndsOf,
   kafkaFieldsOf,
+  resolveTopicConfig,
 } from '../../cluster/metadata/index.ts'
 import type { Clock } from '../../foundation/ports/index.ts'
 import {
@@ -186,7 +187,7 @@ function defineTopic(topic: TopicImage): TopicDefinition {
     name,
     partitionCount,
     replicationFactor,
-    config,
+    ...splitConfig(config),
     createdAt,
     removed,
     retiring,
@@ -199,6 +200,15 @@ function defineTopic(topic: TopicImage): TopicDefinition {
     ...(topic.sqs && { sqs: topic.sqs }),
     ...kafkaFieldsOf(topic),
   }
+}
+
+/** Keeps what the feature `keeping` stores out of `config`, which the backup tools of older versions must accept. */
+function splitConfig(stored: TopicConfigPatch): Pick<TopicDefinition, 'config' | 'storedConfig'> {
+  const { inherited, agePause: _, keysPlacedBy: _placer, ...stated } = stored
+  if (inherited === undefined) return { config: stored }
+  const { keep, ...config } = { ...inherited, ...stated }
+  if (resolveTopicConfig(stored).config.cleanup === 'keys') config.cleanup = 'compact'
+  return { config: keep === undefined || keep === 'queues' ? config : { ...config, keep }, storedConfig: stored }
 }
 
 function addTo<Key, Value>(lists: Map<Key, Value[]>, key: Key, value: Value): void {

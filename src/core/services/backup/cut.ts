@@ -53,6 +53,8 @@ export const TOPIC_DEFINITION_SCHEMA = {
   partitionCount: integerBetween(1, schema.PARTITION_NUMBER_MAX),
   replicationFactor: integerBetween(1, 64),
   config: isStoredTopicConfig,
+  /** What a restore uses instead of `config`, which then has only values that every version knows. */
+  storedConfig: optional(isStoredTopicConfig),
   /** The setting `protected`. A backup stores it apart from `config`. */
   isProtected: optional(schema.isBoolean),
   /** Set beside `isProtected` if the value is `data`. */

@@ -99,7 +99,9 @@ export class DefaultsAdopter implements CoordinatorServiceLifecycle {
   }
 
   async #forEachOlderTopic(visit: (topic: TopicImage) => Promise<void>): Promise<void> {
-    const topics = [...this.#context.image().topics()].filter((one) => lacksDefaults(one) && one.restoreId === undefined)
+    const topics = [...this.#context.image().topics()].filter(
+      (one) => lacksDefaults(one) && one.restoreId === undefined,
+    )
     while (topics.length > 0 && !this.#task.isClosed)
       await Promise.all(topics.splice(0, CONCURRENT_TOPICS_MAX).map(visit))
   }

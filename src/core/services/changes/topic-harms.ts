@@ -1,6 +1,19 @@
 // What a change to the settings of a topic can do to its uses.
 
-import { isArchived, retentionPeriodMs, retentionSizeBytes, type TopicConfig, compactsJobs, isCompacted, isKeyed, isLower, refusedCopies, type PartitionImage, holdsForAllReaders, jobRetentionMs } from '../../cluster/metadata/index.ts'
+import {
+  isArchived,
+  retentionPeriodMs,
+  retentionSizeBytes,
+  type TopicConfig,
+  compactsJobs,
+  isCompacted,
+  isKeyed,
+  isLower,
+  refusedCopies,
+  type PartitionImage,
+  holdsForAllReaders,
+  jobRetentionMs,
+} from '../../cluster/metadata/index.ts'
 import { limits, type Partitioner } from '../../foundation/base/index.ts'
 import { type Harm, hasRecords, implied, note, type RuleTable, selectRules } from './effect.ts'
 
@@ -107,7 +120,8 @@ function* deletion(before: TopicState, after: TopicState): Iterable<Harm> {
   const isSmaller = retentionSizeBytes(after) < retentionSizeBytes(before)
   for (const reader of ['queue', 'group'] as const) {
     const periodMs = reader === 'queue' ? jobRetentionMs : retentionPeriodMs
-    const compacts = (state: TopicState): boolean => reader === 'queue' ? compactsJobs(state) : isCompacted(state) && !holdsForAllReaders(state)
+    const compacts = (state: TopicState): boolean =>
+      reader === 'queue' ? compactsJobs(state) : isCompacted(state) && !holdsForAllReaders(state)
     const startsCompacting = compacts(after) && !compacts(before)
     if (!isSmaller && !startsCompacting && periodMs(after) >= periodMs(before)) continue
     const canKeep = !isSmaller && !after.isSqs
@@ -124,7 +138,9 @@ function* deletion(before: TopicState, after: TopicState): Iterable<Harm> {
     yield {
       ...harm,
       when: (use) => !hasRecords(use),
-      isImplied: before.cleanup === after.cleanup && (reader === 'queue' ? before.keep === after.keep : holdsForAllReaders(before) === holdsForAllReaders(after)),
+      isImplied:
+        before.cleanup === after.cleanup &&
+        (reader === 'queue' ? before.keep === after.keep : holdsForAllReaders(before) === holdsForAllReaders(after)),
       message: (who) =>
         `${who} is idle now, but can later have unfinished records, which ${fate}. ` +
         (canKeep ? keepAdvice(after.name) : 'Leave room for its longest backlog.'),
@@ -295,7 +311,9 @@ export function* unindexedHarms({ name }: TopicState): Iterable<Harm> {
 }
 
 function* expiringKeys(_before: TopicState, after: TopicState): Iterable<Harm> {
-  const limits = (['retentionMs', 'retentionBytes'] as const).filter((name) => after[name] >= 0 && (name === 'retentionBytes' || after.cleanup !== 'keys'))
+  const limits = (['retentionMs', 'retentionBytes'] as const).filter(
+    (name) => after[name] >= 0 && (name === 'retentionBytes' || after.cleanup !== 'keys'),
+  )
   if (after.keyIndex === 'off' || after.cleanup === 'compact' || limits.length === 0) return
   yield note(
     'keys-expire',

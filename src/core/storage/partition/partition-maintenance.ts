@@ -86,7 +86,11 @@ export class PartitionMaintenance {
       const { cleanup, compactionLagMs: lagMs = 0, compactionLagMsMax: lagMsMax = -1 } = config
       if (cleanup === 'delete') return
       const nowMs = clock.stampMs(appendedAtMax)
-      if (lagMs > 0) this.#aged = { lagMs, endOffset: await this.#log.offsetAtTime(nowMs - ageLimitMs(lagMs, nowMs, config.agePause)) }
+      if (lagMs > 0)
+        this.#aged = {
+          lagMs,
+          endOffset: await this.#log.offsetAtTime(nowMs - ageLimitMs(lagMs, nowMs, config.agePause)),
+        }
       const laggingEnd = lagMsMax < 0 ? 0 : await this.#log.offsetAtTime(nowMs - lagMsMax)
       this.compactionOverdueEnd = Math.max(laggingEnd, overdueEnd)
     })

@@ -1,7 +1,12 @@
 // Plans the steps of a manifest with the state and the uses that the cluster reports. Unlike a dry run on the broker,
 // this needs no permission to make the changes, and each step sees the topic as the earlier steps leave it.
 
-import { resolveTopicConfig, effectiveMinInSyncReplicas, TOPIC_SETTINGS, type TopicConfigKey } from '../../../core/cluster/metadata/index.ts'
+import {
+  resolveTopicConfig,
+  effectiveMinInSyncReplicas,
+  TOPIC_SETTINGS,
+  type TopicConfigKey,
+} from '../../../core/cluster/metadata/index.ts'
 import {
   type Change,
   planChange,
@@ -166,7 +171,8 @@ function stateOf(
 function storedDefaultsOf(inheritedConfig: Settings = {}): Settings {
   if (inheritedConfig['keep'] !== 'queues') return inheritedConfig
   const { keep: _, ...values } = inheritedConfig
-  const isGiven = ([key, value]: [string, unknown]): boolean => value !== 'keys' && value !== TOPIC_SETTINGS[key as TopicConfigKey]?.default
+  const isGiven = ([key, value]: [string, unknown]): boolean =>
+    value !== 'keys' && value !== TOPIC_SETTINGS[key as TopicConfigKey]?.default
   return { inherited: Object.fromEntries(Object.entries(values).filter(isGiven)) }
 }
 

@@ -43,7 +43,9 @@ function describeLoss({ setting, from, to }: Difference, isNew: boolean): string
   }
   switch (setting) {
     case 'config.cleanup':
-      return from === 'both' || (from === 'delete' && to === 'keys') ? null : 'the new cleanup policy may delete records'
+      return from === 'both' || (from === 'delete' && to === 'keys')
+        ? null
+        : 'the new cleanup policy may delete records'
     case 'config.archive':
       return to === 'copy' || from === 'off' ? null : 'records that are only in the archive may become unreadable'
     case 'config.keyIndex':
@@ -81,7 +83,9 @@ function describeWeakening({ setting, from, to }: Difference, { kind }: Resource
       return mayBeLower ? 'late retries may be stored twice' : null
     case 'config.keep':
       if (to === 'unfinished') return 'records that every queue and group has finished will be deleted'
-      return to === 'both' || (from === 'recent' && to === 'queues') ? null : 'retention and compaction may delete unfinished jobs'
+      return to === 'both' || (from === 'recent' && to === 'queues')
+        ? null
+        : 'retention and compaction may delete unfinished jobs'
     case 'config.protected':
       if (from === 'data') return 'the records and jobs of the topic can be deleted in bulk'
       return from === 'on' && to !== 'data' ? 'the topic can be deleted' : null

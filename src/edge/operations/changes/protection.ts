@@ -4,7 +4,8 @@ import {
   isCompacted,
   type ProtectedAction,
   protectsData,
-  holdsForAllReaders, jobRetentionMs,
+  holdsForAllReaders,
+  jobRetentionMs,
   retentionSizeBytes,
 } from '../../../core/cluster/metadata/index.ts'
 import type { TopicId } from '../../../core/foundation/base/index.ts'

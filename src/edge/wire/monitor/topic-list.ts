@@ -50,7 +50,12 @@ export const TopicListSchema = z
           topicId: z.string().describe('Unique id of the topic.'),
           partitions: z.int().describe('Number of partitions.'),
           replicationFactor: z.int().describe('Target number of replicas per partition.'),
-          replicas: z.int().optional().describe('Lowest number of replicas that a partition has. It is below the target if there are too few brokers.'),
+          replicas: z
+            .int()
+            .optional()
+            .describe(
+              'Lowest number of replicas that a partition has. It is below the target if there are too few brokers.',
+            ),
           stats: TopicStatsSchema.optional(),
         }),
       )

@@ -234,7 +234,7 @@ describe('metadata on a full disk', () => {
     const rig = new BrokerRig().start().create('t')
     rig.fill()
     expect(rig.submit({ kind: 'alter-topic', name: 't', config: { retentionMs: 9_000 } })).toBe('no-space')
-    expect(rig.broker.image.topicNamed('t')!.config).toEqual({})
+    expect(rig.broker.image.topicNamed('t')!.config).toEqual({ inherited: {} })
     rig.makeRoom()
     expect(rig.submit({ kind: 'alter-topic', name: 't', config: { retentionMs: 9_000 } })).toBe('altered')
     expect(rig.crash().broker.image.topicNamed('t')!.config).toEqual({ retentionMs: 9_000 })

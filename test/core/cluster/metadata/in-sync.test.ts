@@ -80,7 +80,7 @@ group('ISR of new partitions', () => {
   test("create-topic stores the broker's default minInSyncReplicas in the topic config", () => {
     const bench = new ClusterMachineRig({ config: { minInSyncReplicas: 1 } }, THREE_BROKERS)
     bench.submit({ kind: 'create-topic', name: 't' })
-    expect(bench.image.topicNamed('t')!.config).toEqual({ minInSyncReplicas: 1 })
+    expect(bench.image.topicNamed('t')!.config).toEqual({ minInSyncReplicas: 1, inherited: {} })
   })
 })
 

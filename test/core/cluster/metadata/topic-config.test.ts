@@ -67,7 +67,7 @@ test.each([1, 2, 3])(
     const rig = new ClusterMachineRig({ config: { minInSyncReplicas: 3 } })
     rig.submit({ kind: 'create-topic', name: 't', replicationFactor, config: { minInSyncReplicas: 1 } })
     rig.submit({ kind: 'alter-topic', name: 't', config: { minInSyncReplicas: null } })
-    expect(rig.image.topicNamed('t')?.config).toEqual({ minInSyncReplicas: replicationFactor })
+    expect(rig.image.topicNamed('t')?.config).toEqual({ minInSyncReplicas: replicationFactor, inherited: {} })
   },
 )
 

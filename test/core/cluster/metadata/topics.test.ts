@@ -40,7 +40,7 @@ group('topic creation', () => {
         })),
         nextPartition: 2,
         replicationFactor: 3,
-        config: { retentionMs: DAY_MS },
+        config: { retentionMs: DAY_MS, inherited: {} },
         createdAt: bench.nowMs,
       },
     })
@@ -211,7 +211,7 @@ group('topic changes and producer id allocation', () => {
     const bench = new ClusterMachineRig()
     bench.submit({ kind: 'create-topic', name: 't', config: { retentionMs: DAY_MS, flush: 'os' } })
     const reply = bench.submit({ kind: 'alter-topic', name: 't', config: { flush: null, segmentMs: 9_000 } })
-    expect(topicOf(reply).config).toEqual({ retentionMs: DAY_MS, segmentMs: 9_000 })
+    expect(topicOf(reply).config).toEqual({ retentionMs: DAY_MS, segmentMs: 9_000, inherited: {} })
     expect(bench.image.topicNamed('t')).toEqual(topicOf(reply))
     bench.submit({ kind: 'alter-topic', name: 't', config: { flush: null, segmentMs: 9_000 } })
     expect(bench.writes).toBe(2)

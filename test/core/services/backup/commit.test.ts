@@ -132,7 +132,7 @@ test.each([
 
 test('a point, the progress file and the index do not repeat the files of earlier points', async () => {
   const rig = new LocationRig().write('b')
-  await rig.backUp()
+  await rig.backUp(0)
   await rig.drop('b').backUp()
   for (let i = 0; i < 30; i++) await rig.write('a').backUp(KEEP_MS)
   await stopAt('put batches/', (intercept) => rig.write('a').backUp(undefined, intercept))
@@ -220,7 +220,7 @@ describe('with another run', () => {
         await rig
           .drop('b')
           .pass(HOUR_MS / 3)
-          .backUp()
+          .backUp(0)
       expect(await delayed.resume()).toHaveProperty(
         'message',
         expect.stringContaining(isConditional ? 'finished first' : 'at the same time'),
@@ -273,7 +273,7 @@ describe('with another run', () => {
     await rig
       .drop('b')
       .pass(HOUR_MS - 1)
-      .backUp()
+      .backUp(0)
     expect(rig.names()).toEqual([MANIFEST])
   })
 
@@ -406,10 +406,7 @@ describe('a run and its cluster', () => {
     const rig = new LocationRig().write('a')
     rig.store.files.set(MANIFEST, Uint8Array.of(1))
     await rig.backUp()
-    expect(rig.warnings).toEqual([
-      expect.stringContaining('all records are copied again'),
-      expect.stringContaining('To keep earlier points'),
-    ])
+    expect(rig.warnings).toEqual([expect.stringContaining('all records are copied again')])
   })
 })
 

@@ -51,6 +51,11 @@ test('frees a full location of its expired points, but not of the newest', async
     if (operation.startsWith('put data/') || (operation.startsWith('put') && rig.names().length >= filesMax))
       throw new Error('no space')
   }
-  await expect(rig.pass(30 * DAY_MS).write('c').backUp(undefined, failIfFull)).rejects.toThrow('no space')
+  await expect(
+    rig
+      .pass(30 * DAY_MS)
+      .write('c')
+      .backUp(undefined, failIfFull),
+  ).rejects.toThrow('no space')
   expect(await rig.expectIntact()).toEqual([newest])
 })

@@ -89,12 +89,9 @@ test('a deleted topic stays for the stored period after the next backup, however
 
 test('a backup without a history names the topic that it drops', () => {
   const rig = new HistoryRig().start().seed('a').seed('b')
-  rig.backUp()
+  rig.backUp(0)
   rig.drop('a').backUp()
-  expect(rig.warnings).toEqual([
-    expect.stringContaining('To keep earlier points'),
-    expect.stringContaining('deleted topic "a"'),
-  ])
+  expect(rig.warnings).toEqual([expect.stringContaining('deleted topic "a"')])
 })
 
 test('reading a topic that was created again requires a point', () => {
@@ -169,11 +166,11 @@ test('points share the files with the idempotency keys of deleted jobs', () => {
 })
 
 test('the time of a backup survives a snapshot, and a restore previews the expired records and inherits that time', () => {
-  const rig = new HistoryRig({ metadataSnapshotBytes: 1 })
-    .start()
-    .seed('a')
-    .create('short', 1, { retentionMs: KEEP_MS })
-  rig.produce('short', ['x', 'y'])
+  const rig = new HistoryRig({ metadataSnapshotBytes: 1 }).start().seed('a').create('short')
+  rig.produce(
+    'short',
+    ['x', 'y'].map((value) => ({ value, ttlMs: KEEP_MS })),
+  )
   expect(rig.broker.image.backedUpAt).toBeNull()
   rig.backUp()
   const { createdAt } = rig.backUp()

@@ -200,23 +200,24 @@ test.each([false, true])('the summaries do not count trimmed records (log with g
   expect([summary.records, target.records('t')]).toEqual([records, rig.records('t')])
 })
 
-test.each([
-  [false, ['kept']],
-  [true, ['kept', 'retiring', 'old']],
-])('a restore counts expired records separately (keeps expired: %p)', (keepsExpired, values) => {
-  const rig = new BrokerRig().start().create('t', 2).create('brief', 1, { retentionMs: HOUR_MS })
-  rig.produce('t', ['kept'], { partition: 0 })
-  rig.produce('t', [{ value: 'ttl', ttlMs: HOUR_MS }], { partition: 0 })
-  rig.produce('t', ['retiring'], { partition: 1 })
-  rig.produce('brief', ['old'])
-  rig.submit({ kind: 'retire-partition', name: 't', partition: 1, afterMs: HOUR_MS })
-  const location = new Location()
-  location.backUp(rig)
-  const { target, summary } = location.restore({ ageMs: 2 * HOUR_MS, keepsExpired })
-  expect([...target.values('t'), ...target.values('brief')]).toEqual(values)
-  expect(summary).toMatchObject({ records: values.length, expiredRecords: 4 - values.length })
-  expect(location.warnings).toHaveLength(keepsExpired ? 0 : 2)
-})
+test.each([false, true])(
+  'a restore loses only the records whose TTL has passed (keeps expired: %p)',
+  (keepsExpired) => {
+    const values = ['kept', 'retiring', 'old']
+    const rig = new BrokerRig().start().create('t', 2).create('brief', 1, { retentionMs: HOUR_MS })
+    rig.produce('t', ['kept'], { partition: 0 })
+    rig.produce('t', [{ value: 'ttl', ttlMs: HOUR_MS }], { partition: 0 })
+    rig.produce('t', ['retiring'], { partition: 1 })
+    rig.produce('brief', ['old'])
+    rig.submit({ kind: 'retire-partition', name: 't', partition: 1, afterMs: HOUR_MS })
+    const location = new Location()
+    location.backUp(rig)
+    const { target, summary } = location.restore({ ageMs: 2 * HOUR_MS, keepsExpired })
+    expect([...target.values('t'), ...target.values('brief')]).toEqual(values)
+    expect(summary).toMatchObject({ records: values.length, expiredRecords: 4 - values.length })
+    expect(location.warnings).toEqual([])
+  },
+)
 
 test('a group offset beyond the end of a truncated log keeps its epoch, so that the group detects the truncation', () => {
   const rig = new BrokerRig().start().create('t')
@@ -239,7 +240,7 @@ test('a group offset beyond the end of a truncated log keeps its epoch, so that 
 })
 
 test('a backup stops a compaction that is already running', () => {
-  const rig = new BrokerRig().start().create('t', 1, COMPACTED)
+  const rig = new BrokerRig().start().create('t', 1, { ...COMPACTED, keep: 'recent' })
   rig.produce('t', [{ key: 'deleted', value: 'old' }])
   fillSegments(rig)
   rig.produce('t', [{ key: 'deleted', value: '', isTombstone: true }])

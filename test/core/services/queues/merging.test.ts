@@ -7,7 +7,7 @@ import { simulateMerging } from '../../../sim/queue/merging.ts'
 import { PushRig } from './push-rig.ts'
 import { JOBS_QUEUE, QueueRig } from './queue-rig.ts'
 
-const MERGE = { order: 'key', merge: true } as const
+const MERGE = { order: 'key', merge: true, mergeKeepsLast: false } as const
 const start = (settings: Partial<QueueSettings> = {}) =>
   new QueueRig()
     .start()

@@ -9,7 +9,10 @@ const NACK = { kind: 'nack', delayMs: 0, isDead: false, reason: null } as const
 const COMPACTED = { cleanup: 'compact', segmentMs: MINUTE_MS, idempotencyMs: MINUTE_MS, deleteRetentionMs: 0 } as const
 
 test('a queue on a compacted topic drops records that were compacted away while they waited for a retry', () => {
-  const rig = new QueueRig().start().create('jobs', 1, COMPACTED).put()
+  const rig = new QueueRig()
+    .start()
+    .create('jobs', 1, { ...COMPACTED, keep: 'recent' })
+    .put()
   for (let n = 0; n < 40; n++) rig.produce('jobs', [{ key: `k${n % 4}`, value: `${n}`.padEnd(100, '.') }])
   const first = rig.receive(3)
   expect(first.map(({ offset }) => offset)).toEqual([0, 1, 2])

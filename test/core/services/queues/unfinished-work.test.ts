@@ -235,7 +235,7 @@ test('dead jobs that were evicted from memory stay, and run after a redrive', ()
 })
 
 test('a loss is still reported after a long weekend', () => {
-  const rig = start({}).put().add(3)
+  const rig = start({ keep: 'recent' }).put().add(3)
   rig.restart(8 * DAY_MS).pass(CLEANUP_MS)
   rig.restart(4 * DAY_MS).pass(1_000)
   expect(new WorkMonitor(rig.broker).findings).toMatchObject([{ code: 'work-lost' }])

@@ -28,6 +28,8 @@ test.each([
   rig.disk = rig.disk.kill()
   rig.start().pass(61_000)
   const read = (query: string): string[] =>
-    (rig.http("GET", `topics/t/partitions/0/records?${query}`).records ?? []).map(({ value }: { value: string }) => value)
+    (rig.http('GET', `topics/t/partitions/0/records?${query}`).records ?? []).map(
+      ({ value }: { value: string }) => value,
+    )
   expect([read('from=2'), read('from=0&limit=1')]).toEqual([['later'], [...inside]])
 })

@@ -94,7 +94,7 @@ export const COLUMNS: Record<string, Column> = {
   'set partitioner': { request: ['PATCH', '', { partitioner: 'murmur2' }] },
   'remove the credential of a push queue': { request: ['PUT', '/queues/p', { push: { ...PUSH, headers: {} } }] },
   'widen a push queue': { request: ['PUT', '/queues/p', { tags: [] }] },
-  'mistype a push queue': { request: ['PUT', '/queues/typo', { push: PUSH }] },
+  'mistype a push queue': { request: ['PUT', '/queues/typo', { from: 'earliest', push: PUSH }] },
 }
 for (const [name, samples] of Object.entries(TOPIC_SAMPLES))
   for (const [value, others] of samples) {

@@ -29,12 +29,7 @@ test('every setting and every operation with a dry run has a column', () => {
 
 /** Harms that must be observed, so that a broken probe cannot pass for a kept promise. */
 const KNOWN_HARMS: Record<string, string[]> = {
-  'set cleanup=compact': [
-    'keyed: deletes queue',
-    'plain: deletes queue',
-    'sqs: stops sqs',
-    'dead-letters: stops dead-letters',
-  ],
+  'set cleanup=compact': ['sqs: stops sqs', 'dead-letters: stops dead-letters'],
   'reset recordBytesMax=3145728': ['large: stops records'],
   'set keyIndex=on': ['kafka: stops kafka', 'retries: stops retries'],
   'reset keyIndex=on': ['results: stops results', 'progress: stops progress'],

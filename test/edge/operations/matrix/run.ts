@@ -78,10 +78,10 @@ class Cell {
     const { records, cursor } = this.#call('GET', '/records?preview=1KiB')
     this.#stored = seedsOf(records)
     if (this.readers !== 'none') {
-      this.#hadQueue = this.#call('PUT', '/queues/q', { ...column.queue }).ok
+      this.#hadQueue = this.#call('PUT', '/queues/q', { from: 'earliest', ...column.queue }).ok
       if (this.#hadQueue) this.#queue = { ...column.queue }
       if (this.readers === 'two' && !('deleteDone' in { ...column.queue })) {
-        this.#call('PUT', '/queues/other', { deleteDone: true })
+        this.#call('PUT', '/queues/other', { from: 'earliest', deleteDone: true })
         this.#call('POST', '/queues/other/receive?limit=100&ack=now&wait=20ms')
       }
       if (this.readers === 'finished' || this.readers === 'two') {

@@ -135,7 +135,7 @@ export const ROWS: Record<string, Row> = {
   push: {
     subjects: ['queue', 'records'],
     setUp(rig, topic) {
-      rig.http('PUT', `topics/${topic}/queues/p`, { tags: ['a'], push: PUSH })
+      rig.http('PUT', `topics/${topic}/queues/p`, { from: 'earliest', tags: ['a'], push: PUSH })
       const arrives = (tag: string): boolean => {
         const written = write(rig, topic, { key: 'k', tags: [tag] }).partitions?.[0]
         rig.pass(100)

@@ -174,9 +174,13 @@ export class RestoredCluster {
       for (const range of topic.partitions) {
         const removeAt = topic.retiring.find(({ partition }) => partition === range.partition)?.removeAt
         const found = image!.partitions.find(({ partition }) => partition === range.partition)
-        if (found === undefined && (removeAt ?? Infinity) <= this.#clock.now()) continue
+        // The time between the backup and the restore does not count.
+        const pauseMsMax = this.#clock.now() - this.#backup.cut.createdAt
+        if (found === undefined && (removeAt ?? Infinity) + BACKUP_AGE_MS <= this.#clock.now()) continue
+        const pauseMs = (found?.retirement?.removeAt ?? Number.NaN) - (removeAt ?? Number.NaN)
         assertGuarantee(
-          found !== undefined && found.retirement?.removeAt === removeAt,
+          found !== undefined &&
+            (removeAt === undefined ? found.retirement?.removeAt === undefined : pauseMs >= 0 && pauseMs <= pauseMsMax),
           `B2: ${topic.name}/${range.partition} is missing or has another removal time`,
         )
         count += this.#checkPartition(topic, range, hasCleanupRun)

@@ -31,7 +31,7 @@ export interface RetentionUses {
 
 /** Returns what a new topic stores if its request names no setting. */
 export function newTopicConfig(image: ClusterImage, { config, inheritable = config }: TopicDefaults): TopicConfigPatch {
-  return hasFeature(image, 'keeping') ? { inherited: inheritable } : {}
+  return hasFeature(image, 'keeping') ? { inherited: withoutPinned(inheritable) } : {}
 }
 
 /** Whether a topic from before the feature `keeping` has yet to store its defaults. */
@@ -45,7 +45,7 @@ export function adoptDefaults(
   brokerDefaults: TopicConfigPatch,
   { hasResults, losesJobs, isSqs }: RetentionUses & { readonly isSqs: boolean },
 ): TopicConfigPatch {
-  const inherited = { ...(before.inherited ?? brokerDefaults) }
+  const inherited = withoutPinned(before.inherited ?? brokerDefaults)
   const config = { ...before, inherited }
   // `protected` has pinned the built-in values, which no user has stated.
   if (before.inherited === undefined && before.protected === 'data')
@@ -58,4 +58,10 @@ export function adoptDefaults(
   if (hasResults && resolve().cleanup === 'keys') inherited.retentionMs = resolve().retentionMs
   if ((isSqs || losesJobs) && resolve().keep === 'queues') inherited.keep = 'recent'
   return config
+}
+
+/** A pinned setting is never inherited. */
+function withoutPinned(defaults: Partial<TopicConfig>): Partial<TopicConfig> {
+  const entries = Object.entries(defaults)
+  return Object.fromEntries(entries.filter(([key]) => TOPIC_SETTINGS[key as keyof TopicConfig].origin === undefined))
 }

@@ -1,7 +1,14 @@
 // Decides the settings with which a topic is restored, and which of its records have expired since the backup.
 
 import { isBugInjected, isInternalName } from '../../../foundation/base/index.ts'
-import { isArchived, mayTopicBeArchived, resolveTopicConfig, adoptDefaults, lacksDefaults, type RetentionUses } from '../../../cluster/metadata/index.ts'
+import {
+  isArchived,
+  mayTopicBeArchived,
+  resolveTopicConfig,
+  adoptDefaults,
+  lacksDefaults,
+  type RetentionUses,
+} from '../../../cluster/metadata/index.ts'
 import { appendedAtOf, ttlMsOf } from '../../../storage/record/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { type Adaptation, replaceArchive } from '../topic-adaptation.ts'

@@ -3,7 +3,16 @@
 import type { TopicPartitionId } from '../../../cluster/metadata/index.ts'
 import { forEachConcurrently } from './concurrency.ts'
 import { BackupError, type BackupFiles, type BackupToolContext } from './context.ts'
-import { findPoint, isPointDropped, readManifest, readNewestPoint, readPoint, readPointFile, readPoints, statedKeepMs } from './history.ts'
+import {
+  findPoint,
+  isPointDropped,
+  readManifest,
+  readNewestPoint,
+  readPoint,
+  readPointFile,
+  readPoints,
+  statedKeepMs,
+} from './history.ts'
 import {
   type DataFile,
   dataFileName,

@@ -120,7 +120,10 @@ export class TrimmedRecordSweeper implements TimerListener {
           const isDue = isFull || SWEPT_STATES.some((one) => (state?.unacknowledgedCounts[one] ?? 0) > 0)
           if (!isDue || unknownStarts.has(partition) || this.#isClosed) continue
           // Under the default, a queue skips nothing before it holds up a cleanup, because its tags may still change.
-          const isInTheWay = keep === 'queues' ? isCompacted(route.config) || Boolean(statuses?.get(partition)?.heldWork) : keep !== 'recent'
+          const isInTheWay =
+            keep === 'queues'
+              ? isCompacted(route.config) || Boolean(statuses?.get(partition)?.heldWork)
+              : keep !== 'recent'
           const staysPut = !isInTheWay && !view.settings.deadLetterExpired
           const skipEnd = staysPut ? (statuses?.get(partition)?.compactedEnd ?? 0) : Infinity
           while (await this.#sweep(view, route, partition, skipEnd)) await fetchPath.waiting.yieldToEventLoop()

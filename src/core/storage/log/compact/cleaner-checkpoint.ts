@@ -92,6 +92,11 @@ export class CleanerCheckpoint {
     }
     if (count < FILE_BYTES || readU32(bytes, 0) !== this.#codec.crc32(bytes.subarray(4, count))) return EMPTY_CHECKPOINT
     const horizon = readI64(bytes, 12)
-    return { end: readU64(bytes, 4), nextHorizon: Math.abs(horizon), ...(horizon < 0 && { isFinalTombstone: true }), ...(count === SPARED_FILE_BYTES && { sparedFrom: readU64(bytes, FILE_BYTES) }) }
+    return {
+      end: readU64(bytes, 4),
+      nextHorizon: Math.abs(horizon),
+      ...(horizon < 0 && { isFinalTombstone: true }),
+      ...(count === SPARED_FILE_BYTES && { sparedFrom: readU64(bytes, FILE_BYTES) }),
+    }
   }
 }

@@ -4,7 +4,12 @@
 // record. If it finds none, a gap batch moves the client to the end of the partition.
 
 import { type MemoryReservation, assert } from '../../../../core/foundation/base/index.ts'
-import { findPartition, type TopicImage, usesAppendTime, holdsForAllReaders } from '../../../../core/cluster/metadata/index.ts'
+import {
+  findPartition,
+  type TopicImage,
+  usesAppendTime,
+  holdsForAllReaders,
+} from '../../../../core/cluster/metadata/index.ts'
 import { FetchSession } from '../../../../core/data/fetch/index.ts'
 import type { Replica } from '../../../../core/data/replicas/index.ts'
 import {

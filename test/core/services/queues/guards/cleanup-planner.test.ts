@@ -24,6 +24,7 @@ class Scene {
     reserved: [] as object[],
   }
   readonly live = {
+    config: {},
     leaderEpoch: 3,
     startOffset: 0,
     lastStableOffset: 100,
@@ -35,7 +36,7 @@ class Scene {
     heldWork: null as HeldWork | null,
     revokeRelease: (): void => void (this.live.release = null),
     endOffsetOfEpoch: (epoch: number) => ({ endOffset: epoch < 3 ? 30 : 100 }),
-    offsetAtTime: () => 20,
+    offsetAtAge: (ageMs: number) => (ageMs < 0 ? 0 : 20),
     bytesBetween: (from: number, end: number) => end - from,
   }
   readonly leader = {
@@ -294,10 +295,10 @@ test.each<[string, Change, number[] | null]>([
   ['a topic without keep', (s) => s.withoutKeep(1, 1), null],
   ['a leader that is replaced meanwhile', (s) => (s.live.bytesBetween = () => s.live.leaderEpoch++), null],
 ])('measures the held, overdue and aging bytes of %s', (_, change, expected) => {
-  const onePerSecond: Change = ({ live, clock }) =>
+  const onePerSecond: Change = ({ live }) =>
     Object.assign(live, {
       compactedEnd: 10,
-      offsetAtTime: (time: number) => Math.round(100 - (clock.now() - time) / 1_000),
+      offsetAtAge: (ageMs: number) => (ageMs < 0 ? 0 : Math.round(100 - ageMs / 1_000)),
     })
   const held = new Scene(all(configure({ retentionMs: 20_000 }), onePerSecond, change)).live.heldWork
   expect(held && [held.offset, held.bytes, held.overdueBytes, held.agingBytes]).toEqual(expected)

@@ -59,7 +59,7 @@ describe('delivery', () => {
   })
 
   test.each([true, false])('counts compacted jobs as lost only if the queue existed: %p', (existed) => {
-    const rig = new GuardRig().start().create('jobs', 1, { cleanup: 'compact', segmentMs: 1_000 })
+    const rig = new GuardRig().start().create('jobs', 1, { cleanup: 'compact', segmentMs: 1_000, keep: 'recent' })
     if (existed) rig.put()
     rig.add(3).pass(25_000)
     expect([offsetsOf(rig.put().receive()), rig.describe().totals!.lost]).toEqual([[2], existed ? 2 : 0])

@@ -11,7 +11,7 @@ import { withLimits } from '../../../../sim/small-limits.ts'
 import { JOBS_QUEUE, QueueRig, type ReceivedQueueRecord } from '../queue-rig.ts'
 import { GuardRig, offsetsOf, REJECT, RELEASE } from './guard-rig.ts'
 
-const MERGE = { order: 'key', merge: true, backoffMs: [0] } as const
+const MERGE = { order: 'key', merge: true, mergeKeepsLast: false, backoffMs: [0] } as const
 const FAIL = { kind: 'nack', delayMs: null, isDead: false, reason: null } as const
 const start = (settings: Partial<QueueSettings> = {}) => GuardRig.with({ ...MERGE, ...settings })
 

@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import { GuardRig, RELEASE } from './guard-rig.ts'
 
 test('counts only the merged jobs as merged', () => {
-  const rig = GuardRig.with({ order: 'key', merge: true }).add(4)
+  const rig = GuardRig.with({ order: 'key', merge: true, mergeKeepsLast: false }).add(4)
   rig.settle(rig.receive(1))
   rig.receive(1)
   expect(rig.describe().totals).toMatchObject({ completed: 4, merged: 3, lost: 0 })

@@ -73,7 +73,7 @@ test('an idle queue counts its trimmed jobs in a full sweep, apart from the canc
 })
 
 test('compacted jobs are counted whether they are ready, dead or unread', () => {
-  const rig = GuardRig.with({}, { cleanup: 'compact', segmentMs: 1_000 }).add(5)
+  const rig = GuardRig.with({}, { cleanup: 'compact', segmentMs: 1_000, keep: 'recent' }).add(5)
   rig.settle(rig.receive(1), REJECT)
   rig.settle(rig.receive(1), RELEASE)
   rig.pass(2_000)
