@@ -54,7 +54,7 @@ beforeAll(async () => {
   await source.call('PUT', '/v1/schedules/yearly', { cron: '0 0 29 2 *', topic: 'orders', record: { value: 1 } })
   const grants = [{ actions: ['operate'], cluster: true }]
   ;({ key: apiKey } = await source.call<{ key: string }>('POST', '/v1/keys', { name: 'operator', grants }))
-  await backupJson('create', complete, '--server', source.url)
+  await backupJson('create', complete, '--server', source.url, '--keep', '0')
 })
 
 afterAll(async () => {
@@ -280,7 +280,7 @@ test('an incremental backup copies only new records, and handles late transactio
     }))
     return null
   })
-  const last = await backupJson('create', location, '--server', proxy.url.href)
+  const last = await backupJson('create', location, '--server', proxy.url.href, '--keep', '0')
   expect(last.copiedBytes).toBeLessThan(10_000)
   expect(listFiles(join(location, 'batches')).reduce((sum, file) => sum + statSync(file).size, 0)).toBe(last.bytes)
 
@@ -387,7 +387,7 @@ test('a queue that is added right after a restore skips the finished jobs', asyn
   await first.call('POST', '/v1/topics/jobs/queues/q/receive?limit=2&ack=now&wait=30s')
   await backupJson('create', inScratch('finished'), '--server', first.url)
   await backupJson('restore', inScratch('finished'), '--server', second.url)
-  await second.call('PUT', '/v1/topics/jobs/queues/new', {})
+  await second.call('PUT', '/v1/topics/jobs/queues/new', { from: 'earliest' })
   expect(await second.call('POST', '/v1/topics/jobs/queues/new/receive?limit=9&wait=30s')).toMatchObject({
     records: [{ value: 'waiting' }],
   })

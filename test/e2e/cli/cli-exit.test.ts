@@ -150,7 +150,8 @@ test('serve starts with its audit log inside an empty data directory', async () 
   const { folder, remove } = createScratchFolder('audit-inside')
   try {
     const broker = await BrokerProcess.start({ data: folder, flags: ['--audit-file', `${folder}/audit.log`] })
-    expect((await fetch(`${broker.url}/v1/topics`).finally(() => broker.kill())).status).toBe(200)
+    await broker.kill()
+    expect(await Bun.file(`${folder}/audit.log`).exists()).toBe(true)
   } finally {
     remove()
   }

@@ -11,7 +11,7 @@ export interface TargetCluster {
 
 export interface Adaptation {
   /** Only the settings that get a different value. */
-  readonly settings: TopicConfigPatch
+  readonly settings: Partial<TopicConfig>
   readonly reason: string
   /** Whether local disks take the place of the archive, so that deleting a finished job deletes its last copy. */
   readonly replacesArchive: boolean

@@ -125,11 +125,10 @@ describe('DiskRaftStore', () => {
     bench.folder.append(1, [buildRecordsEntry(2, 1, 'a'), buildRecordsEntry(3, 1, 'b'), buildRecordsEntry(4, 1, 'c')])
     bench.settle()
     // A read whose segment is removed meanwhile starts again, and then sees the shorter log.
-    const { read } = Log.prototype
     using fail = spyOn(GroupCommit.prototype, 'fail').mockImplementation(() => {})
     const removal = Promise.withResolvers<void>()
     using _ = spyOn(Log.prototype, 'read').mockImplementationOnce(function (this: Log, ...range) {
-      return removal.promise.then(() => read.apply(this, range))
+      return removal.promise.then(() => this.read(...range))
     })
     expect(bench.folder.entries(4, 4, 1 << 20)).toBeNull()
     bench.folder.append(2, [buildRecordsEntry(2, 2, 'd')])
