@@ -72,7 +72,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'Some partitions have replicas that are out of sync. Reads and writes still work, but the partitions tolerate fewer failures.'
+          summary: 'Some partitions have replicas that are out of sync. Reads and writes still work, but the partitions tolerate fewer failures. It is also reported if the moves or the catch-up of a broker make no progress for two minutes.'
           action: 'Run `naru cluster status` and start any broker that is down. A restarted broker catches up automatically. If a running broker stays out of sync, check its disk and network, and run `naru cluster moves` to see whether a reassignment is using the bandwidth.'
           runbook: /docs/runbooks/under-replicated
       - alert: NaruUncleanElection
@@ -432,7 +432,7 @@ groups:
         for: 1m
         labels: { severity: notice }
         annotations:
-          summary: 'Cleanup may soon delete records that a queue or consumer group has not finished. They have used 75% of the retention of their topic, wait for a retry that is due after it, or can be removed by compaction. Or the topic of a recurring schedule is missing or rejects its record.'
+          summary: 'Cleanup may soon delete records that a queue or consumer group has not finished. They have used 75% of the retention of their topic, wait for a retry that is due after it, or can be removed by compaction. Or a queue has a backlog of that age, which will stop its producers. Or the topic of a recurring schedule is missing or rejects its record.'
           action: 'Process the backlog, and redrive or discard the dead jobs. To protect them instead, run `naru topic alter TOPIC --config keep=both`. Words in capitals are placeholders. `naru cluster health` prints this advice with the actual values.'
           runbook: /docs/runbooks/work-at-risk
       - alert: NaruWorkLost

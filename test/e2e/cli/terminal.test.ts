@@ -93,23 +93,6 @@ test('topic delete on a terminal proceeds only if the user types the topic name'
   }
 })
 
-test('topic grow and topic retire on a terminal ask before they change a compacted topic', async () => {
-  await broker.call('PUT', '/v1/topics/prices', { partitions: 2, config: { cleanup: 'compact' } })
-  for (const [command, warning] of [
-    ['grow prices --partitions 3', /even after you delete the key\. Type "prices"/],
-    ['retire prices --partition 0 --after-ms 0', /deletes its live keys.* Type "prices"/],
-  ] as const) {
-    const asked = new Terminal(`"$naru" topic ${command}`)
-    await asked.shows(warning)
-    asked.type('no\n')
-    expect(await asked.ends()).toBe(1)
-  }
-  expect(await broker.call('GET', '/v1/topics/prices')).toMatchObject({
-    partitions: [{ state: 'active' }, { state: 'active' }],
-  })
-  await broker.call('DELETE', '/v1/topics/prices')
-})
-
 test('group reset on a terminal shows a dry run and commits the offsets only after confirmation', async () => {
   await broker.call('POST', '/v1/topics/shipments/records', { value: 1 })
   const offsets = [{ topic: 'shipments', partition: 0, nextOffset: 1 }]

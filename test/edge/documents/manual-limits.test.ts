@@ -69,8 +69,7 @@ const STATEMENTS: [number, ...string[]][] = [
   [
     TOPIC_SETTINGS.retentionMs.default,
     'a topic keeps records for #',
-    'deletes jobs after #',
-    'Records are deleted after #',
+    'deletes its records after #',
   ],
   [TOPIC_SETTINGS.segmentMs.default, '`segmentMs` (default #)'],
   [TOPIC_SETTINGS.deleteRetentionMs.default, '`deleteRetentionMs` (default #)'],
