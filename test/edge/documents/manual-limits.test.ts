@@ -66,11 +66,7 @@ const STATEMENTS: [number, ...string[]][] = [
   [limits.TRANSACTION_PARTITIONS_MAX, '`) and # partitions'],
   [limits.KAFKA_TRANSACTION_MS_MAX, 'The timeout may be up to #'],
   [SETTINGS.requestBytesMax.default, 'Other bodies are limited to #', 'limited to # of JSON'],
-  [
-    TOPIC_SETTINGS.retentionMs.default,
-    'a topic keeps records for #',
-    'deletes its records after #',
-  ],
+  [TOPIC_SETTINGS.retentionMs.default, 'a topic keeps records for #', 'deletes its records after #'],
   [TOPIC_SETTINGS.segmentMs.default, '`segmentMs` (default #)'],
   [TOPIC_SETTINGS.deleteRetentionMs.default, '`deleteRetentionMs` (default #)'],
   [TOPIC_SETTINGS.idempotencyMs.default, 'each `Idempotency-Key` for #', '`idempotencyMs` (default #)'],

@@ -201,6 +201,9 @@ class Cell {
       if (name === 'protected' && value === null) continue
       const shown = view.config?.[name]?.value ?? view[name]
       const wanted = value ?? TOPIC_SETTINGS[name as TopicConfigKey]?.default ?? null
+      // The defaults of these two depend on other settings. keeping.test.ts has their table.
+      if (value === null && ((name === 'keep' && shown === 'queues') || (name === 'cleanup' && shown === 'keys')))
+        continue
       if (!Bun.deepEquals(shown, wanted)) this.faults.push(`${name} is ${shown}`)
     }
   }

@@ -19,7 +19,12 @@ export const GROUP = 'backup-group'
 const QUEUE = { topic: JOBS, queue: 'q' }
 const SEGMENT = { segmentBytes: 64 * 1024 }
 const TOPICS = [
-  { name: COMPACTED, partitions: 1, config: { ...SEGMENT, cleanup: 'compact', deleteRetentionMs: 1_000 } },
+  // The stated lag makes `keep` default to `recent`. The option `queueCleanup` covers compaction that waits for queues.
+  {
+    name: COMPACTED,
+    partitions: 1,
+    config: { ...SEGMENT, cleanup: 'compact', deleteRetentionMs: 1_000, compactionLagMsMax: 3e12 },
+  },
   { name: ARCHIVED, partitions: 1, config: { ...SEGMENT, archive: 'copy', retentionBytes: 0 } },
   { name: TRIMMED, partitions: 3, config: { ...SEGMENT, retentionMs: -1 } },
   { name: JOBS, partitions: 1, config: {} },
