@@ -61,6 +61,9 @@ const VARYING_TEXT =
 /** The lines of the release that show a default which has changed on purpose. Empty the list after a release. */
 const CHANGED_DEFAULTS: readonly (readonly [released: RegExp, current: string])[] = [
   [/^tickets +any +default$/m, 'tickets filtered default'],
+  [/^keep +recent +default$/m, 'keep queues default'],
+  [/^cleanup +delete +default$(?=[^]*^keyIndex +on)/m, 'cleanup keys default'],
+  [/(?<=^(orders|state) +1 +)3(?= .* ok$)/gm, '1'],
 ]
 
 const withChangedDefaults = (out: string): string =>
@@ -103,21 +106,13 @@ async function runScript(binary: string, data: string) {
   }
 }
 
-/** The lines that differ on purpose, as the upgrade steps in the changelog say. Empty the list after a release. */
-const CHANGED_LINES: Readonly<Record<string, string>> = {
-  'keep recent default ': 'keep queues default ',
-  'cleanup delete default ': 'cleanup keys default ',
-  'orders 1 3 3 # # # ok ': 'orders 1 1 3 # # # ok ',
-  'state 1 3 0 # # # ok ': 'state 1 1 0 # # # ok ',
-}
-
 /** Returns the first released line that the current output lacks. Added lines and trailing columns are allowed. */
 function findMissingLine(released: string, current: string): string | undefined {
   const toLines = (text: string) => text.split('\n').map((line) => `${line.trim().replaceAll(/\s+/g, ' ')} `)
   const lines = toLines(current)
   let next = 0
   return toLines(released).find((line) => {
-    next = lines.findIndex((other, i) => i >= next && (other.startsWith(line) || other === CHANGED_LINES[line])) + 1
+    next = lines.findIndex((other, i) => i >= next && other.startsWith(line)) + 1
     return next === 0
   })
 }
