@@ -178,7 +178,7 @@ test('with countAllAttempts, a function that drops its connection runs a job att
     countAllAttempts: true,
   }
   const admin = new Admin({ brokers })
-  await admin.putQueue('crashing', 'q', { push, attemptsMax: 2, backoffMs: [0] })
+  await admin.putQueue('crashing', 'q', { from: 'earliest', push, attemptsMax: 2, backoffMs: [0] })
   await waitUntil(async () => (await admin.getQueue('crashing', 'q')).jobs.dead === 2)
   expect(crashes).toBe(4)
 })

@@ -25,7 +25,7 @@ export const CORRECTIONS: readonly Correction[] = [
     note: 'From level 16, an indexed topic without its own `cleanup` or `retentionMs`',
   },
   {
-    difference: /^purge protected data: .*\.retentionMs\.source: "topic" became "default"$/,
+    difference: /^purge protected data: .*\.(retentionMs|retentionBytes|cleanup)\.source: "topic" became "default"$/,
     note: 'From level 16, a topic stores the values of `--topic-defaults`',
   },
 ]
