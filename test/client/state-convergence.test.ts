@@ -141,7 +141,9 @@ test.each([
 })
 
 test('an index warns of a stated retention and of keys that a new partition has moved', async () => {
-  expect((await newTopic({ keyIndex: 'on', retentionMs: 86_400_000 })).warnings).toEqual([expect.stringContaining('cleanup=compact')])
+  expect((await newTopic({ keyIndex: 'on', retentionMs: 86_400_000 })).warnings).toEqual([
+    expect.stringContaining('cleanup=compact'),
+  ])
   const { topic } = await newTopic({ retentionMs: -1 })
   await call(
     'POST',

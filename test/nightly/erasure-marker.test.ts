@@ -39,7 +39,7 @@ async function plantInTopic(broker: BrokerProcess, topic: keyof typeof CONFIGS, 
     progress: `${topic}.progress`,
     leaseMs: 3_600_000,
   })
-  await broker.call('PUT', `${path}/queues/push`, { attemptsMax: 1, push: { url: pushUrl } })
+  await broker.call('PUT', `${path}/queues/push`, { attemptsMax: 1, from: 'earliest', push: { url: pushUrl } })
   await send({ headers: { 'job-id': `done-${KEY}` }, tags: [KEY] })
   const receipts = await take()
   await broker.call('POST', `${queue}/extend`, { receipts, progress: [KEY] })

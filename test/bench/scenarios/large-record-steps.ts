@@ -127,7 +127,7 @@ async function measureReads(bench: Bench, topic: string, value: string | Uint8Ar
     'event stream': () => readEvents(`${broker.url}/v1/${path}/records?from=earliest`),
     'queue receive': async () => send(`POST ${path}/queues/${await createQueue()}/receive?wait=30s&ack=now`),
     'queue frame': async () => receiveFrame(broker.url, topic, await createQueue()),
-    push: () => receivePush((url) => createQueue({ push: { url } })),
+    push: () => receivePush((url) => createQueue({ from: 'earliest', push: { url } })),
     Kafka: async () => (await kafka.fetch(topic, 0)).records?.length ?? 0,
   }
   for (const [label, read] of Object.entries(reads))

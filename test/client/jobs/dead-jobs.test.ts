@@ -109,7 +109,7 @@ test.each([...WORKER_KINDS])(
     stage.stopWorkers()
     expect(await exited).toBe(0)
     expect(stage.calls('dead').map(({ value }) => value)).toEqual(['pushed'])
-    expect(stage.errors).toContain(`naru topic alter ${deadLetter} --config keep=both`)
+    expect(stage.errors).not.toContain('keep=both')
   },
 )
 

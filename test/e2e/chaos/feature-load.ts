@@ -59,7 +59,11 @@ export class FeatureLoad {
     const stage = this.#stage
     await stage.call('PUT', JOBS, { partitions: 3 })
     await stage.call('PUT', `${JOBS}/queues/pulled`, { ...RETRIES, leaseMs: 5_000, results: 'results' })
-    await stage.call('PUT', `${JOBS}/queues/pushed`, { ...RETRIES, push: { url: this.#endpoint.url.href } })
+    await stage.call('PUT', `${JOBS}/queues/pushed`, {
+      ...RETRIES,
+      from: 'earliest',
+      push: { url: this.#endpoint.url.href },
+    })
     await stage.call('PUT', ARCHIVED, { config: { archive: 'copy', retentionMs: 10_000, segmentBytes: SEGMENT_BYTES } })
     await stage.call('PUT', COMPACTED, { config: { cleanup: 'compact', keyIndex: 'on', segmentBytes: SEGMENT_BYTES } })
     await stage.call('PUT', '/v1/schedules/tick', {

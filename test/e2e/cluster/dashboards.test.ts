@@ -81,7 +81,10 @@ async function runWorkload(round: number): Promise<void> {
   await call('POST', `/v1/groups/billing/members/m/poll?commit=${encodeURIComponent(cursor)}`)
   await call('PUT', '/v1/topics/orders/queues/mail', { results: 'sent' })
   await call('POST', '/v1/topics/orders/queues/mail/receive')
-  await call('PUT', '/v1/topics/orders/queues/pushed', { push: { url: `${endpoint.url.origin}/jobs` } })
+  await call('PUT', '/v1/topics/orders/queues/pushed', {
+    from: 'earliest',
+    push: { url: `${endpoint.url.origin}/jobs` },
+  })
   await call('POST', '/v1/topics/orders/records?delay=100ms', { value: round })
   if ((await queryPanel('naru_backup_age_seconds')).length === 0)
     await broker.cli('backup', 'create', join(cluster.folder, 'backup'), '--ca', CERTIFICATE)

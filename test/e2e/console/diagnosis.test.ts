@@ -47,7 +47,11 @@ beforeAll(async () => {
     await broker.call('POST', '/v1/topics/mail/records', { key: to, value: { to, user: { plan: `${to}'s plan` } } })
     for (const detail of ['first attempt', STACK]) await failNextJob(reason, detail)
   }
-  await broker.call('PUT', '/v1/topics/orders/queues/shipping', { attemptsMax: 1, push: { url: endpoint.url } })
+  await broker.call('PUT', '/v1/topics/orders/queues/shipping', {
+    attemptsMax: 1,
+    from: 'earliest',
+    push: { url: endpoint.url },
+  })
   await broker.call('POST', '/v1/topics/orders/records', { value: { id: 1 } })
   await broker.call('PUT', `/v1/topics/${LONG_NAME}/queues/resize`, {})
   await broker.call('POST', `/v1/topics/${LONG_NAME}/records`, [{ value: 1 }, { value: 2 }])
@@ -233,7 +237,11 @@ test('a push queue with one failure in many shows the share that fails', async (
   using flaky = new PushEndpoint()
   let count = 0
   flaky.respond = () => new Response(null, { status: ++count === 10 ? 422 : 200 })
-  await broker.call('PUT', '/v1/topics/pings/queues/flaky', { attemptsMax: 1, push: { url: flaky.url } })
+  await broker.call('PUT', '/v1/topics/pings/queues/flaky', {
+    attemptsMax: 1,
+    from: 'earliest',
+    push: { url: flaky.url },
+  })
   await broker.produce(
     'pings',
     Array.from({ length: 50 }, () => ({ value: 1 })),

@@ -32,7 +32,9 @@ async function createQueue(topic: string, settings: object, jobs = 1, on = broke
     Array.from({ length: jobs }, (_, value) => ({ value })),
   )
   const path = `/v1/topics/${topic}/queues/q`
-  return (await on.call<{ push?: { secret: string } }>('PUT', path, { leaseMs: 600_000, ...settings })).push?.secret
+  return (
+    await on.call<{ push?: { secret: string } }>('PUT', path, { from: 'earliest', leaseMs: 600_000, ...settings })
+  ).push?.secret
 }
 
 async function waitForAttempts(topic: string, count: number, client = admin): Promise<Attempt[]> {

@@ -340,10 +340,13 @@ testRequiring('curl')('the receiver in the guide verifies a push and prints the 
   expect(await firstOutput(receiver.stdout)).toBe(readDocExampleOutput('push-produce'))
 })
 
-test('the CLI warns of the history that a new queue pushes, and of a --from that comes too late', async () => {
+test('the CLI needs --from before a new queue pushes a history, and warns of a --from that comes too late', async () => {
   using endpoint = new PushEndpoint()
   await broker.produce('history', numbered(3))
-  expect((await broker.cli('queue', 'push', 'history', 'q', endpoint.url)).err).toContain('also delivers the records')
+  const push = async (...flags: string[]) =>
+    (await broker.cli('queue', 'push', 'history', 'q', endpoint.url, ...flags)).err
+  expect(await push()).toContain('would push all records')
+  expect(await push('--from', 'earliest')).toContain('also delivers the records')
   const create = async (queue: string) =>
     (await broker.cli('queue', 'create', 'history', queue, '--from', 'latest')).err
   expect([await create('q'), await create('new')]).toEqual([expect.stringContaining('--from has no effect'), ''])

@@ -168,7 +168,7 @@ describe('a record of 10 MiB keeps its hash', () => {
         return new Response()
       },
     })
-    await call('PUT', 'topics/jobs/queues/push', { push: { url: endpoint.url.href } })
+    await call('PUT', 'topics/jobs/queues/push', { from: 'earliest', push: { url: endpoint.url.href } })
     await call('PUT', 'topics/jobs/queues/work', { attemptsMax: 2, backoffMs: [100] })
     const brokers = IDS.map((id) => cluster.urlOf(id))
     const producer = new Producer({ brokers, recordBytesMax })

@@ -47,7 +47,7 @@ export async function createSharedObjects(broker: BrokerProcess, pushUrl: string
   await broker.setUp('PUT', '/v1/topics/state/keys/t:q:job', { status: 'completed', value: 1 })
   await broker.setUp('PUT', '/v1/topics/t/queues/q', {})
   await broker.setUp('PUT', '/v1/topics/out/queues/q', { results: 'state' })
-  await broker.setUp('PUT', '/v1/topics/t/queues/push', { push: { url: pushUrl } })
+  await broker.setUp('PUT', '/v1/topics/t/queues/push', { from: 'earliest', push: { url: pushUrl } })
   await broker.setUp('PUT', '/v1/topics/t/webhooks/w', {})
   await broker.setUp('PUT', '/v1/schedules/s', SCHEDULE)
   for (const queue of ['jobs', 'ended']) await broker.setUp('PUT', `/v1/queues/${queue}`, {})
