@@ -313,20 +313,19 @@ test('serves the schema with the ranges of the topic and queue settings', async 
   expect(schema).toMatch(/"segmentBytes":\{[^}]*"minimum":65536.*"leaseMs":\{[^}]*"minimum"/)
 })
 
-test('--strict stops a push queue without tags if a tagged queue exists, unless it has tags: []', async () => {
+test('a new push queue without tags is refused beside one with tags, unless it has tags: []', async () => {
   const push = `paused: true, push: {url: "${endpoint.url}/"}`
   const [tagged, forgotten] = [`a: {tags: [a], ${push}}`, `all: {${push}}`]
-  const run = (topic: string, ...queues: string[]) =>
-    apply(`topics: {${topic}: {queues: {${queues.join()}}}}`, ['--strict'])
+  const run = (topic: string, ...queues: string[]) => apply(`topics: {${topic}: {queues: {${queues.join()}}}}`)
   const stopped = { code: 1, err: expect.stringContaining('write tags: []') }
   expect(await run('fanned', tagged)).toMatchObject({ code: 0 })
   expect(await run('fanned', forgotten)).toMatchObject(stopped)
   expect(await run('fanned', tagged, forgotten)).toMatchObject(stopped)
   expect(await run('fanned', tagged, `all: {tags: [], ${push}}`)).toMatchObject({ code: 0 })
   expect(await run('fanned', tagged, forgotten)).toMatchObject({ code: 0 })
-  expect(await run('fresh', tagged, forgotten)).toMatchObject({ code: 0 })
+  expect(await run('fresh', tagged, forgotten)).toMatchObject(stopped)
   expect(await run('bare')).toMatchObject({ code: 0 })
-  expect(await run('bare', tagged, forgotten)).toMatchObject({ code: 0 })
+  expect(await run('bare', tagged, forgotten)).toMatchObject(stopped)
 })
 
 test.each([

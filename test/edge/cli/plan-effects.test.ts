@@ -5,6 +5,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { ApiClient } from '../../../src/edge/cli/api-client.ts'
 import { addEffects } from '../../../src/edge/cli/apply/effects.ts'
+import { requireStatedTags } from '../../../src/edge/cli/apply/guards.ts'
 import { readManifest } from '../../../src/edge/cli/apply/manifest.ts'
 import { planChanges } from '../../../src/edge/cli/apply/plan.ts'
 import { createScratchFolder } from '../../support/broker-process.ts'
@@ -83,6 +84,26 @@ test.each([
   ['', `${TAGGED}, b: {${PUSH}}`, []],
 ])('changing the queues {%s} to {%s} has the harms %j', async (before, after, harms) => {
   expect(await harmsOf(`t: {queues: {${before}}}`, `t: {queues: {${after}}}`)).toEqual(harms)
+})
+
+const CUSTOMER = `a: {tags: [a], ${PUSH}}`
+
+test.each([
+  [CUSTOMER, `${CUSTOMER}, b: {${PUSH}}`, true],
+  ['', `${CUSTOMER}, b: {${PUSH}}`, true],
+  [CUSTOMER, `renamed: {${PUSH}}`, true],
+  [`${CUSTOMER}, b: {}`, `${CUSTOMER}, b: {${PUSH}}`, true],
+  [CUSTOMER, `${CUSTOMER}, b: {tags: [], ${PUSH}}`, false],
+  [CUSTOMER, `${CUSTOMER}, b: {}`, false],
+  [CUSTOMER, `a: {${PUSH}}`, false],
+  [`${CUSTOMER}, b: {${PUSH}}`, `${CUSTOMER}, b: {${PUSH}}`, false],
+  [TAGGED, `${TAGGED}, b: {${PUSH}}`, false],
+  ['a: {}', `a: {}, b: {${PUSH}}`, false],
+])('changing the queues {%s} to {%s} is refused for a lack of tags: %p', (before, after, isRefused) => {
+  const cluster = clusterOf(`t: {queues: {${before}}}, other: {queues: {${CUSTOMER}}}`)
+  const check = expect(() => requireStatedTags(read(`t: {queues: {${after}}}`), cluster))
+  if (isRefused) check.toThrow('write tags: []')
+  else check.not.toThrow()
 })
 
 test('tags: [] confirms no other harm than that of an unfiltered push queue', async () => {

@@ -3,7 +3,16 @@
 import { TOPIC_SETTINGS } from '../../../core/cluster/metadata/index.ts'
 import { QUEUE_SETTINGS } from '../../../core/services/queues/index.ts'
 import { WEBHOOK_GUARDS } from '../../frontends/api/webhooks/index.ts'
-import { defaultsOf, differingSettings, filterSettings, groupOf, type Resource, type Settings } from './resources.ts'
+import { CommandError } from '../output.ts'
+import {
+  defaultsOf,
+  differingSettings,
+  filterSettings,
+  groupOf,
+  labelOf,
+  type Resource,
+  type Settings,
+} from './resources.ts'
 
 const guardsIn = (table: Readonly<Record<string, object>>): string[] =>
   Object.keys(table).filter((name) => 'isGuard' in table[name])
@@ -42,4 +51,26 @@ function omittedTopicGuards({ settings, given = {} }: Resource, { settings: curr
     // Removing this line must close the caches again.
     return name !== 'archiveCaching' || value === 'none'
   })
+}
+
+/**
+ * Refuses a queue that begins to push without stating its tags, beside a push queue that has tags. It has no value to
+ * keep, and its endpoint would get the other queue's records.
+ */
+export function requireStatedTags(declared: readonly Resource[], cluster: readonly Resource[]): void {
+  const isPushing = ({ kind, settings }: Resource): boolean => kind === 'queue' && (settings['push'] ?? null) !== null
+  const hasTags = ({ kind, settings }: Resource): boolean =>
+    kind === 'queue' && (settings['tags'] as string[]).length > 0
+  const settled = new Set(cluster.filter((one) => isPushing(one) || hasTags(one)).map(labelOf))
+  const taggedByTopic = new Map(
+    [...cluster, ...declared].filter((one) => isPushing(one) && hasTags(one)).map((one) => [one.topic, one]),
+  )
+  for (const queue of declared.filter(isPushing)) {
+    const tagged = taggedByTopic.get(queue.topic)
+    if (tagged === undefined || Array.isArray(queue.given?.['tags']) || settled.has(labelOf(queue))) continue
+    throw new CommandError(
+      `${labelOf(queue)} has no tags, so its endpoint would also get the records of ${labelOf(tagged)}. ` +
+        'Give it tags, or write tags: [] if it is meant to get every record. Nothing was changed.',
+    )
+  }
 }
