@@ -77,7 +77,7 @@ export const KEY_ROLES: Readonly<Record<KeyRoleName, KeyRole>> = {
     ],
   },
   viewer: {
-    about: 'see topics, records, queues, groups and health, and change nothing',
+    about: 'see topics, records, queues, groups and health, and change no data',
     needs: ['topics'],
     grants: ({ topics }) => [
       { actions: ['read'], topics },
