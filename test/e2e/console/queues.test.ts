@@ -102,9 +102,8 @@ test('a user creates a queue with its topic, changes a setting, and pauses and r
   await page.getByLabel('Create the queue paused').check()
   await click('Create')
   const warning = page.getByText('also deletes the jobs of a paused queue')
-  await warning.waitFor()
-  await page.keyboard.press('Escape')
   await page.getByText('The queue is paused.').waitFor()
+  await call('PATCH', '/v1/topics/mail', { config: { keep: 'recent' } })
   expect(await call('GET', QUEUE)).toMatchObject({ paused: true, attemptsMax: 3 })
   const resumed = page.waitForResponse(/\/resume$/)
   await click('Resume')
@@ -377,6 +376,7 @@ test('cancels a waiting job, and changes the order of its queue', async () => {
 test('shows what a change would do to waiting jobs and lets the user back out, and explains a loss', async () => {
   const topic = '/v1/topics/invoices'
   await call('PUT', `${topic}/queues/print`)
+  await call('PATCH', topic, { config: { keep: 'recent' } })
   await call('POST', `${topic}/records`, Array(3).fill({ key: 'k', value: 1 }))
   await open('topics/invoices/settings')
   await page.getByText('Used by queue print (up to 3 unfinished).').waitFor()

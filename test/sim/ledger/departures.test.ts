@@ -62,7 +62,7 @@ const SCENARIOS: Record<DepartureCause, 'simulated' | (() => unknown)> = {
     rig.receive(2)
   },
   compaction() {
-    const rig = GuardRig.with({}, { cleanup: 'compact', segmentBytes: 65_536 }).add(1)
+    const rig = GuardRig.with({}, { cleanup: 'compact', keep: 'recent', segmentBytes: 65_536 }).add(1)
     rig.settle(rig.receive(1), RELEASE)
     for (let i = 0; i < 6; i++) rig.produce('jobs', [{ key: 'job', value: 'x'.repeat(40_000) }])
     rig.pass(60_000)
