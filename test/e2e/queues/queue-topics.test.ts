@@ -59,7 +59,13 @@ const range = (from: number, to: number): number[] => Array.from({ length: to - 
 const sortedValues = (jobs: readonly Job[]): number[] => jobs.map(({ value }) => value).sort((a, b) => a - b)
 
 test('a queue on a compacted topic delivers only the latest record per key, even if older ones await redelivery', async () => {
-  const config = { cleanup: 'compact', segmentBytes: 65_536, segmentMs: 1_000, deleteRetentionMs: 1_000, keep: 'recent' }
+  const config = {
+    cleanup: 'compact',
+    segmentBytes: 65_536,
+    segmentMs: 1_000,
+    deleteRetentionMs: 1_000,
+    keep: 'recent',
+  }
   await createTopicWithQueue('compacted', { partitions: 1, config })
   for (let n = 0; n < 50; n += 10) {
     await broker.produce(
