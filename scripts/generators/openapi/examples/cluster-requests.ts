@@ -61,7 +61,7 @@ export const WRITTEN_EXAMPLES: Readonly<Record<string, OperationExample>> = {
   restoreBackupMetadata: {
     body: { backup: '5f0c2a9e7b31d846', finish: ['c7hs4nqa2vye6kdm3wxb'] },
     status: 200,
-    response: { warnings: [] },
+    response: { warnings: [], target: { hasArchive: false, hasKafkaListener: false, brokerCount: 1 } },
   },
   restoreBackupBatches: {
     parameters: { backup: '5f0c2a9e7b31d846', topicId: 'c7hs4nqa2vye6kdm3wxb', partition: 0 },
