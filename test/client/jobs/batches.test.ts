@@ -185,7 +185,13 @@ test.each(['typescript', 'python blocking'] as const)(
   async (kind) => {
     await using stage = world.createStage()
     const { topic } = stage
-    const key = await prepare(stage, { order: 'key', merge: true, attemptsMax: 1, leaseMs: 300_000 })
+    const key = await prepare(stage, {
+      order: 'key',
+      merge: true,
+      mergeKeepsLast: false,
+      attemptsMax: 1,
+      leaseMs: 300_000,
+    })
     await sendBatch(stage, kind, key, { jobs: ['first', 'second'], final: 'final', key: 'k' })
     const exited = stage.work(
       kind,

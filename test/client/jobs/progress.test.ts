@@ -197,7 +197,7 @@ test.each([...CALLER_KINDS])(
   async (kind) => {
     await using stage = world.createStage()
     const { topic } = stage
-    const workerKey = await prepare(stage, { order: 'key', merge: true })
+    const workerKey = await prepare(stage, { order: 'key', merge: true, mergeKeepsLast: false })
     await stage.send(['first', 'second'], { key: 'k' })
     void stage.work('typescript', 'jobs', workerKey)
     const caller = startCaller(stage, kind, await stage.createKey(`viewer:${topic}*`), 'second')
