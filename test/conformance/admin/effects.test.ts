@@ -64,7 +64,7 @@ class World {
       ...QUEUES.map((queue) =>
         this.#admin('PUT', `${at}/queues/${queue}`, {
           deadLetter: null,
-          ...(queue === 'own-push' && { push, tags: ['public'] }),
+          ...(queue === 'own-push' && { from: 'earliest', push, tags: ['public'] }),
         }),
       ),
       this.#admin('PUT', `${at}/webhooks/hook`, { verify: { scheme: 'github', secret: 'never-shown' } }),

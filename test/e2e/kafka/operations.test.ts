@@ -80,6 +80,8 @@ test('a notice names exactly the topics whose keys can lose their order', async 
   const producer = cleanup.adopt(new Producer({ brokers: [broker.url] }), (one) => one.close())
   for (const topic of ['json', 'client', 'single', 'keyless-kafka', 'keyless-http']) {
     await broker.call('PUT', `/v1/topics/${topic}`, { partitions: topic === 'single' ? 1 : 2 })
+    // A topic that Kafka clients write first refuses the keys of other clients.
+    await broker.produce(topic, [{ value: 'v' }])
     await client.produce(topic, encodeBatch([{ key: topic === 'keyless-kafka' ? null : 'k', value: 'v' }]))
     const record = { value: 'v', ...(topic !== 'keyless-http' && { key: 'k' }) }
     await (topic === 'client' ? producer.send(topic, record) : broker.produce(topic, [record]))
