@@ -8,7 +8,6 @@ from typing import Any
 from ._arguments import api_path, check_finite, check_integer, to_filter, to_list
 from ._brokers import Brokers, BrokerUrls, KeySource, Request
 from ._erasure import ErasedKeys, build_erasure_body
-from ._errors import warn
 from ._history import HistoryPage, read_history_page
 from ._records import ConsumedRecord, Sent, encode_json, without_none
 from ._runtime import Operation, await_write, awaitable, blocking, spawn
