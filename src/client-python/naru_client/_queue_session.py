@@ -305,7 +305,7 @@ class QueueSession:
                 request.cancel()
 
     async def _watch_cancellations(self) -> None:
-        """Keeps one request waiting at the broker while a job runs. If that fails, the next extension reports a cancellation."""
+        """Keeps one request waiting at the broker while a job runs. Extensions also report a cancellation."""
         pause_s = WATCH_AFTER_S
         while True:
             earlier = set(self.leases)
