@@ -3,6 +3,7 @@
 import { isBugInjected, limits, type TopicId, type AgePause } from '../foundation/base/index.ts'
 import type { Broker } from '../broker/index.ts'
 import {
+  withHoldAge,
   retentionPeriodMs,
   retentionSizeBytes,
   type TopicConfig,
@@ -135,7 +136,8 @@ export class WorkMonitor {
     const share = NARU_INJECT_BUGS && isBugInjected('miss-aging-work') ? 2 : limits.RETENTION_NOTICE_PERCENT / 100
     const agingFrom = work.appendedAt + (pause !== undefined && work.appendedAt < pause.until ? pause.ms : 0)
     const ageMs = this.#broker.nowMs() - agingFrom
-    if (work.isBacklog && config.retentionMs >= 0 && !isArchived(config) && ageMs >= share * config.retentionMs)
+    const holdMs = withHoldAge(config).retentionMs
+    if (work.isBacklog && holdMs >= 0 && !isArchived(config) && ageMs >= share * holdMs)
       return { what: `that have waited for ${Math.floor(ageMs / HOUR_MS)} hours`, doNext: BACKLOG_ADVICE }
     const periodMs = work.queue === undefined ? retentionPeriodMs(config) : jobRetentionMs(config)
     const isDueLater = (work.dueAt ?? 0) >= agingFrom + periodMs

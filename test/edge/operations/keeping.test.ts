@@ -151,6 +151,20 @@ describe('keep=queues', () => {
     expect(write().ok).toBe(true)
   })
 
+  test.each([{}, { retentionMs: -1 }])('bounds a compacted topic with %j whose queue is abandoned', (config) => {
+    const rig = start({ ...config, cleanup: 'compact', overdueBytesMax: 65_536 })
+    rig.call('PUT', 'topics/t/queues/forgotten', {})
+    rig.add('t', 'a1 a2 a3 a4 b1', { value: `<${LARGE}>` })
+    const write = () => rig.http('POST', 'topics/t/records', [{ key: 'a', value: 1 }])
+    expect([rig.skip(6).risks, write().ok]).toEqual([['work-at-risk forgotten'], true])
+    rig.skip(2)
+    expect(write()).toMatchObject({ code: 'work-overdue', detail: expect.stringContaining('queue "forgotten"') })
+    rig.call('DELETE', 'topics/t/queues/forgotten')
+    rig.pass(10_000)
+    expect(write().ok).toBe(true)
+    expect(rig.skip(30).records('t')[0].length).toBeLessThan(4)
+  })
+
   test('moves an idle queue past the records that lack its tags', () => {
     const rig = start()
     rig.call('PUT', QUEUE, { tags: ['mine'] })

@@ -3,7 +3,7 @@
 import { hasFeature } from '../features.ts'
 import type { ClusterImage } from '../image.ts'
 import type { InvalidField } from '../topic-config-check.ts'
-import { resolveTopicConfig, type TopicConfig, type TopicConfigPatch } from '../topic-config.ts'
+import { TOPIC_SETTINGS, resolveTopicConfig, type TopicConfig, type TopicConfigPatch } from '../topic-config.ts'
 import { isArchived } from './archiving.ts'
 import { isKeyed } from './key-rules.ts'
 
@@ -55,4 +55,13 @@ export function retentionSizeBytes(config: Readonly<TopicConfig>): number {
 
 function longest(a: number, b: number): number {
   return a < 0 || b < 0 ? Infinity : Math.max(a, b)
+}
+
+/**
+ * Returns the settings by which the hold of `keep: queues` is measured. A queue also holds back compaction, so a compacted
+ * topic without a time limit counts the built-in one. Otherwise an abandoned queue would let it grow without a bound.
+ */
+export function withHoldAge(config: TopicConfig): TopicConfig {
+  const isUnbounded = config.keep === 'queues' && config.cleanup === 'compact' && config.retentionMs < 0
+  return isUnbounded ? { ...config, retentionMs: TOPIC_SETTINGS.retentionMs.default } : config
 }
