@@ -49,7 +49,7 @@ function overdueFinding({
   if (replica === null || heldWork === null || heldWork.overdueBytes <= overdueBytesMax) return null
   const { holder, offset } = heldWork
   const cause = holder === null ? 'no queue or group reads' : `${holder.kind} ${holder.name} has not finished`
-  const hint = holder?.kind === 'queue' ? '. A dead job counts as unfinished, and also holds back compaction' : ''
+  const hint = holder?.kind === 'queue' ? '. A dead job counts as unfinished' : ''
   return {
     code: 'work-overdue',
     subject: { topic: topic.name, partitions: [partition], offset, ...(holder && { [holder.kind]: holder.name }) },

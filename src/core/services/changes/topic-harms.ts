@@ -318,7 +318,7 @@ function* expiringKeys(_before: TopicState, after: TopicState): Iterable<Harm> {
   yield note(
     'keys-expire',
     `A key of topic "${after.name}" disappears when retention (${limits.map((name) => `${name}=${after[name]}`).join(', ')}) ` +
-      'deletes its newest record. To keep every key, set cleanup=compact. Do not set it for job results, which must expire.',
+      'deletes its newest record. To keep every key, set cleanup=keys. Do not set it for job results, which must expire.',
   )
 }
 
