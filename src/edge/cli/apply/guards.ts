@@ -69,8 +69,8 @@ export function requireStatedTags(declared: readonly Resource[], cluster: readon
     const tagged = taggedByTopic.get(queue.topic)
     if (tagged === undefined || Array.isArray(queue.given?.['tags']) || settled.has(labelOf(queue))) continue
     throw new CommandError(
-      `${labelOf(queue)} has no tags, so its endpoint would also get the records of ${labelOf(tagged)}. ` +
-        'Give it tags, or write tags: [] if it is meant to get every record. Nothing was changed.',
+      `cannot apply the file: ${labelOf(queue)} has no tags, so its endpoint would also get the records of ` +
+        `${labelOf(tagged)}. Give it tags, or write tags: [] if it is meant to get every record.`,
     )
   }
 }
