@@ -327,7 +327,9 @@ for (const [name, wait] of Object.entries(WAITS)) {
       world.rig.pass(2_100)
       world.proceed()
       world.settle()
-      expect(hasEnded() ? world.seen : 'still open').toMatch(DENIAL)
+      // A broker that cannot verify a credential has lost its lease, and so also the queues that it coordinates.
+      const refusal = name === 'getJobResult' && loss === 'cannot be verified' ? /not-coordinator|no-leader/ : DENIAL
+      expect(hasEnded() ? world.seen : 'still open').toMatch(refusal)
       undo?.[Symbol.dispose]?.()
       expect(world.writeAndReceive()).toMatchObject([{ value: LATE, attempt: 1 }])
       expect(hasEnded() && world.seen).not.toContain(LATE)

@@ -86,7 +86,7 @@ const transforming = (id: string): Row => ({ ...member(id), args: [INPUT.length,
 const working = (id: string): Row => ({
   options: { topic: 'in', queue: id },
   args: [INPUT.length],
-  setup: [['PUT', `/v1/topics/in/queues/${id}`, { leaseMs: 2_000, backoffMs: [0] }]],
+  setup: [['PUT', `/v1/topics/in/queues/${id}`, { from: 'earliest', leaseMs: 2_000, backoffMs: [0] }]],
   reads: 'queue',
 })
 const pending = (id: string): Row => ({
@@ -220,7 +220,7 @@ export const TYPESCRIPT_CALLS: Table = {
   'Admin.listAttempts': plain('t', 'q'),
   'Admin.testPush': once('t', 'push'),
   'Admin.resendRecord': once('t', 'push', POSITION),
-  'Admin.deleteQueue': (id) => deleting(`/v1/topics/t/queues/${id}`, {}, 't', id),
+  'Admin.deleteQueue': (id) => deleting(`/v1/topics/t/queues/${id}`, { from: 'earliest' }, 't', id),
   'Admin.listDelayed': plain('t', { limit: 1 }),
   'Admin.countDelayed': plain('t'),
   'Admin.cancelDelayed': pending,

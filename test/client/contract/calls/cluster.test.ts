@@ -45,7 +45,7 @@ afterAll(() => stack.disposeAsync())
 /** One call of each class, and a consumer for each transport, with the options that each needs. */
 async function listUses(actor: Actor): Promise<[title: string, options: object, call: Call][]> {
   const queue = crypto.randomUUID()
-  await brokers.call('PUT', `/v1/topics/${remote}/queues/${queue}`, {})
+  await brokers.call('PUT', `/v1/topics/${remote}/queues/${queue}`, { from: 'earliest' })
   const reading = { name: 'Consumer.iterate', args: [1] }
   const shared: [string, object, Call][] = [
     ['producer', {}, actor.withRecord('Producer.send', 'out', { value: 1 })],

@@ -237,7 +237,7 @@ describe('metadata on a full disk', () => {
     expect(rig.broker.image.topicNamed('t')!.config).toEqual({ inherited: {} })
     rig.makeRoom()
     expect(rig.submit({ kind: 'alter-topic', name: 't', config: { retentionMs: 9_000 } })).toBe('altered')
-    expect(rig.crash().broker.image.topicNamed('t')!.config).toEqual({ retentionMs: 9_000 })
+    expect(rig.crash().broker.image.topicNamed('t')!.config).toEqual({ retentionMs: 9_000, inherited: {} })
     expect(rig.halts).toEqual([])
   })
 

@@ -14,7 +14,7 @@ function send(rig: GuardRig, jobOptions: JobOptions, count = 1): GuardRig {
 
 test.each<[JobOptions, number, string]>([
   [{ attemptsMax: 2 }, 3, '-L'],
-  [{ attemptsMax: 4 }, 3, '--L'],
+  [{ attemptsMax: 4 }, 3, '---L'],
   [{ attemptsMax: 2 }, 0, '-L'],
   [{ backoffMs: [0] }, 3, '--L'],
   [{ backoffMs: [0] }, 0, '-----'],
