@@ -132,6 +132,8 @@ const CALLS: Record<string, Call> = {
   }),
   'JobQueue.get': queueing((queue) => queue.get('a')),
   'JobQueue.cancel': queueing((queue) => queue.cancel('a')),
+  'JobQueue.list': queueing((queue) => queue.list({ state: 'waiting' })),
+  'JobQueue.schedules': queueing((queue) => queue.schedules()),
   'JobQueue.dead': queueing((queue) => queue.dead()),
   'JobQueue.retry': queueing((queue) => queue.retry('a')),
   'JobQueue.purge': queueing((queue) => queue.purge()),

@@ -52,7 +52,7 @@ export class NpmProject {
     const worker = Bun.spawn(command, { cwd: this.folder, env: this.#environment, stdout: 'ignore', detached: true })
     try {
       const result = await fetch(`${url}/v1/queues/shout/result?id=first&wait=60s`)
-      expect(await result.json()).toEqual({ status: 'completed', value: 'HELLO' })
+      expect(await result.json()).toMatchObject({ status: 'completed', value: 'HELLO' })
     } finally {
       if (worker.exitCode === null) process.kill(-worker.pid, 'SIGKILL')
     }

@@ -205,7 +205,7 @@ test('tells that an open transaction hides a job', async () => {
   await call('POST', `/v1/transactions/${transaction}/abort`)
 })
 
-test('warns that a completed job is not the newest with its id', async () => {
+test('does not report a completed job if a newer one has its id', async () => {
   const job = { value: 1, headers: { 'job-id': 'r' } }
   const topic = '/v1/topics/reminders'
   await call('PUT', topic, { partitions: 1 })
@@ -217,11 +217,11 @@ test('warns that a completed job is not the newest with its id', async () => {
   await call('POST', `${topic}/records?transaction=${transaction}`, { value: 2 })
   expect((await call('GET', `${topic}/queues/send/job?id=r`)).hint).toBeUndefined()
   await call('POST', `${topic}/records?transaction=${transaction}`, [job])
-  expect(await cli('explain', 'reminders', '--id=r')).toContain('may have a newer job with this id')
+  expect(await cli('explain', 'reminders', '--id=r')).toContain('transaction-pending')
   await call('POST', `/v1/transactions/${transaction}/abort`)
   await call('POST', `${topic}/records?delay=1h`, [job])
   await pollUntilTrue(Date.now() + 60_000, async () =>
-    (await cli('explain', 'reminders', '--id=r')).includes('Another job with this id is still delayed'),
+    (await cli('explain', 'reminders', '--id=r')).includes('because it is delayed until'),
   )
 })
 
