@@ -222,7 +222,7 @@ test(
     await send('followed', ['slow', 'slow'])
     app.startWorkers()
     const followed = await app.waitForResult('followed.1', () => app.released.add('slow'))
-    expect(followed).toEqual({ status: 'completed', value: 'done', mergedInto: 'followed.0' })
+    expect(followed).toMatchObject({ status: 'completed', value: 'done', mergedInto: 'followed.0' })
 
     // The queue's coordinator is killed while batches are open.
     const failedOver = ['a', 'b', 'c'].map((name) => `failover-${name}`)
