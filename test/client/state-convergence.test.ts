@@ -142,7 +142,7 @@ test.each([
 
 test('an index warns of a stated retention and of keys that a new partition has moved', async () => {
   expect((await newTopic({ keyIndex: 'on', retentionMs: 86_400_000 })).warnings).toEqual([
-    expect.stringContaining('cleanup=compact'),
+    expect.stringContaining('cleanup=keys'),
   ])
   const { topic } = await newTopic({ retentionMs: -1 })
   await call(
