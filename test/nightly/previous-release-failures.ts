@@ -16,6 +16,9 @@ export const UPGRADE_STEPS: readonly (readonly [file: string, before: string, af
     '{ push: { url: pushUrl } }',
     "{ from: 'earliest', push: { url: pushUrl } }",
   ],
+  ['client/contract/calls/call-tables.ts', '${id}`, { leaseMs:', "${id}`, { from: 'earliest', leaseMs:"],
+  ['client/contract/calls/call-tables.ts', 'queues/${id}`, {},', "queues/${id}`, { from: 'earliest' },"],
+  ['client/contract/calls/cluster.test.ts', 'queues/${queue}`, {})', "queues/${queue}`, { from: 'earliest' })"],
   [
     'client/contract/reader-promises.ts',
     '{ topics: [stage.topic], ...fields }',
