@@ -347,13 +347,19 @@ describe('the upgrade', () => {
     ])
     expect(rig.setting('t', 'keep')).toBe('recent (default)')
     rig.call('POST', 'cluster/upgrade', {})
-    expect([rig.setting('t', 'keep'), rig.setting('lossy', 'keep')]).toEqual(['queues (default)', 'recent (broker)'])
+    expect([rig.setting('t', 'keep'), rig.setting('lossy', 'keep')]).toEqual(['queues (default)', 'recent (topic)'])
     expect([rig.setting('store', 'cleanup'), rig.setting('results', 'cleanup')]).toEqual([
       'keys (default)',
       'delete (default)',
     ])
     expect([QUEUE, 'queues/single'].map((path) => rig.call('GET', path).mergeKeepsLast === true)).toEqual([true, false])
     expect(rig.complaints).toContain('jobs-not-kept')
+    // An export has the value, and an older manifest without it leaves it alone.
+    const { isChange } = rig.planManifest('lossy', ([topic, ...others]) => {
+      expect(topic.settings['config']).toEqual({ keep: 'recent' })
+      return [{ ...topic, settings: { ...topic.settings, config: {} } }, ...others]
+    })
+    expect(isChange).toBe(false)
   })
 })
 

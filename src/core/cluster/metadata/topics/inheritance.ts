@@ -56,7 +56,9 @@ export function adoptDefaults(
     }
   const resolve = (): TopicConfig => resolveTopicConfig(config).config
   if (hasResults && resolve().cleanup === 'keys') inherited.retentionMs = resolve().retentionMs
-  if ((isSqs || losesJobs) && resolve().keep === 'queues') inherited.keep = 'recent'
+  if (isSqs && resolve().keep === 'queues') inherited.keep = 'recent'
+  // No broker would give a new topic this value, so it is the topic's own, and an export has it.
+  if (losesJobs && resolve().keep === 'queues') config.keep = 'recent'
   return config
 }
 
