@@ -84,7 +84,7 @@ describe.each<Transport>(['websocket', 'events', 'poll'])('over %s', (transport)
     await write(30)
     const rest = await brokers[0].call<{ records: { partition: number; offset: number }[] }>(
       'GET',
-      `/v1/topics/${topic}/records?until=latest&cursor=${(position as { cursor: string }).cursor}`,
+      `/v1/topics/${topic}/records?until=latest&cursor=${(position as { cursor: string }).cursor.split('~')[0]}`,
     )
     const add = (to: typeof log, { partition, offset }: (typeof rest.records)[0]) =>
       to.set(partition, [...(to.get(partition) ?? []), offset])
@@ -156,7 +156,7 @@ describe.each<Transport>(['websocket', 'events', 'poll'])('over %s', (transport)
     tags = ['east']
     await consumer.renewTicket()
     await waitUntil(async () => events.length >= 5)
-    expect(events).toEqual(['east,north', 'ticket-changed', 'north,south', 'ticket-changed', 'east'])
+    expect(events).toEqual(['east,north', 'filter-changed', 'north,south', 'filter-changed', 'east'])
   })
 
   test('resumes at a saved cursor only with a ticket for the same tags, and otherwise reads the state again', async () => {
@@ -181,8 +181,37 @@ describe.each<Transport>(['websocket', 'events', 'poll'])('over %s', (transport)
     const { cursors } = await read(['north'])
     for (const cursor of cursors.filter((one) => one !== '')) {
       expect((await read(['north'], cursor)).events).toEqual([])
-      expect((await read(['south'], cursor)).events.map(String).sort()).toEqual(['south', 'ticket-changed'])
+      expect((await read(['south'], cursor)).events.map(String).sort()).toEqual(['filter-changed', 'south'])
     }
+  })
+
+  test.each([
+    [{ tags: ['north'] }, { tags: ['south'] }, ['south']],
+    [{ recordKeys: ['north', 'end'] }, { recordKeys: ['south', 'end'] }, ['south']],
+    [{}, { tags: ['south'] }, ['south']],
+    [{ tags: ['north'] }, {}, ['north', 'south']],
+  ])('resets if a cursor that was saved with %j is resumed with %j', async (first, second, expected) => {
+    const { topic, store } = await newStore(1)
+    for (const key of ['north', 'south']) await store.put(key, 1, { tags: [key] })
+    let ends = 0
+    const read = async (filter: object, cursor?: string) => {
+      const end = ++ends
+      await store.put('end', end, { tags: ['north', 'south'] })
+      const events: unknown[] = []
+      const onReset = ({ reason }: { reason: string }) => void events.push(reason)
+      const options = { brokers: brokers[0].url, topics: topic, from: 'state', transports, cursor, onReset }
+      await using consumer = new Consumer({ ...options, ...filter })
+      let isAtEnd = false
+      void consumer.run(({ records }) => {
+        events.push(...records.map(({ key }) => key).filter((key) => key !== 'end'))
+        isAtEnd ||= records.some(({ key, value }) => key === 'end' && value === end)
+      })
+      await waitUntil(async () => isAtEnd && consumer.cursor !== null)
+      return { events, cursor: consumer.cursor! }
+    }
+    const { cursor } = await read(first)
+    expect((await read(first, cursor)).events).toEqual([])
+    expect((await read(second, cursor)).events).toEqual(['filter-changed', ...expected])
   })
 
   test('skips a trimmed start of the log without reporting a reset', async () => {

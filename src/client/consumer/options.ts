@@ -86,7 +86,7 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptio
   pageBytes?: number | undefined
   /**
    * Called when the consumer skips records that no longer exist, for example because retention deleted them. With
-   * `from: 'state'`, it is also called before the state is read again for a ticket with other keys or tags.
+   * `from: 'state'`, it is also called before the state is read again because its keys or tags have changed.
    */
   onReset?: ((reset: Reset) => void | Promise<void>) | undefined
   /** With `from: 'state'`, called after the last record of the state has been processed and before the first change. */

@@ -31,7 +31,7 @@ export interface Reset {
   readonly from: number | null
   /** The offset at which the consumer continues, or null if it is not known. */
   readonly to: number | null
-  /** Why the records are unavailable, as reported by the broker. After `ticket-changed`, the whole state follows again. */
+  /** Why the records are unavailable, as reported by the broker. After `filter-changed`, the whole state follows again. */
   readonly reason: string
   /**
    * The position at which the consumer continues. Empty if records from the same response are still to be delivered.

@@ -10,8 +10,8 @@ import { toConsumedRecord } from '../consumer/consumed-record.ts'
 import { UnreadableValue, type ValueFormat } from '../consumer/value-parser.ts'
 import { readTicket } from '../ticket-cache.ts'
 
-/** The reason of the reset after which the consumer reads the state again, because its ticket allows other records. */
-export const TICKET_CHANGED = 'ticket-changed'
+/** The reason of the reset after which the consumer reads the state again, because it follows other keys or tags. */
+export const FILTER_CHANGED = 'filter-changed'
 
 /**
  * The consumer's state and callbacks that a transport (WebSocket, server-sent events or long polling) needs in order to
@@ -43,7 +43,7 @@ export interface ConsumerTransportContext {
   acceptsBatches: boolean
   /** Continues on the open connection with a new ticket. Null unless the transport can do that at the moment. */
   replaceTicket: (() => void) | null
-  /** Identifies the keys and tags with which `from=state` has been read. Null before the first request with a ticket. */
+  /** Identifies the keys and tags with which `from=state` has been read. Null before the first request. */
   stateFilter: string | null
   /** How often that filter has changed without the application having seen the reset. */
   unseenFilterChanges: number
@@ -150,22 +150,22 @@ export function resumePosition(
   ticket: string | undefined,
 ): { cursor?: string; from?: string } {
   const { inbox, from } = context
-  if (from === 'state' && ticket !== undefined) restartIfFilterChanged(context, ticket)
+  if (from === 'state') restartIfFilterChanged(context, ticket)
   // With `from=state` beside the cursor, the broker reports missed tombstones.
   return inbox.cursor === null ? { from } : { cursor: inbox.cursor, ...(from === 'state' && { from }) }
 }
 
 /** The state that was read with another filter has keys that are now hidden, and lacks those that are now visible. */
-function restartIfFilterChanged(context: ConsumerTransportContext, ticket: string): void {
+function restartIfFilterChanged(context: ConsumerTransportContext, ticket: string | undefined): void {
   const { inbox, topics, keys, tags, stateFilter: before } = context
-  const allowed = readTicket(ticket)
-  const lists = [keys ?? allowed.keys, tags ?? allowed.tags]
+  const allowed = ticket === undefined ? null : readTicket(ticket)
+  const lists = [keys ?? allowed?.keys, tags ?? allowed?.tags]
   let hash = 0x81_1c_9d_c5
   for (const char of JSON.stringify(lists.map((list) => list && [...new Set(list)].sort())))
     hash = Math.imul(hash ^ char.codePointAt(0)!, 0x01_00_01_93)
   const stateFilter = (context.stateFilter = (hash >>> 0).toString(36))
   if (before === null || before === stateFilter) return
-  const reset = { topic: topics[0], partition: null, from: null, to: null, reason: TICKET_CHANGED, cursor: '' }
+  const reset = { topic: topics[0], partition: null, from: null, to: null, reason: FILTER_CHANGED, cursor: '' }
   context.unseenFilterChanges++
   inbox.push({ kind: 'reset', reset })
   inbox.cursor = null
