@@ -2,6 +2,7 @@
 // commands work against any broker, which forwards changes to the controller.
 
 import { type Command, InvalidArgumentError } from 'commander'
+import { NEWEST_FEATURE_LEVEL } from '../../../core/cluster/metadata/index.ts'
 import type {
   BrokerListView,
   ClusterView,
@@ -127,8 +128,13 @@ async function upgrade(options: ClusterOptions & { level?: number; dryRun?: bool
   const { level, dryRun } = options
   const request = { ...(level === undefined ? {} : { level }), ...(dryRun === true ? { dryRun } : {}) }
   const upgraded = await new ApiClient(options).call<FeatureLevelUpgradeView>('POST', '/v1/cluster/upgrade', request)
-  if (options.json === true) return printJson(upgraded)
   const { featureLevel, was, changes = [], warnings = [] } = upgraded
+  if (level === undefined && featureLevel < NEWEST_FEATURE_LEVEL)
+    warn(
+      `feature level ${NEWEST_FEATURE_LEVEL} needs a newer version on the broker that has answered. ` +
+        'To list all such brokers, run this command against an upgraded one',
+    )
+  if (options.json === true) return printJson(upgraded)
   if (featureLevel === was) return print(`feature level ${was} is already active\n`)
   await print(
     dryRun === true

@@ -163,9 +163,9 @@ async function listBrokers({ broker }: ControlPathDeps): Promise<Response> {
 async function upgradeCluster({ broker }: ControlPathDeps, { body }: ControlRequestContext): Promise<Response> {
   const given = body.length === 0 ? {} : parseJsonWithSchema(FeatureLevelUpgradeRequestSchema, body)
   if (given instanceof Problem) return problemResponse(given)
-  const { level, dryRun: isDryRun = false } = given
-  const command = { kind: 'upgrade-cluster', isDryRun, ...(level === undefined ? {} : { level }) } as const
-  const reply = await broker.member.upgrade(command)
+  // An older controller would take its own newest level as the default, and report that nothing is left to do.
+  const { level = NEWEST_FEATURE_LEVEL, dryRun: isDryRun = false } = given
+  const reply = await broker.member.upgrade({ kind: 'upgrade-cluster', isDryRun, level })
   if (reply.kind === 'level-refused') return problemResponse(featureLevelProblem(reply))
   if (reply.kind !== 'level-raised') return problemResponse(refusalToProblem(reply))
   const { adopter } = broker.changes
@@ -203,14 +203,15 @@ function featureLevelProblem({
   const numbers = { level, featureLevel: was, featureLevelNewest: newest }
   if (level < was)
     return new Problem('invalid', `The cluster is at feature level ${was}, and the level cannot be lowered`, numbers)
-  if (level > newest) return new Problem('invalid', `The controller supports feature levels up to ${newest}`, numbers)
+  if (level > Math.max(newest, NEWEST_FEATURE_LEVEL))
+    return new Problem('invalid', `The controller supports feature levels up to ${newest}`, numbers)
   const brokers = unable.map(({ nodeId, level: known }) => ({ broker: nodeId, featureLevel: known }))
   const named = brokers.map(({ broker, featureLevel }) =>
     featureLevel === null
       ? `broker ${broker} is down or has just started`
       : `broker ${broker} supports up to level ${featureLevel}`,
   )
-  const remedy = 'Restart these brokers with the newer version.'
+  const remedy = 'Restart these brokers with the newer version. A dry run then lists what the level changes.'
   return new Problem(
     'upgrade-conflict',
     `Not every broker supports feature level ${level}: ${named.join(', ')}. ${remedy}`,
