@@ -11294,6 +11294,12 @@ export type ResumeQueueResponse = ResumeQueueResponses[keyof ResumeQueueResponse
 
 export type PurgeQueueData = {
     body?: never;
+    headers?: {
+        /**
+         * Makes the request safe to retry. A repeat of the last purge drops no further jobs. Needs feature level 16.
+         */
+        'Idempotency-Key'?: string;
+    };
     path: {
         /**
          * Name of the topic.
@@ -11456,6 +11462,12 @@ export type SetQueueOrderResponse = SetQueueOrderResponses[keyof SetQueueOrderRe
 
 export type CancelJobData = {
     body: JobCancel;
+    headers?: {
+        /**
+         * Makes the request safe to retry. A repeat does not cancel a later job with the same id.
+         */
+        'Idempotency-Key'?: string;
+    };
     path: {
         /**
          * Name of the topic.
@@ -12495,6 +12507,12 @@ export type ListAttemptsResponse = ListAttemptsResponses[keyof ListAttemptsRespo
 
 export type TestPushData = {
     body?: never;
+    headers?: {
+        /**
+         * Makes the request safe to retry. A repeat gets the first result, while the coordinator of the queue remembers it.
+         */
+        'Idempotency-Key'?: string;
+    };
     path: {
         /**
          * Name of the topic.
@@ -12565,6 +12583,12 @@ export type TestPushResponse = TestPushResponses[keyof TestPushResponses];
 
 export type ResendRecordData = {
     body: PushResend;
+    headers?: {
+        /**
+         * Makes the request safe to retry. A repeat gets the first result, while the coordinator of the queue remembers it.
+         */
+        'Idempotency-Key'?: string;
+    };
     path: {
         /**
          * Name of the topic.
@@ -13466,6 +13490,12 @@ export type ResumeScheduleResponse = ResumeScheduleResponses[keyof ResumeSchedul
 
 export type RunScheduleData = {
     body?: never;
+    headers?: {
+        /**
+         * Makes the request safe to retry. A repeat within a day does not run the schedule again.
+         */
+        'Idempotency-Key'?: string;
+    };
     path: {
         /**
          * Name of the recurring schedule.
@@ -17215,6 +17245,12 @@ export type ListKeysResponse = ListKeysResponses[keyof ListKeysResponses];
 
 export type CreateKeyData = {
     body: KeyCreate;
+    headers?: {
+        /**
+         * Makes the request safe to retry. While the key exists, a repeat fails with `key-conflict`, whose `keyId` names the key.
+         */
+        'Idempotency-Key'?: string;
+    };
     path?: never;
     query?: never;
     url: '/v1/keys';
@@ -17250,7 +17286,7 @@ export type CreateKeyErrors = {
      */
     415: Problem;
     /**
-     * `invalid`: Validation failed. `unsupported`: Feature not supported. `limit-reached`: Limit exceeded.
+     * `invalid`: Validation failed. `unsupported`: Feature not supported. `key-conflict`: The key or id is already in use. `limit-reached`: Limit exceeded.
      */
     422: Problem;
     /**

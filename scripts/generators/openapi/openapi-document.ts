@@ -96,7 +96,17 @@ function formatJson(value: unknown, indent = ''): string {
 }
 
 function controlRoute(operation: ControlOperation): RouteConfig {
-  const { id, method, path, tag, summary, query = [], body, responses: answers } = operation
+  const { id, method, path, tag, summary, query = [], idempotency, body, responses: answers } = operation
+  const headers =
+    idempotency === undefined
+      ? []
+      : [
+          {
+            name: 'Idempotency-Key',
+            about: `Makes the request safe to retry. ${idempotency}`,
+            shape: z.string().min(1),
+          },
+        ]
   const responses: Responses = {}
   for (const [status, { about, shape, mediaType = 'application/json' }] of Object.entries(answers)) {
     responses[status] =
@@ -109,7 +119,7 @@ function controlRoute(operation: ControlOperation): RouteConfig {
     tags: [tag],
     summary,
     request: {
-      ...parameters(path, query, []),
+      ...parameters(path, query, headers),
       ...(body === undefined
         ? null
         : {

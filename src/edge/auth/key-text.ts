@@ -29,6 +29,11 @@ export function generateApiKey(fill: (bytes: Uint8Array) => void, id = newId(fil
   return `naru_${id}_${text}${computeChecksum(id + text)}`
 }
 
+/** Returns the key id that belongs to `seed`, so that a repeated request names the same key. */
+export function deriveKeyId(seed: string): string {
+  return newId((bytes) => bytes.set(createHash('sha256').update(seed).digest().subarray(0, bytes.length)))
+}
+
 /** Parses an API key. Returns null if its format or checksum is invalid. */
 export function parseApiKey(text: string): ParsedApiKey | null {
   const [, id, secret, check] = KEY.exec(text) ?? []

@@ -64,6 +64,7 @@ export {
   timeParameter,
   defineQueryParamHandler,
 } from './operation/query-definition.ts'
+export { idempotencyMarkOf } from './operation/idempotency-mark.ts'
 export type { ControlRequestContext, ControlPathDeps, ControlOperation, QueryParameter } from './operation/table.ts'
 export {
   relayToBroker,

@@ -613,8 +613,8 @@ export const problemCodes = {
     title: 'The key or id is already in use',
     retryable: false,
     explanation:
-      'An earlier request used the same `Idempotency-Key` with different content, or the id of a new job belongs to ' +
-      'one that is dead, cancelled or removed.',
+      'An earlier request used the same `Idempotency-Key` with different content or to create an API key, or the id of ' +
+      'a new job belongs to one that is dead, cancelled or removed.',
     remedy: 'Use a new key or id for each distinct request. Send an identical body when you retry.',
   },
   'limit-reached': {

@@ -49,12 +49,14 @@ export class QueueAttemptService {
   }
 
   /** Sends a record to the queue's endpoint, or a test event if `location` is null. Resolves when the request ends. */
-  async push(address: QualifiedQueueName, location: RecordLocation | null): Promise<ManualPushResult> {
+  async push(address: QualifiedQueueName, location: RecordLocation | null, mark?: string): Promise<ManualPushResult> {
     const record = await this.#recordOf(address)
     if (record.kind !== 'queue') return record
     if (record.settings.push === null) return { kind: 'not-pushing', queue: address.queue }
     const resent = location && (await this.#read(address.topic, record, location))
-    return resent !== null && 'kind' in resent ? resent : this.#context.manualPush.send(record, address.topic, resent)
+    return resent !== null && 'kind' in resent
+      ? resent
+      : this.#context.manualPush.send(record, address.topic, resent, mark)
   }
 
   async #recordOf(address: QualifiedQueueName): Promise<QueueSettingsRecord | QueueServiceRefusal> {

@@ -31,6 +31,7 @@ export interface ManualPushRefusal {
 const TIMEOUT_MS_MAX = 10_000
 const QUEUE_REQUESTS_MAX = 4
 const BROKER_REQUESTS_MAX = 32
+const REMEMBERED_REQUESTS_MAX = 256
 /** No record reaches this offset, so an endpoint that deduplicates by offset does not mistake a record for the test. */
 const TEST_EVENT_OFFSET = 999_999_999_999_999
 const encoder = new TextEncoder()
@@ -39,22 +40,40 @@ export class ManualPushSender {
   readonly #context: QueuePusherContext
   /** The queue key of each request in flight. */
   readonly #inFlight: string[] = []
+  /** The latest requests that have a mark, oldest first. */
+  readonly #marked = new Map<string, Promise<AttemptEntry>>()
 
   constructor(context: QueuePusherContext) {
     this.#context = context
   }
 
-  /** Sends a record, or a test event if `resent` is null. `record` must have push settings. */
+  /**
+   * Sends a record, or a test event if `resent` is null. `record` must have push settings. A repeat with the same `mark`
+   * gets the result of the first request.
+   */
   async send(
     record: QueueSettingsRecord,
     topic: string,
     resent: ResentRecord | null,
+    mark?: string,
   ): Promise<AttemptEntry | ManualPushRefusal> {
-    const { sender, clock, codec, random, brokerUrls, attempts, requestCounters } = this.#context
     const key = queueKey(record)
+    const request = [key, record.createdAt, resent?.partition, resent?.offset, mark].join()
+    const earlier = this.#marked.get(request)
+    if (earlier !== undefined) return earlier
     const inFlight = this.#inFlight
     if (inFlight.length >= BROKER_REQUESTS_MAX || inFlight.filter((one) => one === key).length >= QUEUE_REQUESTS_MAX)
       return { kind: 'too-many-manual-pushes' }
+    const sending = this.#push(record, topic, resent)
+    if (mark !== undefined) this.#marked.set(request, sending)
+    if (this.#marked.size > REMEMBERED_REQUESTS_MAX) this.#marked.delete(this.#marked.keys().next().value!)
+    return sending
+  }
+
+  async #push(record: QueueSettingsRecord, topic: string, resent: ResentRecord | null): Promise<AttemptEntry> {
+    const { sender, clock, codec, random, brokerUrls, attempts, requestCounters } = this.#context
+    const key = queueKey(record)
+    const inFlight = this.#inFlight
     const { partition = 0, offset = TEST_EVENT_OFFSET, lossEpoch = 0 } = resent ?? {}
     const batch = resent?.batch ?? buildTestEvent(topic, record.queue, clock.now(), codec)
     const losses = this.#context.lossesOf(record.topicId, partition)

@@ -8,6 +8,7 @@ import {
   type ControlRequestContext,
   defineQueryParamHandler,
   enumParameter,
+  idempotencyMarkOf,
   integerParameter,
   jsonResponse,
   problemResponse,
@@ -46,6 +47,7 @@ const manualPush = {
   method: 'POST',
   leader: 'queue',
   tag: 'queues',
+  idempotency: 'A repeat gets the first result, while the coordinator of the queue remembers it.',
   responses: { 200: { about: 'The result of the request, even if the request failed.', shape: AttemptSchema } },
   problems: [...QUEUE_PROBLEMS, 'queue-differs', 'busy', 'outcome-unknown'],
 } as const
@@ -104,11 +106,12 @@ async function listAttempts(
 }
 
 async function push(
-  { broker }: ControlPathDeps,
-  { address }: ControlRequestContext,
+  path: ControlPathDeps,
+  call: ControlRequestContext,
   location: z.output<typeof ResendRequestSchema> | null,
 ): Promise<Response> {
-  const result = await broker.queues.attempts.push(address, location)
+  const { address } = call
+  const result = await path.broker.queues.attempts.push(address, location, idempotencyMarkOf(path, call, 'push'))
   if (!('kind' in result)) return jsonResponse(toAttemptView(result, true))
   if (result.kind === 'too-many-manual-pushes')
     return problemResponse(new Problem('busy', 'Too many test events and resent records are in flight. Retry shortly.'))

@@ -18,8 +18,14 @@ const ENDING_BYTES_PER_DECISION = 400 * 1024
 /** The delay after which a purge continues by itself, in case its request has ended. */
 const CONTINUE_AFTER_MS = 100
 
-export function decidePurge(queue: QueueState, { ends, epochs, gaps }: PurgeQueueCommand): QueueDecision<'purge'> {
+export function decidePurge(
+  queue: QueueState,
+  { ends, epochs, gaps, mark }: PurgeQueueCommand,
+): QueueDecision<'purge'> {
   const { uncopied } = queue
+  const { purgeMark, isPurging = false } = queue.record!
+  if (mark !== undefined && mark === purgeMark)
+    return { records: [], departures: [], reply: { kind: 'purged', isMore: isPurging, isRepeat: true } }
   if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: queue.name.queue, uncopied, count: 0 })
   const positions: QueueRecord[] = []
   const departures: Departure[] = []
@@ -40,7 +46,7 @@ export function decidePurge(queue: QueueState, { ends, epochs, gaps }: PurgeQueu
     const epoch = nextOffset === ends.get(partition) ? epochs?.get(partition) : queue.partitions.get(partition)?.epoch
     positions.push(queuePositionRecord(queue.name, partition, nextOffset, [], epoch))
   }
-  const decision = removeBlocks(queue, positions)
+  const decision = removeBlocks(queue, positions, mark)
   return { ...decision, departures: [...decision.departures, ...departures] }
 }
 
@@ -54,15 +60,15 @@ export function continuePurgeTimer(queue: QueueState): TimerChange<QueueCommand>
   return { timer: queue.timerName('~purge'), afterMs: CONTINUE_AFTER_MS, command }
 }
 
-/** Builds a decision that consists of `records` and the removal of the next blocks. */
-function removeBlocks(queue: QueueState, records: QueueRecord[]): QueueDecision<'continue-purge'> {
-  const { isPurging = false, ...settled } = queue.record!
+/** Builds a decision that consists of `records` and the removal of the next blocks. It stores `mark`, if given. */
+function removeBlocks(queue: QueueState, records: QueueRecord[], mark?: string): QueueDecision<'continue-purge'> {
+  const { isPurging = false, ...settled } = { ...queue.record!, ...(mark !== undefined && { purgeMark: mark }) }
   const departures = new DepartureList(queue)
   let left = BLOCKS_PER_DECISION
   for (const known of queue.partitions.values()) {
     for (const tombstone of queue.recordTombstones(known)) {
       if (left-- === 0 || departures.bytes > ENDING_BYTES_PER_DECISION) {
-        if (!isPurging) records.unshift({ ...settled, isPurging: true })
+        if (!isPurging || mark !== undefined) records.unshift({ ...settled, isPurging: true })
         return {
           records,
           departures: departures.all,
@@ -75,7 +81,7 @@ function removeBlocks(queue: QueueState, records: QueueRecord[]): QueueDecision<
         departures.add(departure)
     }
   }
-  if (isPurging) records.push(settled)
+  if (isPurging || mark !== undefined) records.push(settled)
   return { records, departures: departures.all, reply: { kind: 'purged', isMore: false } }
 }
 
