@@ -7,7 +7,7 @@ import { expect } from 'bun:test'
 import type { Page } from 'playwright-core'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Queue } from '../../../openapi/client/types.gen.ts'
+import type { KeyList, Queue } from '../../../openapi/client/types.gen.ts'
 import { waitUntil } from '../../support/broker-process.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
 import { button, ConsoleRig, field } from './console-rig.ts'
@@ -165,10 +165,16 @@ const CONTROLS: readonly Control[] = [
 
 let rig: ConsoleRig
 let endpoint: Bun.Server<undefined>
+let resendCount = 0
 const callers = new Set<string>()
 
+function receivePush({ headers }: Request): Response {
+  if (headers.get('naru-trigger') === 'resend') resendCount++
+  return new Response()
+}
+
 beforeAll(async () => {
-  endpoint = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => new Response() })
+  endpoint = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: receivePush })
   rig = await ConsoleRig.start(['--push-allow', '127.0.0.1'])
   const { broker } = rig
   for (const topic of ['log', 'old-1', 'old-2']) await broker.call('PUT', `/v1/topics/${topic}`, { partitions: 1 })
@@ -237,6 +243,58 @@ test.each(CONTROLS.map((one) => [String(one.steps.at(-1)), one.view, one] as con
     for (const { caller } of seen) callers.add(caller)
   },
 )
+
+/** Performs the steps, of which the last sends a change to `path` that the broker makes, but whose response is lost. */
+async function loseResponse(view: string, path: string, steps: readonly Step[]): Promise<Page> {
+  const page = await rig.open(view, {}, (opened) => opened.addInitScript(OBSERVE))
+  for (const step of steps.slice(0, -1)) await perform(page, step)
+  await page.route(
+    (url) => url.pathname.endsWith(path) && url.search === '',
+    (route) => route.fetch().then(() => route.abort()),
+    { times: 1 },
+  )
+  await perform(page, steps.at(-1)!)
+  await page.getByText('may or may not have been made').waitFor()
+  return page
+}
+
+test('purging again after a lost response leaves the jobs that were added since, and a later purge drops them', async () => {
+  await rig.broker.call('POST', '/v1/queues/purged/jobs', 'seen')
+  const steps = ['Purge queue…', confirm('purged'), 'Purge queue']
+  await using page = await loseResponse('queues/purged/purged/settings', '/purge', steps)
+  await rig.broker.call('POST', '/v1/queues/purged/jobs', 'unseen')
+  await perform(page, 'Purge queue')
+  await page.getByRole('dialog').waitFor({ state: 'hidden' })
+  expect(await rig.countJobs('purged')).toMatchObject({ waiting: 1 })
+  for (const step of steps) await perform(page, step)
+  await waitUntil(async () => (await rig.countJobs('purged')).waiting === 0)
+})
+
+test('creating a key again after a lost response leaves one key, which has the last input and the shown secret', async () => {
+  const steps: Step[] = ['New API key', ['Name', 'lost'], ['Expires after', '30d'], 'Create key']
+  await using page = await loseResponse('access', '/v1/keys', steps)
+  await perform(page, ['Name', 'lost again'])
+  await perform(page, 'Create key')
+  const secret = await page.getByText(/^naru_/).textContent()
+  const { keys } = await rig.broker.call<KeyList>('GET', '/v1/keys')
+  expect(keys.filter(({ name }) => name.startsWith('lost'))).toMatchObject([
+    { name: 'lost again', id: secret!.split('_')[1] },
+  ])
+  for (const { caller } of await page.evaluate<Change[]>('changes')) callers.add(caller)
+})
+
+test('resending a record after a lost response makes one request, and a later resend makes another', async () => {
+  await rig.broker.call('PUT', '/v1/queues/resent', { push: { url: endpoint.url.href }, paused: true })
+  await rig.broker.call('POST', '/v1/queues/resent/jobs', 1)
+  await rig.broker.call('POST', `/${queue('resent')}/push/resend`, { partition: 0, offset: 0 })
+  await using page = await loseResponse('queues/resent/resent/waiting?at=0.0', '/resend', ['Send this record again'])
+  for (const expected of [2, 3]) {
+    await perform(page, 'Send this record again')
+    await page.getByText('The endpoint accepted the request').waitFor()
+    expect(resendCount).toBe(expected)
+    await page.keyboard.press('Escape')
+  }
+})
 
 test('the table reaches every call in the console that sends a change', () => {
   const sources = [...new Bun.Glob('**/*.{ts,tsx}').scanSync(SOURCE)]

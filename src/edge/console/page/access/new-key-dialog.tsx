@@ -11,7 +11,8 @@ import {
   type RoleResources,
 } from '../../../../core/foundation/access/index.ts'
 import { FULL_ACCESS_GRANTS } from '../api/access.ts'
-import { sendJson } from '../api/request.ts'
+import { ApiError, jsonRequest, sendJson, sendWrite } from '../api/request.ts'
+import { apiPath } from '../api/urls.ts'
 import { buildJsonCurlCommand } from '../api/curl.ts'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { expiryAfter, LifetimeField } from './key-expiry.tsx'
@@ -69,7 +70,19 @@ export function NewKeyDialog({ onClose, onCreated }: NewKeyDialogProps) {
         : (serviceRole?.grants(resources) ?? grantsFor(purpose as Role, topics)),
     ...(purpose === 'sqs' && { sqs: true }),
   }
-  const submit = async (): Promise<void> => onCreated(await sendJson('POST', 'v1/keys', body))
+  const [unconfirmed] = useState(() => new Map<string, string>())
+  const submit = async (): Promise<void> => {
+    try {
+      onCreated(await sendWrite('v1/keys', jsonRequest('POST', body), unconfirmed))
+    } catch (error) {
+      const keyId = error instanceof ApiError ? error.problem.keyId : undefined
+      if (keyId === undefined) throw error
+      // The secret of that key was in a lost response, so nobody can use it.
+      await sendJson('DELETE', apiPath`v1/keys/${keyId}`)
+      unconfirmed.clear()
+      await submit()
+    }
+  }
   const isForTopics = purpose === 'produce' || purpose === 'consume' || purpose === 'both' || purpose === 'sqs'
   const needs = queues.length > 0 ? [] : (serviceRole?.needs ?? (isForTopics ? (['topics'] as const) : []))
   return (

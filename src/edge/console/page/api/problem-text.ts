@@ -9,6 +9,8 @@ export interface ProblemDocument {
   readonly retryable?: boolean
   /** The query parameter that is invalid. */
   readonly parameter?: string
+  /** The API key that an earlier attempt of the request has created. */
+  readonly keyId?: string
   readonly errors?: readonly { readonly pointer: string; readonly message: string }[]
 }
 

@@ -65,14 +65,24 @@ export function sendJson<Result>(method: ChangeMethod, to: string, body?: unknow
 /** The idempotency keys of the writes that may have been stored, by their request. */
 const unconfirmedWrites = new Map<string, string>()
 
-/** Stores a record or a job. Repeating a request whose outcome is unknown stores nothing more. */
-export async function sendWrite<Result>(to: string, sent: ApiRequestOptions): Promise<Result> {
-  const request = JSON.stringify([to, sent])
-  const key = unconfirmedWrites.get(request) ?? crypto.getRandomValues(new Uint32Array(4)).join('-')
-  unconfirmedWrites.set(request, key)
+/**
+ * Sends a change with an `Idempotency-Key`, which its repeats share until one has succeeded. By default, a repeat is a
+ * request with the same content. A control whose requests look alike, although the user means them anew after leaving it,
+ * passes its own `unconfirmed`. Any request from that control to the same path then counts as a repeat.
+ */
+export async function sendWrite<Result>(
+  to: string,
+  sent: ApiRequestOptions,
+  unconfirmed: Map<string, string> = unconfirmedWrites,
+): Promise<Result> {
+  const isByContent = unconfirmed === unconfirmedWrites
+  const request = isByContent ? JSON.stringify([to, sent]) : to
+  const key = unconfirmed.get(request) ?? crypto.getRandomValues(new Uint32Array(4)).join('-')
+  unconfirmed.set(request, key)
   const headers = { ...sent.headers, 'idempotency-key': key }
-  const result = await sendChange<Result>(to, { ...sent, headers }, 'Try again: the same input is stored only once.')
-  unconfirmedWrites.delete(request)
+  const advice = isByContent ? 'Try again: the same input is stored only once.' : 'Try again without leaving this view.'
+  const result = await sendChange<Result>(to, { ...sent, headers }, advice)
+  unconfirmed.delete(request)
   return result
 }
 
@@ -88,7 +98,7 @@ async function sendChange<Result>(to: string, sent: ApiRequestOptions, advice: s
   }
 }
 
-function jsonRequest(method: ChangeMethod, body: unknown): ApiRequestOptions {
+export function jsonRequest(method: ChangeMethod, body: unknown): ApiRequestOptions {
   return body === undefined ? { method } : { method, contentType: JSON_TYPE, body: stringifyRequest(body) }
 }
 

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks'
 import type { Queue } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
 import { buildCurlCommand, buildJsonCurlCommand } from '../api/curl.ts'
-import { sendJson } from '../api/request.ts'
+import { sendJson, sendWrite } from '../api/request.ts'
 import { ConfirmDialog } from '../parts/confirm.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
 import { FormField } from '../parts/form-field.tsx'
@@ -52,25 +52,7 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
         </p>
       )}
       {edited !== null && <EditSettingDialog queue={queue} setting={edited} onWarnings={setWarnings} onClose={close} />}
-      {isPurging && (
-        <ConfirmDialog
-          title={`Purge queue ${queue.queue}`}
-          name={queue.queue}
-          button="Purge queue"
-          curl={buildCurlCommand(`${queuePath(queue)}/purge`, { method: 'POST' })}
-          act={async () => {
-            await sendJson('POST', `${queuePath(queue)}/purge`)
-            close()
-          }}
-          onClose={close}
-        >
-          <p>
-            The queue drops all jobs that are waiting, in flight, retrying or dead, and never delivers them. The records
-            remain in the topic, unless it keeps only unfinished work.
-          </p>
-          <PurgeEffects path={`${queuePath(queue)}/purge`} />
-        </ConfirmDialog>
-      )}
+      {isPurging && <PurgeDialog queue={queue} onClose={close} />}
       {isDeleting && (
         <ConfirmDialog
           title={`Delete queue ${queue.queue}`}
@@ -91,6 +73,30 @@ export function QueueSettingsTab({ queue, onChange }: { queue: Queue; onChange: 
         </ConfirmDialog>
       )}
     </div>
+  )
+}
+
+function PurgeDialog({ queue, onClose }: { queue: Queue; onClose: () => void }) {
+  const [unconfirmed] = useState(() => new Map<string, string>())
+  const path = `${queuePath(queue)}/purge`
+  return (
+    <ConfirmDialog
+      title={`Purge queue ${queue.queue}`}
+      name={queue.queue}
+      button="Purge queue"
+      curl={buildCurlCommand(path, { method: 'POST' })}
+      act={async () => {
+        await sendWrite(path, { method: 'POST' }, unconfirmed)
+        onClose()
+      }}
+      onClose={onClose}
+    >
+      <p>
+        The queue drops all jobs that are waiting, in flight, retrying or dead, and never delivers them. The records
+        remain in the topic, unless it keeps only unfinished work.
+      </p>
+      <PurgeEffects path={path} />
+    </ConfirmDialog>
   )
 }
 

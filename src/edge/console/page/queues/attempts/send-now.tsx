@@ -2,7 +2,7 @@
 
 import { useState } from 'preact/hooks'
 import type { Attempt, Queue } from '../../../../../../openapi/client/types.gen.ts'
-import { sendJson } from '../../api/request.ts'
+import { jsonRequest, sendWrite } from '../../api/request.ts'
 import { useAsyncAction, ActionButton } from '../../parts/action.tsx'
 import { Dialog } from '../../parts/dialog.tsx'
 import { ErrorNotice } from '../../parts/notice.tsx'
@@ -18,10 +18,10 @@ interface SendNowProps {
 
 export function SendNowButton({ queue, record, onSent }: SendNowProps) {
   const [attempt, setAttempt] = useState<Attempt | null>(null)
+  const [unconfirmed] = useState(() => new Map<string, string>())
   const send = useAsyncAction(async () => {
-    setAttempt(
-      await sendJson<Attempt>('POST', `${queuePath(queue)}/push/${record === undefined ? 'test' : 'resend'}`, record),
-    )
+    const to = `${queuePath(queue)}/push/${record === undefined ? 'test' : 'resend'}`
+    setAttempt(await sendWrite<Attempt>(to, jsonRequest('POST', record), unconfirmed))
     onSent()
   })
   if (queue.push === undefined || !mayChangePush(queue)) return null
