@@ -2,6 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { Admin, NonRetryableError, Worker } from '../../src/client/index.ts'
+import { runCli, waitUntil } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { badGatewayResponse, FaultyProxy } from './faulty-proxy.ts'
 
@@ -108,6 +109,32 @@ test('creates, pauses, runs and deletes a schedule', async () => {
   await admin.deleteSchedule('yearly')
   expect(await admin.listSchedules()).toEqual([])
 })
+
+test.each(['Admin', 'the CLI'])(
+  '%s runs a schedule once for each idempotency key, and always sends one',
+  async (caller) => {
+    const name = crypto.randomUUID()
+    await admin.putSchedule(name, { cron: '0 3 29 2 *', topic: name, record: { value: 'go' } })
+    const proxy = new FaultyProxy(() => fixture.url)
+    const keys: (string | null)[] = []
+    proxy.fault = ({ method, headers }) =>
+      method === 'POST' && keys.push(headers.get('idempotency-key')) === 1 ? { kind: 'lose-answer' } : null
+    const run = async (idempotencyKey?: string): Promise<boolean> => {
+      if (caller === 'Admin')
+        return new Admin({ brokers: proxy.url }).runSchedule(name, { idempotencyKey }).then(Boolean, () => false)
+      const flags = idempotencyKey === undefined ? [] : ['--idempotency-key', idempotencyKey]
+      return (await runCli(['schedule', 'run', name, '--server', proxy.url, ...flags])).code === 0
+    }
+    expect([await run('first'), await run('first'), await run(), await run()]).toEqual([false, true, true, true])
+    await proxy.end()
+    expect(keys).toEqual(['first', 'first', expect.any(String), expect.any(String)])
+    await fixture.broker.call('POST', `/v1/topics/${name}/records?delay=1s`, { value: 'last' })
+    const read = async (): Promise<unknown[]> => fixture.broker.readValues(name)
+    await waitUntil(async () => (await read()).includes('last') && (await read()).length >= 4)
+    expect(await read()).toHaveLength(4)
+    await admin.deleteSchedule(name)
+  },
+)
 
 test('the admin client retries an idempotent call after a lost response, but does not retry a non-idempotent call', async () => {
   const proxy = new FaultyProxy(() => fixture.url)

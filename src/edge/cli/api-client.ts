@@ -136,12 +136,13 @@ export class ApiClient {
     path: string,
     body?: unknown,
     parse: (text: string) => unknown = JSON.parse,
+    headers?: Readonly<Record<string, string>>,
   ): Promise<Result> {
     const response = await this.send(path, {
       method,
       ...(body === undefined
-        ? null
-        : { body: stringifyRequest(body), headers: { 'content-type': 'application/json' } }),
+        ? headers && { headers }
+        : { body: stringifyRequest(body), headers: { ...headers, 'content-type': 'application/json' } }),
     })
     const text = await response.text().catch(() => {
       throw new CommandError(`the response from ${this.base} was interrupted`, EXIT_CODES.tryAgain)

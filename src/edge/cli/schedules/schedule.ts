@@ -95,12 +95,15 @@ export function addScheduleCommand(program: Command): void {
   for (const [verb, description] of [
     ['pause', 'pause a schedule; runs are skipped until it is resumed'],
     ['resume', 'resume a paused schedule at its next run time'],
-    ['run', 'deliver the record of a schedule immediately'],
   ] as const) {
     sub(`${verb} <name>`, description).action(async (name: string, options: ScheduleOptions) =>
       printSchedule(options, await callBroker<CronScheduleResponse>(options, 'POST', `${schedulePath(name)}/${verb}`)),
     )
   }
+
+  sub('run <name>', 'deliver the record of a schedule immediately')
+    .option('--idempotency-key <key>', 'make the command safe to retry: for a day, the same key causes no second run')
+    .action(run)
 
   sub('delete <name>', 'delete a schedule; records that it already delivered are not affected').action(
     async (name: string, options: ScheduleOptions) => {
@@ -110,12 +113,26 @@ export function addScheduleCommand(program: Command): void {
   )
 }
 
+async function run(name: string, options: ScheduleOptions & { idempotencyKey?: string }): Promise<void> {
+  const { idempotencyKey = crypto.randomUUID() } = options
+  if (!/^[ -~]+$/.test(idempotencyKey.trim())) throw new UsageError('--idempotency-key must be printable ASCII text')
+  const headers = { 'idempotency-key': idempotencyKey }
+  await printSchedule(options, await callBroker(options, 'POST', `${schedulePath(name)}/run`, undefined, headers))
+}
+
 /**
  * Calls the broker. With `--json`, parses the response losslessly so that numbers in record values keep their
  * precision.
  */
-function callBroker<Result>(options: ScheduleOptions, method: string, path: string, body?: unknown): Promise<Result> {
-  return new ApiClient(options).call<Result>(method, path, body, options.json === true ? parseJsonLossless : JSON.parse)
+function callBroker<Result>(
+  options: ScheduleOptions,
+  method: string,
+  path: string,
+  body?: unknown,
+  headers?: Record<string, string>,
+): Promise<Result> {
+  const parse = options.json === true ? parseJsonLossless : JSON.parse
+  return new ApiClient(options).call<Result>(method, path, body, parse, headers)
 }
 
 /** Fetches pages of delayed records until `limit` is reached or the list ends. */
