@@ -4,6 +4,7 @@
 // A WebSocket cannot be unreferenced, so it is open only while reads are frequent.
 
 import { limits } from '../core/foundation/base/index.ts'
+import { type AbortableSocket, openAbortableSocket } from './abortable-socket.ts'
 import type { BrokerSelector } from './brokers.ts'
 import { isRequestScopedHost } from './host.ts'
 import { yieldToEventLoop } from './producer/yield-to-event-loop.ts'
@@ -50,7 +51,7 @@ export class KeySocket {
   readonly #topic: string
   readonly #sent = new Map<string, Batch>()
   readonly #unsent: Batch[] = []
-  #socket: WebSocket | null = null
+  #connection: AbortableSocket | null = null
   /** Set from the start of a connection until it closes. */
   #timer: ReturnType<typeof setInterval> | undefined
   #isOpen = false
@@ -103,18 +104,16 @@ export class KeySocket {
   }
 
   close(): void {
-    const socket: (WebSocket & { terminate?: () => void }) | null = this.#socket
+    const connection = this.#connection
     clearInterval(this.#timer)
     this.#timer = undefined
-    this.#socket = null
+    this.#connection = null
     this.#isOpen = false
     this.#keyCount = 0
     for (const { resolvers } of [...this.#sent.values(), ...this.#unsent.splice(0)])
       for (const resolve of resolvers) resolve(undefined)
     this.#sent.clear()
-    socket?.close()
-    // A hung broker would never complete the closing handshake.
-    socket?.terminate?.()
+    connection?.abort()
   }
 
   #open(): void {
@@ -122,11 +121,11 @@ export class KeySocket {
     const timer = (this.#timer = setInterval(() => this.#tick(), TICK_MS))
     const connect = (credentials: string[]): void => {
       if (this.#timer !== timer) return
-      const socket = new WebSocket(`${this.#brokers.socketUrl}/v1/ws`, ['naru.v1.json', ...credentials])
-      this.#socket = socket
-      socket.addEventListener('message', ({ data }) => this.#socket === socket && this.#receive(data as string))
+      const connection = openAbortableSocket(`${this.#brokers.socketUrl}/v1/ws`, ['naru.v1.json', ...credentials])
+      const { socket } = (this.#connection = connection)
+      socket.addEventListener('message', ({ data }) => this.#connection === connection && this.#receive(data as string))
       for (const event of ['error', 'close'])
-        socket.addEventListener(event, () => this.#socket === socket && this.#fail())
+        socket.addEventListener(event, () => this.#connection === connection && this.#fail())
     }
     this.#brokers
       .credentialProtocols({ headers: {}, query: {} }, new AbortController().signal)
@@ -180,7 +179,7 @@ export class KeySocket {
 
   #send(op: object): void {
     try {
-      this.#socket!.send(JSON.stringify(op))
+      this.#connection!.socket.send(JSON.stringify(op))
     } catch {
       this.#fail()
     }

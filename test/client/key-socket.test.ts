@@ -190,11 +190,14 @@ test.each<[string, (socket: Bun.ServerWebSocket<undefined>) => unknown]>([
   expect(send).not.toHaveBeenCalled()
 })
 
-test.each([
+const HOSTS: [string, string[], boolean][] = [
   ['Bun', [process.execPath], true],
   ['Node.js with WebSocket', ['node', '--experimental-websocket'], true],
   ['Node.js without WebSocket', ['node', '--no-experimental-websocket'], false],
-])('a program on %s exits without closing its store, also after an aborted wait', async (_, command, hasSocket) => {
+]
+
+/** Runs a program that reads until its socket is open, if it can have one, and then runs `ending`. */
+async function expectExit(command: string[], hasSocket: boolean, ending: string): Promise<void> {
   await ensureClientBuilt()
   const script = join(folder, 'reader.mjs')
   writeFileSync(
@@ -209,11 +212,27 @@ test.each([
       await Promise.all(Array.from({ length: 32 }, () => store.get('k')))
     }
     console.log(requests === 0)
-    await store.waitForResult(${JSON.stringify(JOB)}, { signal: AbortSignal.timeout(50) }).catch(() => {})`,
+    ${ending}`,
   )
-  // A socket that waited for the aborted call would stay open for 25 seconds.
+  // A socket that waited for an aborted call would stay open for 25 seconds.
   await using child = Bun.spawn([...command, script], { stderr: 'ignore', timeout: 20_000 })
   expect([await child.stdout.text(), await child.exited]).toEqual([`${hasSocket}\n`, 0])
+}
+
+test.each(HOSTS)(
+  'a program on %s exits without closing its store, also after an aborted wait',
+  (_, command, hasSocket) => {
+    const wait = `store.waitForResult(${JSON.stringify(JOB)}, { signal: AbortSignal.timeout(50) })`
+    return expectExit(command, hasSocket, `await ${wait}.catch(() => {})`)
+  },
+)
+
+test.each(HOSTS)('a program on %s exits although its broker hangs', async (_, command, hasSocket) => {
+  try {
+    await expectExit(command, hasSocket, `process.kill(${broker.pid}, 'SIGSTOP')`)
+  } finally {
+    process.kill(broker.pid, 'SIGCONT')
+  }
 })
 
 test('reads use the socket over TLS, with their key', async () => {

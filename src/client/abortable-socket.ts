@@ -1,0 +1,50 @@
+// Opens a WebSocket that can be ended without the closing handshake. A hung broker would never complete that handshake,
+// and the connection would keep the process alive.
+
+import { findBuiltinModule } from './host.ts'
+import { generateRandomId } from './random-name.ts'
+
+export interface AbortableSocket {
+  readonly socket: WebSocket
+  abort(): void
+}
+
+interface Connection {
+  /** Bun publishes a stand-in without this method. */
+  destroy?(): void
+}
+
+type SentHeadersListener = (message: { headers: string; socket: Connection }) => void
+type DiagnosticsChannels = Record<'subscribe' | 'unsubscribe', (name: string, listener: SentHeadersListener) => unknown>
+
+/** Node.js publishes each request here, with its connection. Its WebSocket has no other way to reach that connection. */
+const SENT_HEADERS_CHANNEL = 'undici:client:sendHeaders'
+
+export function openAbortableSocket(url: string, protocols: readonly string[]): AbortableSocket {
+  // The broker ignores this subprotocol, which identifies the request.
+  const mark = `connection.${generateRandomId()}`
+  const channels = findBuiltinModule<DiagnosticsChannels>('node:diagnostics_channel')
+  let connection: Connection | undefined
+  const onRequest: SentHeadersListener = (request) => {
+    if (request.headers.includes(mark)) connection = request.socket
+  }
+  const unsubscribe = (): unknown => channels?.unsubscribe(SENT_HEADERS_CHANNEL, onRequest)
+  // Node.js 20 can miss the request unless the subscription comes first.
+  channels?.subscribe(SENT_HEADERS_CHANNEL, onRequest)
+  const socket: WebSocket & { terminate?: () => void } = new WebSocket(url, [...protocols, mark])
+  // After a refusal, the connection may serve other requests.
+  let hasOpened = false
+  socket.addEventListener('open', () => {
+    hasOpened = true
+    unsubscribe()
+  })
+  return {
+    socket,
+    abort() {
+      unsubscribe()
+      socket.close()
+      socket.terminate?.()
+      if (hasOpened) connection?.destroy?.()
+    },
+  }
+}
