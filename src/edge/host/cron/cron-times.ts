@@ -25,7 +25,7 @@ export const cachingCronEvaluator: CronEvaluator = {
 
   validate(expression, timeZone) {
     try {
-      new Intl.DateTimeFormat('en', { timeZone })
+      if (!parsedCache.has(`${timeZone} ${expression}`)) new Intl.DateTimeFormat('en', { timeZone })
     } catch {
       return { of: 'timeZone', message: 'must be an IANA time zone name, such as Europe/Berlin' }
     }
