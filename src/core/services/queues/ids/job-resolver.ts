@@ -11,12 +11,21 @@ import type { QueueState } from '../machine/state/queue.ts'
 import type { JobFindRequest, QualifiedQueueName, QueueServiceRefusal, RecordLocation } from '../requests.ts'
 import { type BatchReceiptContext, recallBatchJobs } from './batch-receipts.ts'
 import { askDelayedJobs, findDelayedJobs } from './delayed-jobs.ts'
+import { type FailedAttemptContext, findFailedAttempt } from './failed-attempts.ts'
 import { IdTables } from './id-tables.ts'
 import { isFinished, type Job } from '../job.ts'
-import { decideJob, type EndedJob, isResultOf, type JobFacts, type QueuedJob, resultScopeOf } from './job-facts.ts'
+import {
+  decideJob,
+  type EndedJob,
+  isResultOf,
+  type JobFacts,
+  type QueuedJob,
+  recordOfJob,
+  resultScopeOf,
+} from './job-facts.ts'
 import { JobFinder, type JobFinderContext, type LoadedQueue, positionOfId, readJobsAt } from './job-finder.ts'
 
-export interface JobResolverContext extends JobFinderContext, BatchReceiptContext {
+export interface JobResolverContext extends JobFinderContext, BatchReceiptContext, FailedAttemptContext {
   readonly producePath: Pick<ProduceService, 'findRecordKeys'>
   /** The memory for the tables of ids. */
   readonly idBytesMax: number
@@ -140,10 +149,21 @@ export class JobResolver {
       }
       return { ...facts, job: decideJob(facts, resultScopeOf(route.topic, view.queue)) }
     })
+    // Only an add has several ids, and it does not return a job that has ended without success.
+    if (jobs.length === 1) jobs[0] = await this.#addAttempts(located, jobs[0])
     // The states may be uncommitted, and a failed write replaces the queue's state.
     const confirmed = await coordinator.submit({ kind: 'describe', ...queue.name })
     if (confirmed.kind !== 'described') return confirmed
     return coordinator.queue(view) === queue ? { jobs, ends } : LOADING
+  }
+
+  /** Adds the attempts of a job that has ended without a result. */
+  async #addAttempts({ view }: LoadedQueue, resolved: ResolvedJob): Promise<ResolvedJob> {
+    const { job, result } = resolved
+    if (result !== null || (job?.state !== 'removed' && job?.state !== 'cancelled')) return resolved
+    const record = recordOfJob(resolved, job)
+    if (record === null) return resolved
+    return { ...resolved, job: { ...job, attempts: await findFailedAttempt(this.#context, view, record) } }
   }
 
   /**
