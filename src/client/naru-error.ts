@@ -28,6 +28,7 @@ export type Outcome = 'none' | 'partial' | 'unknown'
  *   download outlasted its lease, `onDead` has failed, final jobs share a rate limit with their batches, or a `JobQueue`
  *   call may not have done what you intended.
  *   This code is used only for warnings.
+ * - `job-expired`: a dead job was not retried, because its TTL has ended.
  * - `job-failed`: an attempt has failed in a worker without `onFailed`. This code is used only for warnings.
  * - `missing-polyfill`: the runtime lacks a web standard that the client needs.
  * - `progress-unavailable`: the progress of a job cannot be stored or read. This code is used only for warnings.
@@ -48,6 +49,7 @@ export type ClientCode =
   | 'invalid-push'
   | 'invalid-record'
   | 'job-at-risk'
+  | 'job-expired'
   | 'job-failed'
   | 'missing-polyfill'
   | 'progress-unavailable'

@@ -41,9 +41,10 @@ export async function runBulkOperation(
     reportedWaits.add(waitingFor)
     warn(`the ${action} is waiting for ${waitingFor}`)
   }
-  const { deadEvicted } = started
+  const { deadEvicted, expired } = started
   warnOfEvictedRecords(deadEvicted)
-  return { count, ...(deadEvicted !== undefined && { deadEvicted }) }
+  if (expired !== undefined) warn(`left ${formatRecordCount(expired)} dead, because a job cannot run after its TTL`)
+  return { count, ...(deadEvicted !== undefined && { deadEvicted }), ...(expired !== undefined && { expired }) }
 }
 
 export function warnOfEvictedRecords(count: number | undefined): void {

@@ -255,11 +255,15 @@ describe('dead-lettering of queue records', () => {
     rig.settle(rig.receive(), DEAD)
     rig.pass(60_000)
     rig.run(rig.broker.trim('jobs', 0, 1))
-    expect(rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', 9))).toEqual({ count: 1, isMore: false })
+    expect(rig.run(rig.broker.queues.settleDead(JOBS_QUEUE, 'redrive', 9))).toEqual({
+      count: 1,
+      isMore: false,
+      expired: 1,
+    })
     expect(formatDeliveries(rig.receive())).toBe('whole')
     rig.pass(5_000)
     expect(rig.values('jobs.q.dead').toSorted()).toEqual(['expired', 'trimmed', 'whole'])
-    expect(rig.states()).toEqual(['next 3 backlog 0 ready 0 leased 1 waiting 0 dead 0'])
+    expect(rig.states()).toEqual(['next 3 backlog 0 ready 0 leased 1 waiting 0 dead 1'])
   })
 
   test('creates the dead-letter topic with cleanup=delete even if topics are compacted by default', () => {

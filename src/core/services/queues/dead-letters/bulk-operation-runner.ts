@@ -62,6 +62,8 @@ interface BulkRun {
   /** A redrive waits for memory, unless its request lists the records, which bounds their number. */
   readonly needsMemory: boolean
   waitsForCopies: boolean
+  /** Number of dead records that a redrive has left dead, because their TTL has ended. */
+  expiredCount: number
   /** What remains of the current pass. */
   operation: BulkOperation
   /** The records to which the current pass is limited, and those that it leaves to the next. */
@@ -175,7 +177,8 @@ export class BulkOperationRunner {
     const { queue, operation } = run
     if (operation.ranges.length === 0 || operation.count >= (operation.limit ?? Infinity)) return 'pass-ended'
     const { partition } = operation.ranges[0]
-    let step = await this.#prepareStep(queue, operation, run.only)
+    const expired = new Set<number>()
+    let step = await this.#prepareStep(queue, operation, run.only, expired)
     const blockedAt = run.waitsForCopies ? step.offsets.findIndex((offset) => isUncopied(queue, partition, offset)) : -1
     if (blockedAt >= 0) step = endStepAt(step, blockedAt, 'copies')
     const fullAt = run.needsMemory ? findFirstWithoutRoom(queue, partition, step.offsets) : -1
@@ -187,6 +190,8 @@ export class BulkOperationRunner {
     // Other errors would tell the caller that nothing was changed.
     if (reply.kind !== 'bulk-stepped') return operation === run.first ? reply : UNKNOWN_OUTCOME
     run.operation = reply.operation
+    const next = reply.operation.ranges.find((range) => range.partition === partition)?.from ?? Infinity
+    for (const offset of expired) if (offset < next) run.expiredCount++
     run.waitsForCopies &&= isStored(queue, operation)
     for (const offset of reply.uncopied) run.skipped.getOrInsertComputed(partition, () => new Set()).add(offset)
     if (operation.action === 'redrive') await this.#waitForDeletions(queue, timers.nowMs() + DELETION_WAIT_MS)
@@ -200,7 +205,8 @@ export class BulkOperationRunner {
     const { action, count, ranges, limit = Infinity } = run.operation
     if (action === 'redrive' && !(await this.#waitForDeletions(queue, deadlineMs))) return UNKNOWN_OUTCOME
     const uncopied = skipped.values().reduce((sum, { size }) => sum + size, 0)
-    if (uncopied === 0 || count >= limit) return { count, isMore: ranges.length > 0 }
+    if (uncopied === 0 || count >= limit)
+      return { count, isMore: ranges.length > 0, ...(run.expiredCount > 0 && { expired: run.expiredCount }) }
     if (timers.nowMs() >= deadlineMs) return { kind: 'uncopied', queue: queue.name.queue, uncopied, count }
     await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
     run.operation = { ...run.first, count }
@@ -218,7 +224,13 @@ export class BulkOperationRunner {
     return (await timers.within(Math.max(0, deadlineMs - timers.nowMs()), deleting)) ?? true
   }
 
-  async #prepareStep(queue: QueueState, operation: BulkOperation, only?: OffsetsByPartition): Promise<BulkStepCommand> {
+  /** A redrive leaves out the records whose TTL has ended, which no worker would get, and adds them to `expired`. */
+  async #prepareStep(
+    queue: QueueState,
+    operation: BulkOperation,
+    only: OffsetsByPartition | undefined,
+    expired: Set<number>,
+  ): Promise<BulkStepCommand> {
     const { action, reason } = operation
     const { partition, from, until } = operation.ranges[0]
     const state = stateSelectedBy(action)
@@ -246,13 +258,13 @@ export class BulkOperationRunner {
     const gone = new Set<number>()
     const finals = new Set<number>()
     if (action === 'redrive')
-      end = Math.min(end, await this.#readRecords(queue, partition, offsets, { gone, keyHashes, finals }))
+      end = Math.min(end, await this.#readRecords(queue, partition, offsets, { gone, expired, keyHashes, finals }))
     return {
       kind: 'bulk-step',
       ...queue.name,
       operation,
       isStored: only === undefined,
-      offsets: offsets.filter((offset) => offset < end),
+      offsets: offsets.filter((offset) => offset < end && !expired.has(offset)),
       end,
       gone,
       absence: gone.size > 0 ? await fetchAbsence(this.#context.fetchPath, queue.name.topicId, partition) : undefined,
@@ -262,21 +274,26 @@ export class BulkOperationRunner {
   }
 
   /**
-   * Adds deleted and expired records to `gone`, the others to `keyHashes`, and final jobs also to `finals`. Returns the
-   * first offset that is left for the next step.
+   * Adds deleted records to `gone`, and the others to `keyHashes`. Those go to `expired` or `finals` too if that applies.
+   * Returns the first offset that is left for the next step.
    */
   async #readRecords(
     queue: QueueState,
     partition: number,
     offsets: readonly number[],
-    { gone, keyHashes, finals }: { gone: Set<number>; keyHashes: Map<number, number | null>; finals: Set<number> },
+    {
+      gone,
+      expired,
+      keyHashes,
+      finals,
+    }: Record<'gone' | 'expired' | 'finals', Set<number>> & { keyHashes: Map<number, number | null> },
   ): Promise<number> {
     const { fetchPath } = this.#context
     const route = fetchPath.route(queue.name.topicId)
     const bounds = {
       recordsMax: offsets.length,
       bytesMax: limits.BATCH_BYTES_MAX,
-      takesExpired: false,
+      takesExpired: true,
       omitsSlicer: true,
     }
     const reader = new RecordReader()
@@ -290,6 +307,7 @@ export class BulkOperationRunner {
           : null
       if (slice === null) return Infinity
       for (const [i, offset] of slice.offsets.entries()) keyHashes.set(offset, slice.keyHashes[i])
+      for (const offset of slice.expired) expired.add(offset)
       for (const batch of slice.batches) {
         if (!reader.open(batch, 0, fetchPath.codec)) continue
         for (let record = reader.next(); record !== null; record = reader.next())
@@ -314,7 +332,17 @@ function createRun(
     return mayLackMemory || dead + evicted.count > limits.QUEUE_HELD_MAX / 2
   })
   const waitsForCopies = only === undefined && (mayTakeLong || isStored(queue, first))
-  return { queue, first, deadlineMs, needsMemory, waitsForCopies, operation: first, only, skipped: new Map() }
+  return {
+    queue,
+    first,
+    deadlineMs,
+    needsMemory,
+    waitsForCopies,
+    expiredCount: 0,
+    operation: first,
+    only,
+    skipped: new Map(),
+  }
 }
 
 function isStored({ totals }: QueueState, operation: BulkOperation): boolean {
