@@ -3143,6 +3143,10 @@ export type JobSearch = {
          * Number of attempts of a failed job.
          */
         attempts?: number;
+        /**
+         * Id of the job whose run has covered this one. `value` is its value.
+         */
+        mergedInto?: string;
     } | null;
     /**
      * The latest progress of the delivery in flight, or of the run that covers the job. Requires `read` on the progress topic.
@@ -3646,6 +3650,10 @@ export type Settled = {
      * Number of dead jobs whose details did not fit in memory and are only in the dead-letter topic, if any. They can be redriven and discarded, but are not listed and cannot be selected by reason.
      */
     deadEvicted?: number;
+    /**
+     * Number of records that a finished redrive has left dead, because their TTL has ended.
+     */
+    expired?: number;
     /**
      * Present if a redrive, discard or retry is still running after 10 seconds. It continues, and `operations` of the queue shows its progress under this id.
      */

@@ -18,6 +18,7 @@ class JobStatus:
     `value` is None while the job is delayed, and after its record was deleted. `deliver_at` is in Unix milliseconds.
     `was_running` says that a worker had the job when it was cancelled, so that its work may have been done.
     `result_error` says why the result of a completed job could not be stored.
+    `merged_into` is the id of the job whose run has covered this one, and `result` is what that run has returned.
     """
 
     id: str
@@ -30,6 +31,7 @@ class JobStatus:
     result: Any = None
     was_running: bool = False
     result_error: str | None = None
+    merged_into: str | None = None
 
 
 @dataclass(frozen=True)
@@ -46,7 +48,8 @@ class JobCounts:
 def decode_job_status(job: dict[str, Any], content: dict[str, Any]) -> JobStatus:
     """Adds the record, the progress and the result in `content` to the broker's answer."""
     record = content.get("job")
-    result, result_error = decode_result((content.get("result") or {}).get("value"))
+    stored = content.get("result") or {}
+    result, result_error = decode_result(stored.get("value"))
     return JobStatus(
         job["id"],
         job["state"],
@@ -58,4 +61,5 @@ def decode_job_status(job: dict[str, Any], content: dict[str, Any]) -> JobStatus
         result,
         job.get("wasRunning", False),
         result_error,
+        stored.get("mergedInto"),
     )

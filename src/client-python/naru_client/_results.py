@@ -55,10 +55,17 @@ def missing_result_error(reason: object) -> NaruError:
     return NaruError("result-not-stored", f"The job has completed, but its result could not be stored: {reason}")
 
 
-async def follow_merge(result: dict[str, Any], read: Callable[[str], Awaitable[Any]]) -> Any:
-    """Returns the value of a result. After a failover, the covering job can itself be recorded as merged."""
+async def follow_merge(result: dict[str, Any], read: Callable[[str], Awaitable[tuple[Any, str]]]) -> Any:
+    """Returns the value of a result. `read` returns the result of an id, or None, and its ETag.
+
+    After a failover, the covering job can itself be recorded as merged. Its id may also have been reused since.
+    """
     for _ in range(MERGE_STEPS_MAX):
-        if (covering := result.get("mergedInto")) is None:
+        if (id := result.get("mergedInto")) is None:
             break
-        result = await read(covering) or {}
+        covering, etag = await read(id)
+        # The header has quotes, and compression makes it weak.
+        if not covering or ("mergedEtag" in result and not etag.endswith(f'"{result["mergedEtag"]}"')):
+            return None
+        result = covering
     return result.get("value")

@@ -13,7 +13,7 @@ import { errorMessageOf } from '../brokers.ts'
 import { UnreadableValue } from '../consumer/value-parser.ts'
 import type { NaruError } from '../naru-error.ts'
 import { decodeResultValue, requireResultValue } from '../result-value.ts'
-import { followMerge, type JobResult } from '../stored-results.ts'
+import { followMerge, type ResultEntry } from '../stored-results.ts'
 import { NonRetryableError, PostponeError } from './job-errors.ts'
 import type { BatchResult, Job } from './options.ts'
 
@@ -23,7 +23,7 @@ const CHECK_INTERVAL_MS_MAX = 60_000
 const CHECK_INTERVAL_PER_AGE = 0.1
 const CONCURRENT_READS_MAX = 16
 
-export type ResultReader = (batch: JobBatch, id: string) => Promise<JobResult | null>
+export type ResultReader = (batch: JobBatch, id: string) => Promise<ResultEntry | null>
 
 /**
  * A header that names no batch is an application's own. The dead-letter copy of a final job waits for nothing,
@@ -75,7 +75,7 @@ async function readResults(batch: JobBatch, read: ResultReader, allowsMissing: b
   const readOne = async (index: number): Promise<BatchResult> => {
     const id = batchJobIdOf(batch, index)
     const place = { ...batch, topic: batchJobTopicOf(batch, index) }
-    const result = await followMerge(await read(place, id), (covering) => read(place, covering))
+    const result = await followMerge((await read(place, id))?.value ?? null, (covering) => read(place, covering))
     if (result?.status !== 'completed') return { id, ...(result ?? { status: 'missing' }) }
     const { value: stored, ...fields } = result
     if (stored instanceof UnreadableValue) throw stored.error

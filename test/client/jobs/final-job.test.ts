@@ -6,6 +6,7 @@ import { collectBatch, isFinalJob, type ResultReader } from '../../../src/client
 
 const HOUR_MS = 3_600_000
 const COMPLETED = { status: 'completed', value: 1 } as const
+const FOUND = { value: COMPLETED }
 
 function finalJob(count: number): Job {
   const batch = { topic: 't', queue: 'q', results: 'r', id: 'b', count, deadlineMs: HOUR_MS }
@@ -18,9 +19,9 @@ const decide = (count: number, ageMs: number, read: ResultReader): Promise<unkno
 
 test.each([1, 2, 17, 18, 40])('a batch of %d waits for any missing result until its deadline', async (count) => {
   const ids = Array.from({ length: count }, (_, index) => `b.${index}`)
-  expect(await decide(count, 0, async () => COMPLETED)).toEqual(ids.map((id) => ({ id, ...COMPLETED })))
+  expect(await decide(count, 0, async () => FOUND)).toEqual(ids.map((id) => ({ id, ...COMPLETED })))
   for (const missing of ids) {
-    const read: ResultReader = async (_, id) => (id === missing ? null : COMPLETED)
+    const read: ResultReader = async (_, id) => (id === missing ? null : FOUND)
     expect(await decide(count, HOUR_MS - 1, read)).toBeInstanceOf(PostponeError)
     expect(await decide(count, HOUR_MS, read)).toEqual(
       ids.map((id) => ({ id, ...(id === missing ? { status: 'missing' } : COMPLETED) })),
@@ -43,9 +44,18 @@ test.each([
 test('the final job of a restored copy reads each result under the topic in which its job has ended', async () => {
   const job = finalJob(3)
   const batch = { ...JSON.parse(job.headers!['naru-job-after']), endedIn: { first: '1', second: '001' } }
-  const read: ResultReader = async ({ topic }) => ({ status: 'completed', value: topic })
+  const read: ResultReader = async ({ topic }) => ({ value: { status: 'completed', value: topic } })
   const results = await collectBatch({ ...job, headers: { 'naru-job-after': JSON.stringify(batch) } }, read, 500)
   expect(results).toMatchObject([{ value: 'first' }, { value: 't' }, { value: 'second' }])
+})
+
+test.each([
+  ['W/"1"', 1],
+  ['"21"', null],
+])('a merged job whose covering id has the ETag %s has the value %p', async (etag, value) => {
+  const merged = { status: 'completed', value: null, mergedInto: 'a', mergedEtag: '1' } as const
+  const read: ResultReader = async (_, id) => (id === 'a' ? { ...FOUND, etag } : { value: merged })
+  expect(await decide(1, 0, read)).toEqual([{ id: 'b.0', status: 'completed', value, mergedInto: 'a' }])
 })
 
 test('an outage postpones a final job even after its deadline, and a refusal fails it', async () => {
@@ -76,7 +86,7 @@ test.each([
 
 test('an invalid header makes a final job dead', async () => {
   const job = { ...finalJob(1), headers: { 'naru-job-after': '{}' } }
-  await expect(collectBatch(job, async () => COMPLETED)).rejects.toMatchObject({ name: 'NonRetryableError' })
+  await expect(collectBatch(job, async () => FOUND)).rejects.toMatchObject({ name: 'NonRetryableError' })
 })
 
 test('the results of a large batch are read 16 at a time', async () => {
@@ -85,7 +95,7 @@ test('the results of a large batch are read 16 at a time', async () => {
     inFlightMax = Math.max(inFlightMax, ++inFlight)
     await Promise.resolve()
     inFlight--
-    return COMPLETED
+    return FOUND
   })
   expect(inFlightMax).toBe(16)
 })
@@ -104,8 +114,8 @@ test.each([
   const after = JSON.stringify({ ...JSON.parse(job.headers!['naru-job-after']), needsSuccess: true })
   const collect = (read: ResultReader) =>
     collectBatch({ ...job, headers: { 'naru-job-after': after } }, read, 2 * HOUR_MS)
-  expect(await collect(async () => COMPLETED)).toHaveLength(2)
-  await expect(collect(async (_, id) => (id === 'b.1' ? result : COMPLETED))).rejects.toMatchObject({
+  expect(await collect(async () => FOUND)).toHaveLength(2)
+  await expect(collect(async (_, id) => (id === 'b.1' ? result && { value: result } : FOUND))).rejects.toMatchObject({
     name: 'NonRetryableError',
     message: `the job b.1 of its batch ${fate}`,
   })

@@ -2,7 +2,7 @@
 
 import { expect } from 'bun:test'
 import { $ } from 'bun'
-import { Admin, KeyStore, Producer } from '../../../src/client/index.ts'
+import { Admin, JobQueue, KeyStore, Producer } from '../../../src/client/index.ts'
 import { LossyProxy, type ProxyFault } from '../../support/lossy-proxy.ts'
 import { PYTHON } from '../../support/python.ts'
 import { suiteRequiring } from '../../support/requirements.ts'
@@ -115,20 +115,63 @@ test.each([undefined, 'key'])(
   },
 )
 
-test('both clients follow a covering job that is itself merged', async () => {
+test('both clients follow a covering job that is itself merged, but not an id that was reused', async () => {
   await using stage = world.createStage()
-  const { topic, brokers } = stage
+  const { topic } = stage
   await stage.createQueue({ results: `${topic}-results` })
-  const merged = (mergedInto: string) => ({ status: 'completed', value: null, mergedInto })
-  const results = { a: merged('b'), b: merged('c'), c: { status: 'completed', value: 7 }, loop: merged('loop') }
-  const records = Object.entries(results).map(([id, value]) => ({ key: `${topic}:run:${id}`, value }))
-  await brokers.call('POST', `/v1/topics/${topic}-results/records`, { records })
   const store = new KeyStore({ ...stage.connection, topic: `${topic}-results` })
-  const found = await Promise.all(['a', 'loop'].map((id) => store.waitForResult({ topic, queue: 'run', id })))
-  expect(found).toMatchObject([{ value: 7, mergedInto: 'b' }, { value: null }])
+  const put = (id: string, fields: object) =>
+    store.put(`${topic}:run:${id}`, { status: 'completed', value: null, ...fields })
+  const into = (mergedInto: string, etag: string) => ({ mergedInto, mergedEtag: JSON.parse(etag) })
+  await put('stale', into('c', await put('c', { value: 6 })))
+  await put('a', into('b', await put('b', into('c', await put('c', { value: 7 })))))
+  await put('old', { mergedInto: 'c' })
+  await put('loop', { mergedInto: 'loop' })
+  const ids = ['a', 'stale', 'old', 'loop']
+  const found = await Promise.all(ids.map((id) => store.waitForResult({ topic, queue: 'run', id })))
+  expect(found[0]).toEqual({ status: 'completed', value: 7, mergedInto: 'b' })
+  expect(found).toMatchObject([7, null, 7, null].map((value) => ({ value })))
   const program = `store = KeyStore(topic + "-results", **to)
-print([store.wait_for_result(topic, "run", id).value for id in ("a", "loop")])`
-  expect((await runPython(stage, program)).out).toBe('[7, None]\n')
+print([store.wait_for_result(topic, "run", id).value for id in ${JSON.stringify(ids)}])`
+  expect((await runPython(stage, program)).out).toBe('[7, None, 7, None]\n')
+})
+
+test('both clients and the commands agree on a merged job, and on a dead job that is past its TTL', async () => {
+  await using stage = world.createStage()
+  const name = `${stage.topic}-one`
+  await using queue = new JobQueue<string, string>(name, { ...stage.connection, onWarning: () => {} })
+  await queue.configure({ merge: true, deadLetterExpired: true })
+  await queue.addMany(['a', 'b'].map((id) => ({ id, key: 'ann', value: 'ann' })))
+  await queue.add('late', { id: 'late', ttlMs: 1 })
+  await Bun.sleep(2)
+  await queue.work(({ value }) => `for ${value}`)
+  const expectMerged = async (result: string | null) => {
+    expect(await queue.result('b')).toBe(result!)
+    expect(await queue.get('b')).toMatchObject({ state: 'completed', result, mergedInto: 'a' })
+    for (const command of [
+      ['job', 'result', name],
+      ['queue', 'result', name, name],
+    ])
+      expect((await stage.cli([...command, 'b'])).out).toBe(`${result}\n`)
+    const program = `queue = JobQueue(topic + "-one", **to)
+print(queue.result("b"), queue.get("b").result, queue.get("b").merged_into)`
+    expect((await runPython(stage, program)).out).toBe(`${result ?? 'None'} ${result ?? 'None'} a\n`)
+  }
+  await expectMerged('for ann')
+  await queue.add('bob', { id: 'a', key: 'bob', reuseId: true })
+  expect(await queue.result('a')).toBe('for bob')
+  await expectMerged(null)
+
+  await expect(queue.result('late')).rejects.toThrow('has failed')
+  await expect(queue.retry('late')).rejects.toMatchObject({ code: 'job-expired', outcome: 'none' })
+  const program = `try: JobQueue(topic + "-one", **to).retry("late")\nexcept NaruError as error: print(error.code)`
+  expect((await runPython(stage, program)).out).toBe('job-expired\n')
+  for (const command of [
+    ['job', 'retry', name, 'late'],
+    ['queue', 'redrive', name],
+  ])
+    expect((await stage.cli(command)).err).toContain('TTL')
+  expect(await queue.get('late')).toMatchObject({ state: 'dead' })
 })
 
 test('a purge warns that its jobs get no results, and they do not count as cancelled', async () => {

@@ -127,6 +127,73 @@ describe('answers', () => {
     expect(add(rig).detail).toContain('is discarded. Use a new id, or set "reuseId"')
   })
 
+  test.each(['before', 'after'])(
+    'a merged job has only the value of its run, whose id is reused %s the merge',
+    (when) => {
+      const rig = start({ merge: true })
+      const answers = () => [
+        rig.http('GET', 'queues/mail/result?id=b'),
+        ...['id=b', 'record=0:1'].map((query) => rig.http('GET', `queues/mail/job?${query}`).result),
+      ]
+      const expectResult = (result: object) => {
+        expect(answers()).toMatchObject([result, result, result])
+        expect(JSON.stringify(answers())).not.toContain('mergedEtag')
+      }
+      for (const id of ['a', 'b']) add(rig, `id=${id}&key=ann`)
+      settle(rig, 'ack', { values: ['for ann'] })
+      if (when === 'after') {
+        expect(receive(rig)).toEqual([])
+        expectResult({ status: 'completed', value: 'for ann', mergedInto: 'a' })
+        rig.restart().pass(2_000)
+        expectResult({ status: 'completed', value: 'for ann', mergedInto: 'a' })
+      }
+      add(rig, 'id=a&key=bob&reuseId=true')
+      settle(rig, 'ack', { values: ['for bob'] })
+      expect(rig.http('GET', 'queues/mail/result?id=a').value).toBe('for bob')
+      expectResult({ status: 'completed', value: null, mergedInto: expect.any(String) })
+    },
+  )
+
+  test('a merged result keeps the form that older brokers read until the feature level is raised', () => {
+    const rig = start({ merge: true }, new FrontEndRig({ raisePolicy: 'hold' }))
+    for (const id of ['a', 'b']) add(rig, `id=${id}&key=ann`)
+    settle(rig, 'ack', { values: [7] })
+    expect(receive(rig)).toEqual([])
+    expect(rig.values('mail.results')).toContain('{"status":"completed","value":null,"mergedInto":"a"}')
+    expect(rig.http('GET', 'queues/mail/result?id=b').value).toBe(7)
+  })
+
+  test.each([false, true])(
+    'a redrive reports a job past its TTL, which stays dead (deadLetterExpired: %p)',
+    (setting) => {
+      const rig = start({ deadLetterExpired: setting })
+      for (const query of ['id=a&ttl=1m', 'id=b', 'id=c&ttl=1m']) add(rig, query)
+      settle(rig, 'nack', { dead: true, reason: 'bounced' }, receive(rig, 3))
+      rig.pass(70_000)
+      const redrive = (body = {}) => rig.http('POST', 'queues/mail/redrive', body)
+      expect(redrive({ records: [{ partition: 0, offset: 0 }] })).toMatchObject({ count: 0, expired: 1 })
+      expect(redrive({ limit: 1 })).toMatchObject({ count: 1 })
+      expect(redrive()).toMatchObject({ count: 0, expired: 2 })
+      expect(get(rig)).toMatchObject({ state: 'dead', reason: 'bounced', attempts: 1 })
+      expect(countsOf(rig)).toMatchObject({ dead: 2 })
+      expect(receive(rig, 3)).toMatchObject([{ offset: 1 }])
+      expect(rig.http('DELETE', 'queues/mail/dead').count).toBe(2)
+    },
+  )
+
+  test.each(['expired', 'purged'])('a job that is %s during its backoff keeps its attempts', (reason) => {
+    const rig = start()
+    add(rig, 'id=a&ttl=1m')
+    for (const delayMs of [0, 90_000]) settle(rig, 'nack', { delayMs })
+    if (reason === 'purged') rig.http('POST', 'queues/mail/purge')
+    rig.pass(100_000)
+    expect(receive(rig)).toEqual([])
+    const job = { state: 'removed', reason, attempts: 2 }
+    expect(rig.http('GET', 'queues/mail/job?id=a')).toMatchObject({ summary: job, job: { attempts: 2 } })
+    expect(rig.http('GET', 'queues/mail/result?id=a')).toMatchObject({ attempts: 2, job })
+    expect(rig.http('POST', 'queues/mail/cancel', { id: 'a' }).summary).toMatchObject(job)
+  })
+
   test('a delayed job whose record is cancelled for every reader is cancelled', () => {
     const rig = start()
     add(rig, 'id=a&delay=1h')

@@ -1,6 +1,6 @@
 // `naru queue result`: waits for the result of a job and prints it.
 
-import type { Queue } from '../../../../openapi/client/types.gen.ts'
+import type { JobSearch, Queue } from '../../../../openapi/client/types.gen.ts'
 import type { JobResult } from '../../../client/index.ts'
 import {
   escapeControlChars,
@@ -45,7 +45,8 @@ export function addResultCommand(
           `the job has no result yet. None will come if it was purged or its result has expired: see naru queue job ${topic} ${queue} ID`,
           EXIT_CODES.tryAgain,
         )
-      await printResult(text, options, 'the job is dead')
+      const jobPath = `${queuePath(topic, queue)}/job?id=${encodeURIComponent(id)}&search=none`
+      await printResult(await followMerge(api, jobPath, text), options, 'the job is dead')
     })
 }
 
@@ -60,6 +61,13 @@ export async function printResult(text: string, options: ResultOptions, failure:
   if (kind === 'notStored')
     throw new CommandError(`the job has completed, but its result could not be stored: ${escapeControlChars(shown)}`)
   if (options.json !== true) await printRecords(kind === 'bytes' ? Buffer.from(shown, 'base64') : `${shown}\n`)
+}
+
+/** A lookup gives a merged job the value of the job that has covered it. */
+async function followMerge(api: ApiClient, jobPath: string, stored: string): Promise<string> {
+  if ((JSON.parse(stored) as JobSearch['result'])?.mergedInto === undefined) return stored
+  const { result } = (await api.call('GET', jobPath, undefined, parseJsonLossless)) as JobSearch
+  return result === null ? stored : JSON.stringify(result)
 }
 
 /** Returns null if the key does not exist after `waitMs`. */

@@ -3,6 +3,7 @@
 // later outcome, and a redrive deletes it. Of the cancellation and the success of one job, the first that is stored wins.
 
 import { formatJobId, isBugInjected, jobResultKey } from '../../../foundation/base/index.ts'
+import { hasFeature } from '../../../cluster/metadata/index.ts'
 import type { ProduceRefusal } from '../../../data/contracts/index.ts'
 import { IF_ABSENT, ifUnchanged, type KeyService } from '../../keys/index.ts'
 import type { EventLogger } from '../../../foundation/ports/index.ts'
@@ -38,6 +39,12 @@ interface JobResult extends JobKey {
   readonly run: JobRun
   /** Set by `#storeOne` to the earlier result of the same job, if that stays. */
   prevailing?: StoredJobResult
+}
+
+/** The fields with which the result of a merged job names the result of its run. */
+interface RunName {
+  readonly mergedInto: string
+  readonly mergedEtag?: string
 }
 
 /** Maximum number of concurrent requests to the results topic for one batch of jobs. */
@@ -127,7 +134,7 @@ export class JobResultWriter {
       const { partition, offset, into } = one
       const job = jobs?.[index] ?? null
       if (job === null || queue.partitions.get(partition)?.at(offset)?.state !== 'ready') continue
-      const value = encoder.encode(JSON.stringify({ status: 'completed', value: null, mergedInto: names.get(into) }))
+      const value = encoder.encode(JSON.stringify({ status: 'completed', value: null, ...names.get(into) }))
       results.set(one, { ...job, status: 'completed', value, run: { partition, offset, attempts: 0 } })
     }
     if ((await this.#store(queue, topic, [...results.values()])) !== null) return []
@@ -135,20 +142,25 @@ export class JobResultWriter {
   }
 
   /**
-   * Resolves to the name of each run, or to null if a result cannot be read. Callers follow the name to the run's value,
-   * so a run whose id has the result of an earlier job is named by its position instead, which has no result.
+   * Resolves to the name of each run, or to null if a result cannot be read. Callers follow the name to the run's value.
+   * An id can be reused, so it comes with the ETag of the run's result. If the id no longer has that result, the run is
+   * named by its position instead, which has no result.
    */
-  async #nameRuns(queue: QueueState, topic: string, runs: Set<CoveringRun>): Promise<Map<CoveringRun, string> | null> {
+  async #nameRuns(queue: QueueState, topic: string, runs: Set<CoveringRun>): Promise<Map<CoveringRun, RunName> | null> {
     const { keys, codec, routes } = this.#context
     const source = routes.image.topicById(queue.name.topicId)?.name
     if (source === undefined) return null
-    const names = new Map(runs.values().map((run) => [run, formatJobId(run.id ?? run)]))
+    const names = new Map<CoveringRun, RunName>(runs.values().map((run) => [run, { mergedInto: formatJobId(run) }]))
     const refusal = await this.#forEach(queue, [...runs], async (run) => {
       if (run.id === undefined) return null
       const read = await keys.read({ topic, key: encoder.encode(jobResultKey(source, queue.name.queue, run.id)) })
       if (read.kind !== 'found') return read.kind === 'absent' ? null : read
       const stored = decodeJobResult(read.batch, codec)?.run
-      if (stored?.partition !== run.partition || stored.offset !== run.offset) names.set(run, formatJobId(run))
+      if (stored?.partition === run.partition && stored.offset === run.offset)
+        names.set(run, {
+          mergedInto: run.id,
+          ...(hasFeature(routes.image, 'mergedEtags') && { mergedEtag: read.etag }),
+        })
       return null
     })
     return refusal === null ? names : null

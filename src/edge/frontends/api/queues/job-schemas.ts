@@ -132,6 +132,10 @@ export const JobSearchSchema = z
         value: z.unknown().optional().describe('The value with which a completed job was acknowledged.'),
         reason: z.string().nullable().optional().describe('Reason why the last attempt failed.'),
         attempts: z.int().min(0).optional().describe('Number of attempts of a failed job.'),
+        mergedInto: z
+          .string()
+          .optional()
+          .describe('Id of the job whose run has covered this one. `value` is its value.'),
       })
       .nullable()
       .describe('The result. Null if there is none, or if you do not have `read` on the results topic.'),
