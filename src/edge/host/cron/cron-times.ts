@@ -11,6 +11,7 @@ const parsedCache = new Map<string, Cron>()
 /** Recent results. An evaluation in a time zone is slow, and many schedules ask the same question in the same second. */
 const resultCache = new Map<string, number | null>()
 const CACHED_RESULTS_MAX = 10_000
+let lastValidZone = 'UTC'
 
 export const cachingCronEvaluator: CronEvaluator = {
   next(expression, timeZone, afterMs) {
@@ -25,7 +26,8 @@ export const cachingCronEvaluator: CronEvaluator = {
 
   validate(expression, timeZone) {
     try {
-      if (!parsedCache.has(`${timeZone} ${expression}`)) new Intl.DateTimeFormat('en', { timeZone })
+      if (timeZone !== lastValidZone) new Intl.DateTimeFormat('en', { timeZone })
+      lastValidZone = timeZone
     } catch {
       return { of: 'timeZone', message: 'must be an IANA time zone name, such as Europe/Berlin' }
     }
