@@ -85,7 +85,7 @@ export function QueueScreen({ name, tab: wanted }: { name: QueueName; tab: strin
               startsGroup: one === (hasTab(queue, 'results') ? 'results' : 'attempts'),
             }))}
           />
-          <TabContent key={tab} queue={queue} tab={tab} onChange={reload} />
+          <TabContent key={`${tab} ${queue.createdAt}`} queue={queue} tab={tab} onChange={reload} />
         </>
       )}
     </section>

@@ -80,6 +80,7 @@ export function JobByIdPanel({ queue, id, onChange }: { queue: Queue; id: string
         <CancelJobDialog
           queue={queue}
           job={{ id }}
+          deliverAt={summary?.deliverAt}
           change={
             summary?.state === 'delayed'
               ? null
