@@ -13,6 +13,7 @@ import { VALUE_COLUMN } from '../../records/record-table.tsx'
 import { ErrorNotice, LoadingIndicator } from '../../parts/notice.tsx'
 import { formatTimeUntil, escapeBidiControls, formatZonedTime } from '../../parts/format.ts'
 import { queuePath } from '../queue-paths.ts'
+import { findJob } from './find-job.tsx'
 import { usePolledResource } from '../../api/polling.ts'
 
 type DelayedJob = ConsoleRecord & { readonly id?: string; readonly deliverAt: number }
@@ -103,5 +104,12 @@ export async function runDelayedJob(queue: QueueName, summary: JobSummary): Prom
   const body = json === undefined ? fields : `${fields.slice(0, -1)},"value":${json}}`
   const to = apiPath`v1/queues/${queue.queue}/jobs?format=record&delay=0s`
   await sendWrite(to, { method: 'POST', contentType: JSON_TYPE, body })
+  // An add cannot move a record that a producer has scheduled under an id of its own.
+  const after = (await findJob(queue, summary.id, 'none')).summary
+  if (after?.state === 'delayed' && after.deliverAt === job.deliverAt)
+    throw new Error(
+      'The job was not changed, because it was produced to the topic instead of added to the queue. ' +
+        'To run it now, cancel it and add it again.',
+    )
   return 'The job is now due.'
 }
