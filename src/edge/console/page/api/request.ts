@@ -65,6 +65,11 @@ export function sendJson<Result>(method: ChangeMethod, to: string, body?: unknow
 /** The idempotency keys of the writes that may have been stored, by their request. */
 const unconfirmedWrites = new Map<string, string>()
 
+/** Whether `sendWrite` has sent this request before, and has not seen it succeed. */
+export function isUnconfirmed(to: string, sent: ApiRequestOptions): boolean {
+  return unconfirmedWrites.has(JSON.stringify([to, sent]))
+}
+
 /**
  * Sends a change with an `Idempotency-Key`, which its repeats share until one has succeeded. By default, a repeat is a
  * request with the same content. A control whose requests look alike, although the user means them anew after leaving it,

@@ -6,7 +6,7 @@ import { parseAmount, describeAmount, describeKey, parseValue } from '../../part
 import { FormField, splitCommaList, FieldError } from '../../parts/form-field.tsx'
 import { findJob } from './find-job.tsx'
 import { buildRouteLink, navigateTo } from '../../router.ts'
-import { JSON_TYPE, sendWrite } from '../../api/request.ts'
+import { isUnconfirmed, JSON_TYPE, sendWrite } from '../../api/request.ts'
 import { apiPath, withQueryParams } from '../../api/urls.ts'
 import { linkToQueue } from '../queue-paths.ts'
 import { isAllowedOnTopic } from '../../api/access.ts'
@@ -52,8 +52,9 @@ function AddJobDialog({ queue, onAdded, onClose }: { queue: Queue; onAdded: () =
   })
   const sent = { method: 'POST', contentType: JSON_TYPE, body: json } as const
   const add = async (): Promise<void> => {
-    // An add with a delay would replace a delayed job with its id.
-    const taken = texts.id.trim() === '' ? null : (await findJob(queue, texts.id.trim(), 'none')).summary
+    // An add with a delay would replace a delayed job with its id. A retry would find its own job.
+    const taken =
+      texts.id.trim() === '' || isUnconfirmed(to, sent) ? null : (await findJob(queue, texts.id.trim(), 'none')).summary
     if (taken)
       throw new FieldError('id', `A job with this id already exists, and is ${taken.state}. Nothing was added.`)
     const { id } = await sendWrite<JobSummary>(to, sent)
