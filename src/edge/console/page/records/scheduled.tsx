@@ -6,7 +6,7 @@ import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath, withQueryParams } from '../api/urls.ts'
 import { LIST_PREVIEW_SIZE } from '../api/list-preview.ts'
 import { usePolledResource } from '../api/polling.ts'
-import { sendJson } from '../api/request.ts'
+import { fetchJson, sendJson } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { recordKeyText, parseRecordsResponse, type ConsoleRecord } from '../api/record.ts'
 import { liveNow } from '../parts/clock.ts'
@@ -113,9 +113,16 @@ export function ScheduledRecordsTab({ topic }: { topic: string }) {
   )
 }
 
+function countPath(at: string): string {
+  return withQueryParams(at, { limit: 1, count: 'true', preview: LIST_PREVIEW_SIZE })
+}
+
+function useDelayedCount(at: string): number | undefined {
+  return usePolledResource<ScheduledList>(countPath(at), COUNT_POLL_INTERVAL_MS).answer?.count
+}
+
 function TruncationNote({ at, shownCount }: { at: string; shownCount: number }) {
-  const path = withQueryParams(at, { limit: 1, count: 'true', preview: LIST_PREVIEW_SIZE })
-  const count = usePolledResource<ScheduledList>(path, COUNT_POLL_INTERVAL_MS).answer?.count
+  const count = useDelayedCount(at)
   return (
     <span>
       Showing the first {shownCount} {count === undefined ? 'records' : `of ${formatCountWithNoun(count, 'record')}`}.
@@ -123,33 +130,56 @@ function TruncationNote({ at, shownCount }: { at: string; shownCount: number }) 
   )
 }
 
-function CancelAllButton({ topic, at, onDone }: { topic: string; at: string; onDone: () => void }) {
+interface CancelAllProps {
+  readonly topic: string
+  readonly at: string
+  readonly onDone: () => void
+}
+
+function CancelAllButton({ topic, at, onDone }: CancelAllProps) {
   const [isOpen, setOpen] = useState(false)
   return (
     <>
       <button type="button" class="link" onClick={() => setOpen(true)}>
         Discard all
       </button>
-      {isOpen && (
-        <ConfirmDialog
-          title={`Discard the delayed records of ${topic}`}
-          name={topic}
-          button="Discard records"
-          curl={buildCurlCommand(at, { method: 'DELETE' })}
-          act={async () => {
-            await sendJson('DELETE', at)
-            setOpen(false)
-            onDone()
-          }}
-          onClose={() => setOpen(false)}
-        >
-          <p>
-            The records are never delivered to any queue, consumer group or reader of the topic. Recurring schedules and
-            the retries of consumer groups are not affected.
-          </p>
-        </ConfirmDialog>
-      )}
+      {isOpen && <CancelAllDialog topic={topic} at={at} onDone={onDone} onClose={() => setOpen(false)} />}
     </>
+  )
+}
+
+function CancelAllDialog({ topic, at, onDone, onClose }: CancelAllProps & { onClose: () => void }) {
+  const polled = useDelayedCount(at)
+  const [recounted, setRecounted] = useState<number | null>(null)
+  const count = recounted ?? polled
+  return (
+    <ConfirmDialog
+      title={`Discard the delayed records of ${topic}`}
+      name={topic}
+      button="Discard records"
+      curl={buildCurlCommand(at, { method: 'DELETE' })}
+      isReady={count !== undefined}
+      act={async () => {
+        const { count: latest = 0 } = await fetchJson<ScheduledList>(countPath(at))
+        // A busy topic always has a few more, so the user is asked only once.
+        if (recounted === null && latest > count!) {
+          setRecounted(latest)
+          throw new Error(
+            `Nothing was discarded, because the topic now has ${formatCountWithNoun(latest, 'delayed record')}. To discard them all, confirm again.`,
+          )
+        }
+        await sendJson('DELETE', at)
+        onClose()
+        onDone()
+      }}
+      onClose={onClose}
+    >
+      <p>
+        <strong>{count === undefined ? 'The records' : formatCountWithNoun(count, 'record')}</strong> will never be
+        delivered to any queue, consumer group or reader of the topic. Recurring schedules and the retries of consumer
+        groups are not affected.
+      </p>
+    </ConfirmDialog>
   )
 }
 
