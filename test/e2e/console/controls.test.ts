@@ -249,7 +249,7 @@ async function loseResponse(view: string, path: string, steps: readonly Step[]):
   const page = await rig.open(view, {}, (opened) => opened.addInitScript(OBSERVE))
   for (const step of steps.slice(0, -1)) await perform(page, step)
   await page.route(
-    (url) => url.pathname.endsWith(path) && url.search === '',
+    (url) => url.pathname.endsWith(path) && !/dryRun|state=/.test(url.search),
     (route) => route.fetch().then(() => route.abort()),
     { times: 1 },
   )
@@ -294,6 +294,48 @@ test('resending a record after a lost response makes one request, and a later re
     expect(resendCount).toBe(expected)
     await page.keyboard.press('Escape')
   }
+})
+
+test('adding a job with an id again after a lost response opens that job', async () => {
+  await rig.broker.call('PUT', '/v1/queues/readded', {})
+  const steps: Step[] = ['Add job…', ['Value', '1'], ['Id', 'once'], 'Add job']
+  await using page = await loseResponse('queues/readded/readded/waiting', '/jobs', steps)
+  await perform(page, 'Add job')
+  await page.getByRole('heading', { name: 'Job once' }).waitFor()
+  expect(await rig.countJobs('readded')).toMatchObject({ waiting: 1 })
+})
+
+test('a dialog does not cancel a delayed job that has replaced the shown one', async () => {
+  await rig.broker.call('POST', '/v1/queues/replaced/jobs?id=a&delay=1h', 'old')
+  await using page = await rig.open('queues/replaced/replaced/delayed?job=a')
+  await perform(page, 'Cancel this job…')
+  await rig.broker.call('POST', '/v1/queues/replaced/jobs?id=a&delay=2h', 'new')
+  await perform(page, 'Remove from the queue')
+  await page.getByText('another job has replaced this one').waitFor()
+  expect(await rig.countJobs('replaced')).toMatchObject({ delayed: 1 })
+})
+
+test('discarding all delayed records asks again if there are more than the dialog has shown', async () => {
+  await rig.broker.call('POST', '/v1/queues/counted/jobs?delay=1h', 'seen')
+  await using page = await rig.open('topics/counted/scheduled')
+  for (const step of ['Discard all', confirm('counted')]) await perform(page, step)
+  await page.getByRole('dialog').getByText('1 record', { exact: true }).waitFor()
+  await rig.broker.call('POST', '/v1/queues/counted/jobs?delay=1h', 'unseen')
+  await perform(page, 'Discard records')
+  await page.getByText('the topic now has 2 delayed records').waitFor()
+  expect(await rig.countJobs('counted')).toMatchObject({ delayed: 2 })
+  await perform(page, 'Discard records')
+  await waitUntil(async () => (await rig.countJobs('counted')).delayed === 0)
+})
+
+test('running a produced delayed job reports that it has not moved', async () => {
+  await rig.broker.call('PUT', '/v1/queues/produced', {})
+  const records = [{ value: 1, headers: { 'job-id': 'p' }, delayMs: 3_600_000 }]
+  await rig.broker.call('POST', '/v1/topics/produced/records?format=record', { records })
+  await using page = await rig.open('queues/produced/produced/delayed?job=p')
+  await perform(page, 'Run this job now')
+  await page.getByText('The job was not changed').waitFor()
+  expect(await rig.countJobs('produced')).toMatchObject({ delayed: 1, waiting: 0 })
 })
 
 test('the table reaches every call in the console that sends a change', () => {
