@@ -717,25 +717,59 @@ test('a delayed job that has completed after the point does not run again at the
   expect([rig.stateOf('a'), rig.drain()]).toEqual(['completed', []])
 })
 
-test('the delayed jobs of a queue with one name run only if they have not ended after the point', () => {
+test.each(['jobs', 'other'])(
+  'the delayed jobs of the queue %s run only if they have not ended after the point',
+  (queue) => {
+    const address = { topic: 'jobs', queue }
+    const rig = new RestoreRig().start().create('jobs').create('out', 1, { keyIndex: 'on' })
+    const from = { kind: 'earliest' } as const
+    rig.run(rig.broker.queues.put({ ...address, settings: { results: 'out' }, deadLetterIfNew: null, from }))
+    rig.addWithIds('older').drain(address)
+    const delays = { completed: 1_000, cancelled: HOUR_MS, untouched: HOUR_MS, older: HOUR_MS }
+    for (const [id, delayMs] of Object.entries(delays)) rig.delay(id, delayMs, null, [['job-id', id]])
+    // This job takes the position at which the first delayed job arrives after the restore.
+    rig.backUp().addWithIds('lost').pass(2_000)
+    expect(rig.drain(address)).toEqual(['lost', 'completed'])
+    rig.run(rig.broker.queues.cancel({ ...address, job: { id: 'cancelled' } }))
+    rig.delete().restore().restart().pass(2_000)
+    const states = () => ['completed', 'cancelled', 'untouched'].map((id) => rig.stateOf(id, address))
+    expect(states()).toEqual(['completed', 'cancelled', 'delayed'])
+    rig.pass(HOUR_MS)
+    expect(states()).toEqual(['completed', 'cancelled', 'waiting'])
+    expect(rig.drain(address).sort()).toEqual(['older', 'untouched'])
+    expect(states()).toEqual(['completed', 'cancelled', 'completed'])
+  },
+)
+
+test('with two names, a restored delayed job runs although other jobs with its id have ended after the point', () => {
+  const rig = RestoreRig.withResults()
+  const delay = (value: string, id: string, delayMs: number) => rig.delay(value, delayMs, null, [['job-id', id]])
+  delay('first', 'a', 1_000)
+  delay('second', 'a', HOUR_MS)
+  delay('b', 'b', HOUR_MS)
+  delay('c', 'c', HOUR_MS).backUp().pass(10)
+  delay('c', 'c', 1_000).addWithIds('b').pass(2_000)
+  expect(rig.drain().sort()).toEqual(['b', 'c', 'first'])
+  rig.delete().restore().pass(HOUR_MS)
+  expect(rig.drain().sort()).toEqual(['b', 'c', 'second'])
+})
+
+test('the id of a restored job that has ended after the point can be reused before its turn', () => {
   const address = { topic: 'jobs', queue: 'jobs' }
   const rig = new RestoreRig().start().create('jobs').create('out', 1, { keyIndex: 'on' })
   const from = { kind: 'earliest' } as const
   rig.run(rig.broker.queues.put({ ...address, settings: { results: 'out' }, deadLetterIfNew: null, from }))
-  rig.addWithIds('older').drain(address)
-  const delays = { completed: 1_000, cancelled: HOUR_MS, untouched: HOUR_MS, older: HOUR_MS }
-  for (const [id, delayMs] of Object.entries(delays)) rig.delay(id, delayMs, null, [['job-id', id]])
-  // This job takes the position at which the first delayed job arrives after the restore.
-  rig.backUp().addWithIds('lost').pass(2_000)
-  expect(rig.drain(address)).toEqual(['lost', 'completed'])
-  rig.run(rig.broker.queues.cancel({ ...address, job: { id: 'cancelled' } }))
-  rig.delete().restore().restart().pass(2_000)
-  const states = () => ['completed', 'cancelled', 'untouched'].map((id) => rig.stateOf(id, address))
-  expect(states()).toEqual(['completed', 'cancelled', 'delayed'])
-  rig.pass(HOUR_MS)
-  expect(states()).toEqual(['completed', 'cancelled', 'waiting'])
-  expect(rig.drain(address).sort()).toEqual(['older', 'untouched'])
-  expect(states()).toEqual(['completed', 'cancelled', 'completed'])
+  rig
+    .addWithIds('a')
+    .delay('b', 1_000, null, [['job-id', 'b']])
+    .backUp()
+    .pass(2_000)
+  rig.drain(address)
+  rig.delete().restore().addWithIds('untouched').pass(2_000)
+  const settled = rig.run(rig.broker.queues.jobs.resolveSettled(address, ['a', 'b', 'untouched']))
+  const gone = { job: { state: 'completed' }, queued: [] }
+  expect(settled).toMatchObject({ jobs: [gone, gone, { job: { state: 'waiting' } }] })
+  expect(rig.drain(address)).toEqual(['untouched'])
 })
 
 test('a restored job is not delivered, and loses no attempt, while its result cannot be read', () => {

@@ -4,11 +4,10 @@
 import { jobResultKey } from '../../../foundation/base/index.ts'
 import type { FetchSessionDependencies } from '../../../data/fetch/index.ts'
 import type { TopicImage } from '../../../cluster/metadata/index.ts'
-import { appendedAtOf, leaderEpochOf, readRecordHeader, RecordReader } from '../../../storage/record/index.ts'
+import { appendedAtOf, leaderEpochOf, RecordReader } from '../../../storage/record/index.ts'
 import type { KeyService } from '../../keys/index.ts'
-import { SCHEDULED_AT_HEADER } from '../../schedules/index.ts'
 import { isFinalResultOf, resultScopeOf } from '../ids/job-facts.ts'
-import { identifyJob } from '../job-identity.ts'
+import { type DelayedOrigin, identifyJob, readDelayedOrigin } from '../job-identity.ts'
 import type { DeliveryReceipt } from '../machine/commands.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 import type { QueueOperations } from '../queue-operations.ts'
@@ -22,7 +21,8 @@ interface RestoredJobContext {
 
 interface RestoredJob extends DeliveryReceipt {
   readonly key: Uint8Array
-  readonly scheduledAt: number | undefined
+  readonly appendedAt: number
+  readonly origin: DelayedOrigin | undefined
 }
 
 const CONCURRENT_READS_MAX = 100
@@ -46,14 +46,16 @@ export function listRestoredJobs(
         const { offset } = record
         if (!attempts.has(offset)) continue
         // A restored delayed job gets a new epoch.
-        const scheduledAt = Number(readRecordHeader(record, SCHEDULED_AT_HEADER)) || undefined
-        if (!isRestored && scheduledAt === undefined) continue
-        const job = identifyJob(codec, id, partition, record, appendedAtOf(batch, 0))
+        const origin = readDelayedOrigin(codec, record)
+        if (!isRestored && origin === undefined) continue
+        const appendedAt = appendedAtOf(batch, 0)
+        const job = identifyJob(codec, id, partition, record, appendedAt)
         jobs.push({
           partition,
           offset,
           lease,
-          scheduledAt,
+          appendedAt,
+          origin,
           key: encoder.encode(jobResultKey(name, queue.name.queue, job)),
         })
       }

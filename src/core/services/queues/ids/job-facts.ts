@@ -4,6 +4,7 @@ import type { TopicImage } from '../../../cluster/metadata/index.ts'
 import type { DelayedJob, ScheduleIdState } from '../../schedules/index.ts'
 import type { JobEnding } from '../explanations.ts'
 import type { Job } from '../job.ts'
+import type { DelayedOrigin } from '../job-identity.ts'
 import type { JobState } from '../machine/commands.ts'
 import type { RecordLocation } from '../requests.ts'
 import type { StoredJobResult } from '../results/job-result-record.ts'
@@ -17,6 +18,8 @@ export interface PlacedJob extends RecordLocation {
   readonly epoch: number | undefined
   /** See `ADDED_BY_HEADER`. */
   readonly addedBy: string | null
+  /** Set for a job that was delayed, unless its record has been deleted. */
+  readonly origin?: DelayedOrigin | undefined
 }
 
 export interface QueuedJob extends PlacedJob {
@@ -27,8 +30,6 @@ export interface QueuedJob extends PlacedJob {
   readonly isHidden: boolean
   /** For a final job, the number of jobs in its batch. */
   readonly batchCount: number | undefined
-  /** For a job that was delayed, the time at which it was sent. */
-  readonly scheduledAt: number | undefined
 }
 
 export interface EndedJob extends PlacedJob {
@@ -55,21 +56,26 @@ export function isResultOf({ run, storedAt }: StoredJobResult, job: RecordLocati
 /** What tells the results of a queue's jobs from those of other jobs with their ids. */
 export interface ResultScope {
   readonly topicCreatedAt: number
-  /** Set if the queue has one name, and its topic was restored. */
+  /** Set if the topic was restored. */
   readonly recreatedAt: number | undefined
+  readonly hasOneName: boolean
 }
 
 export function resultScopeOf({ name, createdAt, recreatedAt }: TopicImage, queue: string): ResultScope {
-  return { topicCreatedAt: createdAt, recreatedAt: queue === name ? recreatedAt : undefined }
+  return { topicCreatedAt: createdAt, recreatedAt, hasOneName: queue === name }
 }
 
 /** Whether a result ends a job. A success or a cancellation is stored before the job leaves its queue. */
 export function isFinalResultOf(
   result: StoredJobResult,
-  job: RecordLocation & Pick<QueuedJob, 'scheduledAt'>,
+  job: RecordLocation & Pick<QueuedJob, 'appendedAt' | 'origin'>,
   scope: ResultScope,
 ): boolean {
-  return (isFinal(result) && isResultOf(result, job, scope.topicCreatedAt)) || hasEndedBeforeRestore(result, job, scope)
+  const { recreatedAt = 0 } = scope
+  // A restored topic gives the positions of its lost records to other jobs.
+  const isLater = result.storedAt <= recreatedAt && job.appendedAt > recreatedAt
+  if (!isLater && isFinal(result) && isResultOf(result, job, scope.topicCreatedAt)) return true
+  return hasEndedBeforeRestore(result, job.origin, scope)
 }
 
 function isFinal({ isFailure, cancellation }: StoredJobResult): boolean {
@@ -77,15 +83,18 @@ function isFinal({ isFailure, cancellation }: StoredJobResult): boolean {
 }
 
 /**
- * A restored delayed job arrives at a new position, so only its id links it to its result. In a queue with one name,
- * that id was its own from the time at which it was sent.
+ * A restored delayed job arrives at a new position, so that does not link it to its result. In a queue with one name, its
+ * id was its own from the time at which it was sent. With two names, jobs can share an id, so the result must have its
+ * fingerprint, or be the cancellation of all delayed jobs with that id.
  */
 function hasEndedBeforeRestore(
   result: StoredJobResult | null,
-  { scheduledAt = Infinity }: Pick<QueuedJob, 'scheduledAt'>,
-  { recreatedAt = 0 }: ResultScope,
+  origin: (Partial<DelayedOrigin> & Pick<DelayedOrigin, 'scheduledAt'>) | undefined,
+  { recreatedAt = 0, hasOneName }: ResultScope,
 ): boolean {
-  return result !== null && isFinal(result) && scheduledAt < result.storedAt && result.storedAt <= recreatedAt
+  if (result === null || origin === undefined || !isFinal(result)) return false
+  const isOwn = hasOneName || result.fingerprint === origin.fingerprint || (result.isFailure && result.run === null)
+  return isOwn && origin.scheduledAt < result.storedAt && result.storedAt <= recreatedAt
 }
 
 /** Returns null if the id is free. The first case that applies wins, and no state depends on the text of an error. */
@@ -105,6 +114,7 @@ export function decideJob(facts: JobFacts, scope: ResultScope): Job | null {
     result !== null &&
     (delayed.at(0)?.scheduledAt ?? 0) <= result.storedAt &&
     (ended === null ||
+      hasEndedBeforeRestore(result, ended.origin, scope) ||
       isResultOf(result, ended, topicCreatedAt) ||
       (result.run === null && ended.appendedAt <= result.storedAt))
   const attempts = isLatest ? (result.run?.attempts ?? 0) : 0

@@ -5,7 +5,7 @@ import { ADDED_BY_HEADER, isValidResourceName } from '../../../foundation/base/i
 import { hashRecordKey, type ProduceService } from '../../../data/produce/index.ts'
 import type { Codec } from '../../../foundation/ports/index.ts'
 import { isTransactional, leaderEpochOf, readRecordHeader } from '../../../storage/record/index.ts'
-import { SCHEDULED_AT_HEADER, type ScheduleIdState } from '../../schedules/index.ts'
+import type { ScheduleIdState } from '../../schedules/index.ts'
 import { classifyJob, recallEnding } from './job-ending.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 import type { JobFindRequest, QualifiedQueueName, QueueServiceRefusal, RecordLocation } from '../requests.ts'
@@ -13,6 +13,7 @@ import { type BatchReceiptContext, recallBatchJobs } from './batch-receipts.ts'
 import { askDelayedJobs, findDelayedJobs } from './delayed-jobs.ts'
 import { type FailedAttemptContext, findFailedAttempt } from './failed-attempts.ts'
 import { IdTables } from './id-tables.ts'
+import { readDelayedOrigin } from '../job-identity.ts'
 import { isFinished, type Job } from '../job.ts'
 import {
   decideJob,
@@ -222,10 +223,10 @@ export class JobResolver {
           unread.delete(offset)
           if (!isWanted || queue.record === null) return
           isPending ||= isHidden && isTransactional(batch, 0)
-          const scheduledAt = Number(readRecordHeader(record, SCHEDULED_AT_HEADER)) || undefined
-          const appendedAt = (job.isCancelled && scheduledAt) || job.appendedAt
+          const origin = readDelayedOrigin(fetchPath.codec, record)
+          const appendedAt = (job.isCancelled && origin?.scheduledAt) || job.appendedAt
           const addedBy = readRecordHeader(record, ADDED_BY_HEADER)
-          const placed = { partition, offset, appendedAt, keyHash, epoch: leaderEpochOf(batch, 0), addedBy }
+          const placed = { partition, offset, appendedAt, keyHash, epoch: leaderEpochOf(batch, 0), addedBy, origin }
           const { state, ending, outcome } = classifyJob(fetchPath.codec, queue, job, true)
           const { attempts = 0, reason } = queue.partitions.get(partition)?.at(offset) ?? {}
           const cause = ending?.cause === 'unknown' ? (outcome ?? 'unknown') : ending?.cause
@@ -238,7 +239,6 @@ export class JobResolver {
                   attempts,
                   reason: reason ?? undefined,
                   isHidden,
-                  scheduledAt,
                   batchCount: job.terms.waitsFor?.count,
                 },
           )

@@ -284,13 +284,13 @@ export class JobResultWriter {
   }
 
   async #storeOne(topic: string, result: JobResult): Promise<ProduceRefusal | null> {
-    const { key, tags, status, value, run, lineage, addedBy } = result
+    const { key, tags, status, value, run, lineage, addedBy, fingerprint } = result
     const { keys, codec, results: monitor } = this.#context
     const isOverwriting = NARU_INJECT_BUGS && isBugInjected('overwrite-result')
     let condition = isOverwriting ? { ifMatch: null, ifNoneMatch: null } : IF_ABSENT
     for (;;) {
       // As for a dead letter, the size limit does not apply to what the broker itself has to store.
-      const record = encodeJobResult(value, tags, run, null, lineage, addedBy)
+      const record = encodeJobResult(value, tags, run, null, lineage, addedBy, fingerprint)
       const put = await keys.put({ topic, key, record, condition, isCopy: true, sources: lineage?.sources })
       if (put.kind === 'written') monitor.countResult(status)
       if (put.kind !== 'precondition-failed') return put.kind === 'written' ? null : put
