@@ -118,10 +118,14 @@ export class ErasureRig extends FrontEndRig {
     return markersIn(batches.map(({ batch }) => textOfBytes(batch, true)))
   }
 
-  restore(files: MemoryBackupFiles, point: string): this {
-    this.run(this.run(prepareRestore(this.#tool(files), this.#connect(), { point })).run.restore())
+  restore(files: MemoryBackupFiles, point: string, options: { keepExpired?: true } = {}): this {
+    this.run(this.prepareRestore(files, point, options).run.restore())
     this.pass(5_000)
     return this
+  }
+
+  prepareRestore(files: MemoryBackupFiles, point: string, options: { keepExpired?: true } = {}) {
+    return this.run(prepareRestore(this.#tool(files), this.#connect(), { point, ...options }))
   }
 
   restoreTopic(files: MemoryBackupFiles, topic: string): this {

@@ -345,6 +345,11 @@ describe('the upgrade', () => {
       { topic: 't', queue: 'q', setting: 'keep', from: 'recent', to: 'queues' },
       { topic: 't', queue: 'q', setting: 'mergeKeepsLast', from: 'false', to: 'true' },
     ])
+    const [target, files] = [new KeepingRig().start(), new MemoryBackupFiles()]
+    const { preview } = target.prepareRestore(files, rig.backUp(files))
+    expect(new Set(preview.changes)).toEqual(new Set(changes))
+    for (const text of ['topic "lossy" keeps', 'tickets=any', 'cleanup=keys', 'keep=queues instead', 'mergeKeepsLast'])
+      expect(target.warnings.join()).toContain(text)
     expect(rig.setting('t', 'keep')).toBe('recent (default)')
     rig.call('POST', 'cluster/upgrade', {})
     expect([rig.setting('t', 'keep'), rig.setting('lossy', 'keep')]).toEqual(['queues (default)', 'recent (topic)'])
@@ -381,6 +386,13 @@ describe.each(['an upgrade', 'a restore'])('older data after %s', (kind) => {
     expect(adopted.skip(9).skip(2).values('results')).toEqual([])
   })
 
+  test('refuses a push queue with tags beside one that has never stated them', () => {
+    const [rig, push] = [start({}, { raisePolicy: 'hold' }), { url: 'https://example.com/hook' }]
+    rig.call('PUT', QUEUE, { push })
+    const reply = adopt(rig).http('PUT', 'topics/t/queues/tagged', { push, tags: ['x'] })
+    expect(reply).toMatchObject({ ok: false, detail: expect.stringContaining('tags') })
+  })
+
   test('runs the last value of a merged key in a queue with two names', () => {
     const rig = start({}, { raisePolicy: 'hold' })
     rig.call('PUT', QUEUE, { order: 'key', merge: true, mergeKeepsLast: false })
@@ -393,6 +405,14 @@ describe.each(['an upgrade', 'a restore'])('older data after %s', (kind) => {
 })
 
 describe('a restore', () => {
+  test.each(['lone', 'hold'] as const)('with --keep-expired leaves an SQS queue changeable (%s)', (raisePolicy) => {
+    const [source, files] = [new KeepingRig({ raisePolicy }).start(), new MemoryBackupFiles()]
+    source.sqs('CreateQueue', { QueueName: 't' })
+    const rig = new KeepingRig().start().restore(files, source.backUp(files), { keepExpired: true })
+    expect(rig.setting('t', 'keep')).toStartWith('recent')
+    expect(rig.http('PATCH', 'topics/t', { config: { segmentMs: DAY_MS } }).ok).toBe(true)
+  })
+
   test('leaves a mergeKeepsLast that was turned off after the upgrade', () => {
     const [rig, files] = [start(), new MemoryBackupFiles()]
     rig.call('PUT', QUEUE, { order: 'key', merge: true, mergeKeepsLast: false })

@@ -103,8 +103,9 @@ export class MetadataBackup {
     const isDue = timers.nowMs() >= this.#dueMs
     if (isDue) this.#dueMs = timers.nowMs() + BACKUP_INTERVAL_MS
     // Back up immediately if `nextEpoch` has changed, because a partition may have been created. Creating a partition
-    // always increases `nextEpoch`.
-    const isUrgent = isController() && image.nextEpoch !== this.#image?.nextEpoch
+    // always increases `nextEpoch`. An outdated access mode would let a restore expose the records.
+    const isUrgent =
+      isController() && (image.nextEpoch !== this.#image?.nextEpoch || image.access.mode !== this.#image.access.mode)
     if (!(isDue || isUrgent) || !(await isStillOurs())) return
     if (isDue) await this.#writePositions()
     if (this.#task.isClosed || !isController()) return

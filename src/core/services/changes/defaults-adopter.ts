@@ -18,20 +18,13 @@ import type { EventLogger } from '../../foundation/ports/index.ts'
 import { PeriodicTask, type Timers } from '../../foundation/timers/index.ts'
 import type { CoordinatorServiceLifecycle } from '../coordinator/index.ts'
 import type { Use } from './effect.ts'
+import { type DefaultChange, describeLossyQueue, listDefaultChanges } from './upgrade-effects.ts'
 import type { UseSurvey } from './use-survey.ts'
-
-export interface DefaultChange {
-  readonly topic: string
-  readonly queue?: string
-  readonly setting: string
-  readonly from: string
-  readonly to: string
-}
 
 export interface AdoptionPreview {
   readonly changes: DefaultChange[]
   /** The queues that have lost jobs, so that their topics do not get `keep=queues`. */
-  readonly lossy: { readonly topic: string; readonly queue: string }[]
+  readonly lossy: { readonly topic: string; readonly warning: string }[]
 }
 
 interface DefaultsAdopterContext {
@@ -76,9 +69,11 @@ export class DefaultsAdopter implements CoordinatorServiceLifecycle {
     await this.#forEachOlderTopic(async (topic) => {
       const usage = await this.#context.survey.collectForUpgrade(topic.name, false)
       isComplete &&= usage.isComplete
-      changes.push(...this.#listChanges(topic, usage.uses))
+      const before = resolveTopicConfig(topic.config, this.#context.topicDefaults).config
+      changes.push(...listDefaultChanges(topic.name, before, this.#configAfter(topic, usage.uses), usage.uses))
       const queue = this.#findLossyQueue(topic, usage.uses)
-      if (queue !== undefined) lossy.push({ topic: topic.name, queue })
+      if (queue !== undefined)
+        lossy.push({ topic: topic.name, warning: `Queue ${describeLossyQueue(topic.name, queue, 'upgrade')}` })
     })
     for (const list of [changes, lossy]) list.sort((a, b) => Number(a.topic > b.topic) - Number(a.topic < b.topic))
     return isComplete ? { changes, lossy } : null
@@ -117,18 +112,6 @@ export class DefaultsAdopter implements CoordinatorServiceLifecycle {
     const others = uses.filter(({ hasLostJobs }) => !hasLostJobs)
     if (this.#configAfter(topic, others).keep === this.#configAfter(topic, uses).keep) return undefined
     return uses.find(({ hasLostJobs }) => hasLostJobs)?.name
-  }
-
-  *#listChanges(image: TopicImage, uses: readonly Use[]): Iterable<DefaultChange> {
-    const topic = image.name
-    const before = resolveTopicConfig(image.config, this.#context.topicDefaults).config
-    const after = this.#configAfter(image, uses)
-    if (before.cleanup !== after.cleanup) yield { topic, setting: 'cleanup', from: before.cleanup, to: after.cleanup }
-    for (const { name: queue = '', dropsLastValues, isPush, hasTags } of uses.filter(({ kind }) => kind === 'queue')) {
-      if (before.keep !== after.keep) yield { topic, queue, setting: 'keep', from: before.keep, to: after.keep }
-      if (dropsLastValues) yield { topic, queue, setting: 'mergeKeepsLast', from: 'false', to: 'true' }
-      if (isPush && !hasTags) yield { topic, queue, setting: 'tags', from: '[]', to: 'omitted' }
-    }
   }
 
   async #forEachOlderTopic(visit: (topic: TopicImage) => Promise<void>): Promise<void> {

@@ -6,3 +6,4 @@ export { countInSyncReplicas, keepAdvice, type TopicState } from './topic-harms.
 export type { WebhookChange } from './webhook-harms.ts'
 export { type QueueChange } from './queue-harms.ts'
 export { explainOmittedTags, type QueueTags } from './push-tags.ts'
+export { describeLossyQueue, listDefaultChanges } from './upgrade-effects.ts'

@@ -128,7 +128,9 @@ async function restore(options: Options & { takeOver?: boolean; acceptDataLoss?:
     restored = await requestRestore()
   }
   progress.end()
-  warn('an archive has no API keys, queues, schedules or transactions. Create those that you need again')
+  warn(
+    'an archive has no API keys, queues, schedules, inbound webhooks or transactions. Create those that you need again',
+  )
   if (options.json === true) return printJson(restored)
   const { topics, emptyTopics, bytes, groups, unknownObjects, skippedObjects = [], seenAt, lastRecordAt } = restored
   const lines = [

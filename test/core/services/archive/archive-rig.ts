@@ -22,13 +22,17 @@ export class ArchiveRig extends QueueRig {
    * Creates the rig. If `before` is given, the archive starts with the objects of that lost cluster. `config` sets the
    * topic defaults.
    */
-  constructor(before: SimArchive | null = null, config: TopicConfigPatch = {}) {
+  constructor(
+    before: SimArchive | null = null,
+    config: TopicConfigPatch = {},
+    settings: { raisePolicy?: 'hold' } = {},
+  ) {
     const clock = (): QueueRig['clock'] => this.clock
     const archive = new SimArchive(clock)
     const topicDefaults = { partitions: 1, replicationFactor: 3, config }
     super({
       seed: before === null ? 1 : 2,
-      settings: { archive: { archive, cacheBytes: 16 << 20 }, topicDefaults },
+      settings: { archive: { archive, cacheBytes: 16 << 20 }, topicDefaults, ...settings },
     })
     this.archive = archive
     for (const [name, bytes] of before?.objects ?? []) archive.objects.set(name, bytes)

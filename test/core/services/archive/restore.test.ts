@@ -1,11 +1,12 @@
 // Tests recovery from the loss of all brokers: a new cluster restores the archived data and takes over the archive.
 
 import { expect, test } from 'bun:test'
+import { ADMIN_PRINCIPAL, resolveTopicConfig } from '../../../../src/core/cluster/metadata/index.ts'
 import type { RestoreProgress } from '../../../../src/core/services/archive/index.ts'
 import { ArchiveError } from '../../../../src/core/foundation/ports/index.ts'
 import { loseAllUnsynced } from '../../../sim/disk.ts'
 import { SKIPS_REPETITIONS } from '../../../support/repetitions.ts'
-import { ArchiveRig, ARCHIVE_COPY_CONFIG, RECORDS_PER_SEGMENT } from './archive-rig.ts'
+import { ArchiveRig, ARCHIVE_COPY_CONFIG, HOUR_MS, RECORDS_PER_SEGMENT } from './archive-rig.ts'
 
 test('an empty cluster restores topic names, ids, records and group offsets from the archive and continues archiving', () => {
   const { rig: lost, values, end } = createLostCluster()
@@ -237,6 +238,76 @@ test('a restore with acceptDataLoss fails instead of skipping objects during a s
     expect(restore(rig, true, true)).toMatchObject({ state: 'done', skippedObjects: [] })
     expect(rig.values('t')).toEqual(values.slice(0, end))
   }
+})
+
+test.each([
+  { original: 'required', mode: null, isRefused: true },
+  { original: 'unrecorded', mode: null, isRefused: true },
+  { original: 'unrecorded', mode: 'open', isRefused: false },
+  { original: 'required', mode: 'open', isRefused: false },
+  { original: 'required', mode: 'required', isRefused: false },
+  { original: 'open', mode: null, isRefused: false },
+] as const)(
+  'restoring access mode $original into mode $mode is refused: $isRefused',
+  ({ original, mode, isRefused }) => {
+    const lost = new ArchiveRig().start().create('t', 1, ARCHIVE_COPY_CONFIG)
+    lost.pass(10_000)
+    if (original === 'unrecorded') {
+      const text = Buffer.from(lost.archive.objects.get('cluster')!).toString()
+      lost.archive.objects.set('cluster', Buffer.from(text.replace(/.*access-set.*\nend \w{8}\n$/, 'end\n')))
+    } else {
+      lost.run(lost.broker.member.changeAccess({ kind: 'set-access', by: ADMIN_PRINCIPAL, mode: original }))
+      lost.pass(5_000)
+    }
+    const rig = new ArchiveRig(lost.archive).start()
+    if (mode !== null) rig.run(rig.broker.member.changeAccess({ kind: 'set-access', by: ADMIN_PRINCIPAL, mode }))
+    expect(restore(rig).why).toBe(isRefused ? 'keys-required' : null)
+    expect(rig.broker.image.names).toEqual(isRefused ? [] : ['t'])
+    expect(rig.broker.image.access.mode).toBe(mode)
+  },
+)
+
+test.each([
+  { level: 'the newest level', settings: {}, defaults: { retentionMs: HOUR_MS, tickets: 'any' } },
+  { level: 'the previous level', settings: { raisePolicy: 'hold' }, defaults: {} },
+] as const)('the topics of $level get the settings that an upgrade would give them', ({ settings, defaults }) => {
+  const configs = {
+    archived: { archive: 'copy', protected: 'data' },
+    plain: {},
+    jobs: { protected: 'data' },
+    keys: { protected: 'data', keyIndex: 'on' },
+    short: { retentionMs: 2 * HOUR_MS, keyIndex: 'on' },
+  } as const
+  const lost = new ArchiveRig(null, {}, settings).start()
+  for (const [name, config] of Object.entries(configs)) lost.create(name, 1, config)
+  lost.pass(60_000)
+  const rig = new ArchiveRig(lost.archive, defaults).start()
+  expect(restore(rig)).toMatchObject({ state: 'done', emptyTopics: 4 })
+  lost.run(lost.broker.member.upgrade({ kind: 'upgrade-cluster', isDryRun: false }))
+  const [restored, upgraded] = [rig, lost].map((one) => {
+    one.pass(5_000)
+    return Object.keys(configs).map((name) => resolveTopicConfig(one.broker.image.topicNamed(name)!.config).config)
+  })
+  expect(restored).toEqual(upgraded)
+  expect(restored[3]).toMatchObject({ cleanup: 'keys', keep: 'queues' })
+})
+
+test('rejects a restore into a cluster that is held at a lower feature level', () => {
+  const rig = new ArchiveRig(createLostCluster().rig.archive, {}, { raisePolicy: 'hold' }).start()
+  expect(restore(rig)).toMatchObject({ state: 'refused', why: 'level-too-low' })
+})
+
+test('the time between the loss and the restore does not count toward the retention of the archive', () => {
+  const lost = new ArchiveRig().start().create('t', 1, { ...ARCHIVE_COPY_CONFIG, archiveRetentionMs: HOUR_MS })
+  const values = lost.fillSegments('t', 3)
+  lost.pass(2 * 60_000)
+  const rig = new ArchiveRig(lost.archive)
+  rig.clock.wallOffsetMs += 48 * HOUR_MS
+  expect(restore(rig.start())).toMatchObject({ state: 'done' })
+  rig.pass(HOUR_MS / 2)
+  expect(rig.values('t')).toEqual(values.slice(0, lost.localStart('t')))
+  rig.pass(HOUR_MS)
+  expect(rig.values('t')).toEqual([])
 })
 
 function createLostCluster(): { rig: ArchiveRig; values: string[]; end: number } {

@@ -4,6 +4,11 @@ import { hasFeature } from '../features.ts'
 import type { ClusterImage, TopicImage } from '../image.ts'
 import { TOPIC_SETTINGS, type TopicConfig, type TopicConfigPatch } from '../topic-config.ts'
 
+/** What changes for the topics that do not store `tickets`, once the cluster has the feature `filteredTickets`. */
+export const FILTERED_TICKETS_WARNING =
+  'tickets need a subject with keys or tags, or "unfiltered". ' +
+  'For a public feed, run naru topic alter TOPIC --config tickets=any'
+
 /** The parts of a cluster's image that the rule reads. */
 export interface TicketRuleImage {
   readonly featureLevel: number

@@ -4,7 +4,7 @@ import { resolveTopicConfig, type TopicConfigPatch } from '../../../cluster/meta
 import type { TopicId } from '../../../foundation/base/index.ts'
 import type { StoredRecord } from '../../../foundation/machine/index.ts'
 import { type Effect, planChange, type TopicState, type Use } from '../../changes/index.ts'
-import { queueRecordCodec } from '../../queues/index.ts'
+import { queueRecordCodec, type QueueSettings } from '../../queues/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { type Adaptation, describeAdaptation } from '../topic-adaptation.ts'
 import type { StoredQueue } from './restore-preview.ts'
@@ -93,27 +93,35 @@ function stateOf(topic: TopicDefinition, defaults: TopicConfigPatch): TopicState
   }
 }
 
+/** Returns the properties of a queue on which its changes at an upgrade depend. */
+export function upgradeUseOf(topic: string, name: string, { merge, mergeKeepsLast, push, tags }: QueueSettings): Use {
+  const dropsLastValues = merge && !mergeKeepsLast && name !== topic
+  return { kind: 'queue', name, dropsLastValues, isPush: push !== null, hasTags: tags.length > 0 }
+}
+
 /**
  * Returns a record of `__queues` with the settings that the restore changes, or null if it stays. `deleteDone` is turned
- * off in the first topics. In the others, the queues with two names get `mergeKeepsLast`, as they do at the upgrade.
+ * off in the first topics. The queues of the others, which are given with their names, change as they do at an upgrade.
  */
 export function adaptQueueRecord(
   { key, value }: StoredRecord,
   keepingFinishedJobs: ReadonlySet<TopicId>,
-  keepingLastValues: ReadonlyMap<TopicId, string>,
+  upgraded: ReadonlyMap<TopicId, string>,
 ): StoredRecord | null {
   const record = queueRecordCodec.decode({ key, value })
   if (record.kind !== 'queue') return null
   const { topicId, queue, settings } = record
-  const dropsLastValues =
-    settings.merge && !settings.mergeKeepsLast && (keepingLastValues.get(topicId) ?? queue) !== queue
+  const topic = upgraded.get(topicId)
+  const { dropsLastValues, isPush, hasTags }: Partial<Use> =
+    topic === undefined ? {} : upgradeUseOf(topic, queue, settings)
+  const omitsTags = isPush === true && hasTags === false
   const changes = {
     ...(settings.deleteDone && keepingFinishedJobs.has(topicId) && { deleteDone: false }),
     ...(dropsLastValues && { mergeKeepsLast: true }),
   }
-  if (Object.keys(changes).length === 0) return null
+  if (Object.keys(changes).length === 0 && !omitsTags) return null
   // The stored form is edited, so that its other fields stay as they are.
   const stored = JSON.parse(decoder.decode(value!)) as { settings: object }
-  const edited = { ...stored, settings: { ...stored.settings, ...changes } }
+  const edited = { ...stored, settings: { ...stored.settings, ...changes }, ...(omitsTags && { omitsTags }) }
   return { key: new Uint8Array(key!), value: encoder.encode(JSON.stringify(edited)) }
 }

@@ -13,6 +13,11 @@ export interface StoredQueue {
   readonly settings: QueueSettings
 }
 
+interface LossyQueue {
+  readonly topicId: TopicId
+  readonly queue: string
+}
+
 interface PushTarget {
   readonly topic: string
   readonly queue: string
@@ -43,8 +48,8 @@ export class QueueCollector {
   readonly #topicNames: ReadonlyMap<string, string>
   /** The latest settings of each queue, by record key. */
   readonly #latest = new Map<string, { readonly offset: number; readonly queue: StoredQueue | null }>()
-  /** The topic of each queue that has lost waiting jobs, by the key of its totals. */
-  readonly #lossy = new Map<string, { readonly offset: number; readonly topicId: TopicId | null }>()
+  /** The queues that have lost waiting jobs, by the key of their totals. */
+  readonly #lossy = new Map<string, { readonly offset: number; readonly queue: LossyQueue | null }>()
 
   constructor({ topics }: Manifest, codec: Codec) {
     this.#codec = codec
@@ -55,8 +60,8 @@ export class QueueCollector {
     return [...this.#latest.keys()].sort().flatMap((key) => this.#latest.get(key)!.queue ?? [])
   }
 
-  get lossyTopicIds(): ReadonlySet<TopicId | null> {
-    return new Set(this.#lossy.values().map(({ topicId }) => topicId))
+  get lossyQueues(): LossyQueue[] {
+    return [...this.#lossy.keys()].sort().flatMap((key) => this.#lossy.get(key)!.queue ?? [])
   }
 
   read({ topicId }: PartitionBackupManifest, bytes: Uint8Array): void {
@@ -75,7 +80,7 @@ export class QueueCollector {
         if (!name.startsWith('totals/')) continue
         const stored = queueRecordCodec.decode({ key, value })
         const hasLost = stored.kind === 'totals' && stored.totals.lost > 0 && stored.totals.lostBy === undefined
-        this.#lossy.set(name, { offset, topicId: hasLost ? stored.topicId : null })
+        this.#lossy.set(name, { offset, queue: hasLost ? { topicId: stored.topicId, queue: stored.queue } : null })
       }
     }
   }

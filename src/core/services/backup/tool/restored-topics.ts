@@ -8,21 +8,22 @@ import {
   adoptDefaults,
   lacksDefaults,
   type RetentionUses,
+  type TopicConfig,
+  type TopicConfigPatch,
+  withAgePause,
 } from '../../../cluster/metadata/index.ts'
 import { appendedAtOf, ttlMsOf } from '../../../storage/record/index.ts'
+import { describeLossyQueue, listDefaultChanges } from '../../changes/index.ts'
 import type { TopicDefinition } from '../cut.ts'
 import { type Adaptation, replaceArchive } from '../topic-adaptation.ts'
 import type { Manifest, PartitionBackupManifest } from './manifest.ts'
+import { type TopicRestorePlan, upgradeUseOf } from './restore-plan.ts'
+import type { StoredQueue } from './restore-preview.ts'
 
 /** Returns the topic as it is restored with `--keep-expired`. Time does not delete its records. */
 export function withoutExpiry(topic: TopicDefinition): TopicDefinition {
   if (isInternalName(topic.name)) return topic
   return { ...topic, config: { ...topic.config, retentionMs: -1, archiveRetentionMs: -1 } }
-}
-
-/** Gives each retiring partition as long as it had left when the backup was taken. */
-export function withPausedRetirement(topic: TopicDefinition, ageMs: number): TopicDefinition {
-  return { ...topic, retiring: topic.retiring.map((one) => ({ ...one, removeAt: one.removeAt + ageMs })) }
 }
 
 /**
@@ -36,16 +37,38 @@ export function withKeeping(
   nowMs: number,
 ): TopicDefinition {
   if (isInternalName(topic.name)) return topic
+  const config = lacksDefaults(topic) ? adoptedConfigOf(topic, topicDefaults, uses) : topic.config
+  return { ...topic, config: withAgePause(config, createdAt, nowMs) }
+}
+
+function adoptedConfigOf(topic: TopicDefinition, defaults: TopicConfigPatch, uses: RetentionUses): TopicConfigPatch {
   const { sqs, isDataProtected } = topic
   const stored = { ...topic.config, ...(isDataProtected && { protected: 'data' as const }) }
-  const { protected: _, ...adopted } = adoptDefaults(stored, topicDefaults, { ...uses, isSqs: sqs !== undefined })
-  const config = lacksDefaults(topic) ? adopted : topic.config
-  // The records of an earlier restore may still be young only because of its pause.
-  const { retentionMs, archiveRetentionMs } = resolveTopicConfig(config).config
-  const { until = -Infinity, ms = 0 } = config.agePause ?? {}
-  const earlierMs = createdAt - until < Math.max(retentionMs, archiveRetentionMs) ? ms : 0
-  const agePause = { until: Math.floor(nowMs), ms: Math.max(0, Math.ceil(nowMs - createdAt)) + earlierMs }
-  return { ...topic, config: { ...config, agePause } }
+  const { protected: _, ...adopted } = adoptDefaults(stored, defaults, { ...uses, isSqs: sqs !== undefined })
+  return adopted
+}
+
+/** Lists what `withKeeping` changes for a topic from before the feature `keeping`, as the dry run of an upgrade does. */
+export function previewKeeping(
+  topic: TopicDefinition,
+  defaults: TopicConfigPatch,
+  hasResults: boolean,
+  queues: readonly StoredQueue[],
+  lossyQueue: string | undefined,
+): Pick<TopicRestorePlan, 'changes' | 'warnings'> {
+  const { name } = topic
+  const adopt = (losesJobs: boolean): TopicConfig =>
+    resolveTopicConfig(adoptedConfigOf(topic, defaults, { hasResults, losesJobs })).config
+  const [before, after] = [resolveTopicConfig(topic.config, defaults).config, adopt(lossyQueue !== undefined)]
+  const uses = queues.map(({ queue, settings }) => upgradeUseOf(name, queue, settings))
+  const changes = [...listDefaultChanges(name, before, after, uses)]
+  const warnings = changes.map(
+    ({ queue, setting, from, to }) =>
+      `${queue === undefined ? '' : `queue "${queue}" of `}topic "${name}" is restored with ${setting}=${to} instead of ` +
+      `${from}, as at an upgrade`,
+  )
+  if (after.keep !== adopt(false).keep) warnings.push(`queue ${describeLossyQueue(name, lossyQueue!, 'restore')}`)
+  return { changes, warnings }
 }
 
 /**

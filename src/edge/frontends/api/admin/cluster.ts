@@ -2,7 +2,12 @@
 // changes are sent to the controller.
 
 import { unreachable } from '../../../../core/foundation/base/index.ts'
-import { partitionHealth, NEWEST_FEATURE_LEVEL, hasFeature } from '../../../../core/cluster/metadata/index.ts'
+import {
+  partitionHealth,
+  NEWEST_FEATURE_LEVEL,
+  FILTERED_TICKETS_WARNING,
+  hasFeature,
+} from '../../../../core/cluster/metadata/index.ts'
 import type {
   QuorumReply,
   FeatureLevelUpgradeReply,
@@ -172,16 +177,9 @@ async function upgradeCluster({ broker }: ControlPathDeps, { body }: ControlRequ
   const preview = isDryRun && hasFeature(reply.level, 'keeping') ? await adopter.preview() : { changes: [], lossy: [] }
   if (preview === null) return problemResponse(refusalToProblem({ kind: 'loading' }))
   const { changes, lossy } = preview
-  const warnings = lossy.map(
-    ({ topic, queue }) =>
-      `Queue "${queue}" has lost jobs to retention, so topic "${topic}" keeps keep=recent, and all of its queues can lose more. ` +
-      `Delete that queue if it is unused, or run this after the upgrade: naru topic alter ${topic} --config keep=queues`,
-  )
+  const warnings = lossy.map(({ warning }) => warning)
   if (!hasFeature(reply.was, 'filteredTickets') && hasFeature(reply.level, 'filteredTickets'))
-    warnings.push(
-      'From this level, tickets need a subject with keys or tags, or "unfiltered". ' +
-        'For a public feed, run naru topic alter TOPIC --config tickets=any',
-    )
+    warnings.push(`From this level, ${FILTERED_TICKETS_WARNING}`)
   if (!isDryRun && (await broker.member.catchUp()) === null) await adopter.adopt()
   const view: FeatureLevelUpgradeView = {
     ...(changes.length > 0 && { changes }),
