@@ -101,7 +101,7 @@ test('applies a file once, exports it for another broker, and resets the removed
       partitions: 2,
       replicationFactor: 3,
       config: { writerHeader: 'off' },
-      queues: { charge: {}, notify: {} },
+      queues: { charge: { paused: true }, notify: {} },
       webhooks: { github: {} },
     },
   })

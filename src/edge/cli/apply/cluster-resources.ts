@@ -62,7 +62,8 @@ export async function readClusterResources(api: ApiClient, topics: readonly stri
   const { schedules } = await callWithRetries<ScheduleList>(api, 'GET', '/v1/schedules')
   for (const schedule of schedules) {
     const { name, topic } = schedule
-    resources.push({ kind: 'schedule', topic, name, settings: pickFields(schedule, CronPutOpenApiSchema.shape) })
+    const settings = pickFields(schedule, CronPutOpenApiSchema.shape)
+    resources.push({ kind: 'schedule', topic, name, settings, isPaused: schedule.state === 'paused' })
   }
   return resources.map(withDefaults)
 }
@@ -90,15 +91,15 @@ async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
     callWithRetries<{ queues: Queue[] }>(api, 'GET', `${path}/queues`),
     callWithRetries<WebhookList>(api, 'GET', `${path}/webhooks`),
   ])
-  const selectConfig = (isOwn: boolean): Settings => {
-    const selected = Object.entries(view.config).filter(([, { source }]) => (source === 'topic') === isOwn)
+  const selectConfig = (...sources: string[]): Settings => {
+    const selected = Object.entries(view.config).filter(([, { source }]) => sources.includes(source))
     return Object.fromEntries(selected.map(([name, { value }]) => [name, value]))
   }
   const settings = {
     partitions: view.partitions.filter(({ state }) => state === 'active').length,
     replicationFactor: view.replicationFactor,
     partitioner: view.partitioner ?? 'naru',
-    config: selectConfig(true),
+    config: selectConfig('topic'),
   }
   return [
     {
@@ -106,7 +107,8 @@ async function readTopic(api: ApiClient, topic: string): Promise<Resource[]> {
       topic,
       name: topic,
       settings,
-      inheritedConfig: { ...selectConfig(false), ...view.overriddenDefaults },
+      inheritedConfig: { ...selectConfig('broker', 'default'), ...view.overriddenDefaults },
+      brokerConfig: selectConfig('broker'),
       partitions: view.partitions,
       pinnedDefaults: view.pinnedDefaults ?? [],
       isKafkaDeclared: view.kafkaProducersDeclared === true,
@@ -136,6 +138,7 @@ function toQueueResource({ topic, queue: name, push: view, ...rest }: Queue): Re
   return withoutStatus({
     kind: 'queue',
     isPaused: rest.paused,
+    pausedUntil: rest.pausedUntil,
     topic,
     name,
     settings: { ...rest, deadLetter, results, progress, push: push ?? null },

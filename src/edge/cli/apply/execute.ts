@@ -30,6 +30,8 @@ export interface ExecuteOptions {
   readonly onWarning: (message: string) => void
 }
 
+const PAUSE_MARGIN_MS = 365 * 24 * 60 * 60_000
+
 type Request = readonly [method: string, path: string, body?: Settings]
 
 interface Reply extends Pick<PlanView, 'effects'> {
@@ -116,7 +118,8 @@ function requestsOf({ action, resource, current }: Step): Request[] {
   // Secrets cannot be compared, so they are always sent. Sending the same value again has no effect.
   if (action === 'keep' && !hasSecrets(settings)) return []
   if (kind === 'topic' && current !== null) return topicUpdates(path, settings, current)
-  if (kind === 'topic' || kind === 'schedule') return [['PUT', path, settings]]
+  if (kind === 'topic') return [['PUT', path, settings]]
+  if (kind === 'schedule') return scheduleRequests(path, settings, current === null)
   // Unchanged settings are omitted, because they may need further permissions or a newer broker.
   let changed = withoutUnchangedPush(differingSettings(settings, current ?? defaultsOf(resource)), current)
   if (kind === 'webhook')
@@ -136,6 +139,14 @@ function requestsOf({ action, resource, current }: Step): Request[] {
   const merging: Request[] = merge === undefined ? [] : [['PUT', path, { merge, mergeKeepsLast }]]
   const otherUpdate: Request = ['PUT', path, others]
   return order === 'key' ? [otherUpdate, reorder, ...merging] : [...merging, reorder, otherUpdate]
+}
+
+function scheduleRequests(path: string, { paused, ...settings }: Settings, isNew: boolean): Request[] {
+  const put: Request = ['PUT', path, settings]
+  if (paused !== true || !isNew) return [put]
+  // The schedule must not run before it is paused.
+  const { until: _, ...endless } = settings
+  return [['PUT', path, { ...endless, from: Date.now() + PAUSE_MARGIN_MS }], ['POST', `${path}/pause`], put]
 }
 
 function topicUpdates(path: string, settings: Settings, current: Settings): Request[] {

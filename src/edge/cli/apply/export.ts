@@ -1,5 +1,6 @@
-// Builds a manifest from the resources of a cluster. It omits default values, and names a variable for each secret.
+// Builds a manifest from the resources of a cluster. It omits built-in defaults, and names a variable for each secret.
 
+import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/metadata/index.ts'
 import { declaredHeaders } from './plan.ts'
 import {
   defaultsOf,
@@ -13,7 +14,7 @@ import {
   filterSettings,
 } from './resources.ts'
 import { hasTags } from './guards.ts'
-import { isDeclarable } from './kept-settings.ts'
+import { withStatedRetention } from './pinned-retention.ts'
 
 /** A push URL often contains a token, so it counts as a secret unless `includesPushUrls` is set. */
 export function buildManifest(resources: readonly Resource[], includesPushUrls: boolean): Settings {
@@ -28,7 +29,10 @@ export function buildManifest(resources: readonly Resource[], includesPushUrls: 
       variables.add(env)
       return { env }
     }
-    const { topic: _, ...entry } = differingSettings(resource.settings, defaultsOf(resource))
+    const { topic: _, ...entry }: Settings = {
+      ...differingSettings(resource.settings, defaultsOf(resource)),
+      ...(resource.isPaused === true && (resource.pausedUntil ?? null) === null && { paused: true }),
+    }
     const [push, verify, record] = ['push', 'verify', 'record'].map((name) => groupOf(entry, name))
     if (verify !== null) return { ...entry, verify: { ...verify, secret: variable('secret') } }
     if (record !== null)
@@ -48,7 +52,7 @@ export function buildManifest(resources: readonly Resource[], includesPushUrls: 
     .map((topic) => {
       const { config: _, ...entry }: Record<string, unknown> = toEntry(topic)
       if (entry['partitioner'] === 'naru') delete entry['partitioner']
-      const config = filterSettings(groupOf(topic.settings, 'config')!, (_value, name) => isDeclarable(name))
+      const config = exportedConfigOf(topic)
       if (Object.keys(config).length > 0) entry['config'] = config
       for (const kind of RESOURCE_KINDS.slice(1)) {
         const children = byTopic.get(topic.name)!.filter((child) => child.kind === kind)
@@ -58,4 +62,15 @@ export function buildManifest(resources: readonly Resource[], includesPushUrls: 
       return [topic.name, entry] as const
     })
   return { topics: Object.fromEntries(topics) }
+}
+
+/** Includes the values from `--topic-defaults`, which another cluster may lack. */
+function exportedConfigOf({ settings, brokerConfig = {} }: Resource): Settings {
+  const own = groupOf(settings, 'config')!
+  // A compacted topic ignores the broker's `archive`, and cannot state it.
+  const isCompacted = (own['cleanup'] ?? brokerConfig['cleanup'] ?? 'delete') !== 'delete'
+  const inherited = filterSettings(brokerConfig, (_, name) => name !== 'archive' || !isCompacted)
+  const config = { ...inherited, ...own }
+  const names = TOPIC_CONFIG_KEYS.filter((name) => name in config)
+  return withStatedRetention(Object.fromEntries(names.map((name) => [name, config[name]])))
 }

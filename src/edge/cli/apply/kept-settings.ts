@@ -3,6 +3,7 @@
 
 import { TOPIC_CONFIG_KEYS } from '../../../core/cluster/metadata/index.ts'
 import { limits } from '../../../core/foundation/base/index.ts'
+import type { Difference } from './losses.ts'
 import { filterSettings, groupOf, labelOf, losesPartitions, type Resource, differingSettings } from './resources.ts'
 
 const SQS_TOPIC_CONFIG = ['retentionMs', 'retentionBytes', 'segmentMs', 'cleanup', 'recordBytesMax', 'idempotencyMs']
@@ -23,7 +24,7 @@ export function isOwnedBySqs({ kind, topic, name }: Resource, existing: Readonly
 }
 
 /** Whether a topic setting belongs in a manifest. A setting of a newer broker does not. */
-export function isDeclarable(name: string): boolean {
+function isDeclarable(name: string): boolean {
   return TOPIC_CONFIG_KEYS.some((key) => key === name)
 }
 
@@ -67,4 +68,10 @@ export function withKeptSettings(declared: Resource, existing: ReadonlyMap<strin
     ...declared,
     settings: { partitioner: current['partitioner'], ...settings, config: { ...kept, ...groupOf(settings, 'config') } },
   }
+}
+
+/** Whether a declaration adds a topic setting with the value that the topic has already stored from `--topic-defaults`. */
+export function restatesStoredDefault({ setting, from, to }: Difference, found: Resource | undefined): boolean {
+  const name = setting.replace(/^config\./, '')
+  return from === null && found?.pinnedDefaults?.includes(name) === true && found.brokerConfig?.[name] === to
 }

@@ -12,6 +12,7 @@ import { bunCodec, cachingCronEvaluator, readTextFile } from '../../host/index.t
 import { CommandError, EXIT_CODES } from '../output.ts'
 import { groupOf, HIDDEN, mapValues, type Resource, RESOURCE_KINDS, type Settings, withDefaults } from './resources.ts'
 import { jobQueueEntryOf, listJobQueueResources } from './job-queues.ts'
+import { hasPinnedRetention } from './pinned-retention.ts'
 import { type Manifest, ManifestSchema, type SecretSource } from './schema.ts'
 import { expandShorthands } from './shorthands.ts'
 import { type ParsedText, parseManifestText } from './yaml-text.ts'
@@ -37,7 +38,8 @@ export function readManifest(file: string, onMissingSecret?: (message: string) =
   const resources = listResources(manifest).map((resource) => {
     const { kind, topic, name } = resource
     const settings = parseResource(resource, read)
-    if (!(settings instanceof Problem)) return withDefaults({ ...resource, settings, given: resource.settings })
+    const pin = kind === 'topic' && hasPinnedRetention(text.value as Manifest, topic) && { hasPinnedRetention: true }
+    if (!(settings instanceof Problem)) return withDefaults({ ...resource, ...pin, settings, given: resource.settings })
     const entry =
       resource.hasOneName === true
         ? jobQueueEntryOf(resource)
@@ -147,7 +149,8 @@ function parseWebhook(settings: Settings, read: SecretReader): Settings | Proble
 }
 
 function parseSchedule(settings: Settings): Settings | Problem {
-  const parsed = parseCronBody(Buffer.from(stringifyRequest(settings)), bunCodec)
+  const { paused: _, ...body } = settings
+  const parsed = parseCronBody(Buffer.from(stringifyRequest(body)), bunCodec)
   if (parsed instanceof Problem) return parsed
   const error = cachingCronEvaluator.validate(parsed.rule.cron ?? '* * * * *', parsed.rule.timeZone)
   return error === null ? (parsed.readRecord({ add() {} }) ?? settings) : Problem.at(`/${error.of}`, error.message)

@@ -16,7 +16,7 @@ import {
   type Resource,
   type Settings,
 } from './resources.ts'
-import { isOwnedBySqs, withKeptSettings } from './kept-settings.ts'
+import { isOwnedBySqs, restatesStoredDefault, withKeptSettings } from './kept-settings.ts'
 import { withKeptGuards } from './guards.ts'
 import { withJobQueueSettings } from './job-queues.ts'
 import { DELETION_LOSSES, type Difference, findLosses } from './losses.ts'
@@ -62,7 +62,10 @@ export function planChanges(
   const steps = declared.map((resource): Step => {
     const current = existing.get(labelOf(resource))?.settings ?? null
     const skipped = dryRun ? findUncompared({ resource, current }) : []
-    const differences = findDifferences(resource, current).filter(({ setting }) => !skipped.includes(setting))
+    const compared = findDifferences(resource, current).filter(({ setting }) => !skipped.includes(setting))
+    const differences = compared.every((one) => restatesStoredDefault(one, existing.get(labelOf(resource))))
+      ? []
+      : compared
     const action = current === null ? 'create' : differences.length > 0 ? 'update' : 'keep'
     const topic = existing.get(`topic ${resource.topic}`)
     if (topic === undefined) return { action, resource, current, differences, losses: [] }
@@ -91,7 +94,8 @@ function findDifferences(resource: Resource, current: Settings | null): Differen
   // A topic keeps its partitions and replicas if the file omits them.
   const after = flatten(kind === 'topic' ? { ...current, ...settings } : settings)
   return Object.keys({ ...after, ...before }).flatMap((setting) => {
-    if (kind === 'queue' && current !== null && INITIAL_QUEUE_SETTINGS.includes(setting)) return []
+    const isInitial = kind === 'queue' ? INITIAL_QUEUE_SETTINGS.includes(setting) : setting === 'paused'
+    if (isInitial && current !== null) return []
     const [from, to] = [before[setting] ?? null, after[setting] ?? null]
     if (Bun.deepEquals(normalize(setting, from), normalize(setting, to))) return []
     return { setting, from: redact(setting, from), to: redact(setting, to) }

@@ -34,6 +34,10 @@ export interface Resource extends ResourceName {
   readonly hasOneName?: boolean
   /** The values that a topic in a cluster has without settings of its own. */
   readonly inheritedConfig?: Settings
+  /** The values that a topic in a cluster has from `--topic-defaults`. */
+  readonly brokerConfig?: Settings
+  /** True for a topic whose declaration has the seven days that version 0.11.0 has stored for `protected: data`. */
+  readonly hasPinnedRetention?: boolean
   /** The settings of a topic in a cluster that a reset would not change. */
   readonly pinnedDefaults?: readonly string[]
   /** True for a topic in a cluster whose `kafkaProducers` a user has turned on, rather than a broker. */
@@ -44,8 +48,10 @@ export interface Resource extends ResourceName {
   readonly usesAppendTime?: boolean
   /** The replicas and offsets of a topic in a cluster. */
   readonly partitions?: Topic['partitions']
-  /** Set for a queue in a cluster. */
+  /** Set for a queue or a schedule in a cluster. */
   readonly isPaused?: boolean
+  /** Set for a queue in a cluster whose pause ends by itself. */
+  readonly pausedUntil?: string | null | undefined
 }
 
 /** Returns the name of a resource in messages. It is unique in a cluster. */

@@ -40,7 +40,9 @@ const Webhook = PutWebhookRequestSchema.extend({
     .describe('Requires a valid signature on every delivery.'),
 })
 
-const Schedule = CronPutOpenApiSchema.omit({ topic: true })
+const Schedule = CronPutOpenApiSchema.omit({ topic: true }).extend({
+  paused: z.boolean().optional().describe('Creates the schedule paused. It does not change an existing schedule.'),
+})
 
 function byName<Entry extends z.ZodType>(entry: Entry): z.ZodRecord<typeof ResourceNameSchema, Entry> {
   return z.record(ResourceNameSchema, entry, {

@@ -23,10 +23,12 @@ export async function findWarnings(
 }
 
 function* warningsOf(step: Step, brokers: number, isPaused: boolean): Generator<string> {
-  const { topic, name, given = {} } = step.resource
+  const { kind, topic, name, given = {} } = step.resource
   const { paused } = given
-  if (step.current !== null && paused !== undefined && paused !== isPaused)
-    yield `paused applies only to a new queue. Run naru queue ${paused === true ? 'pause' : 'resume'} ${topic} ${name}`
+  if (step.current !== null && paused !== undefined && paused !== isPaused) {
+    const command = `${kind} ${paused === true ? 'pause' : 'resume'} ${kind === 'queue' ? `${topic} ` : ''}${name}`
+    yield `paused applies only to a new ${kind}. Run naru ${command}`
+  }
   for (const [setting, value] of Object.entries(flatten(given))) {
     if (setting.startsWith('push.') && typeof value === 'string' && SHELL_VARIABLE.test(value))
       yield `${setting} is sent as written, because variables are not expanded. Write {env: NAME} instead`
