@@ -316,6 +316,74 @@ describe('a job runs as it was asked to', () => {
     expect(receive(rig)).toMatchObject([{ value: 'final' }])
   })
 
+  /** Lets `b.0` end in some way, `b.1` complete, and `b.2` and the final job die. Their results then expire. */
+  function outliveResults(send: (rig: FrontEndRig) => void, endFirst: (rig: FrontEndRig) => void): FrontEndRig {
+    const rig = start()
+    send(rig)
+    endFirst(rig)
+    settle(rig, 'ack')
+    settle(rig, 'nack', { dead: true })
+    rig.pass(1_000)
+    expect([...receive(rig), ...receive(rig)]).toEqual([])
+    expect(get(rig, 'b').state).toBe('dead')
+    for (const days of [9, 1]) rig.restart(days * DAY_MS).pass(11 * 60_000)
+    expect(rig.http('GET', 'topics/mail.results/keys/mail:mail:b.1').code).toBe('key-not-found')
+    return rig.restart()
+  }
+  const addBatch = (rig: FrontEndRig) =>
+    rig.http('POST', 'queues/mail/jobs?batch=true&format=record&id=b&deadline=1m', {
+      records: ['final', 'first', 'second', 'third'].map((value) => ({ value })),
+    })
+  const REUSED = 'has given its id to another job'
+  const complete = (rig: FrontEndRig) => settle(rig, 'ack')
+
+  test('a redriven final job runs although results have expired, and gets those jobs as completed without one', () => {
+    const rig = outliveResults(addBatch, complete)
+    expect(rig.values('mail')).not.toContain('first')
+    rig.http('POST', 'queues/mail/redrive')
+    const members = receive(rig, 5)
+    expect([members, receive(rig)]).toMatchObject([[{ value: 'third' }], []])
+    settle(rig, 'ack', { values: [3] }, members)
+    expect(receive(rig)).toMatchObject([{ value: 'final' }])
+    const expired = { status: 'completed', value: { 'naru:not-stored': expect.stringContaining('expired') } }
+    expect([0, 1, 2].map((i) => rig.http('GET', `topics/mail.results/keys/mail:mail:b.${i}`))).toMatchObject([
+      expired,
+      expired,
+      { value: 3 },
+    ])
+  })
+
+  test.each<[string, (rig: FrontEndRig) => void, (rig: FrontEndRig) => void]>([
+    ['was cancelled', addBatch, (rig) => rig.http('POST', 'queues/mail/cancel', { id: 'b.0' })],
+    [
+      'was discarded',
+      addBatch,
+      (rig) => (settle(rig, 'nack', { dead: true }), rig.pass(1_000), rig.http('DELETE', 'queues/mail/dead')),
+    ],
+    [REUSED, addBatch, complete],
+    [
+      'was not stored with it',
+      (rig) => {
+        const batch = { topic: 'mail', queue: 'mail', results: 'mail.results', id: 'b', count: 3, deadlineMs: 1_000 }
+        const after = JSON.stringify({ ...batch, needsSuccess: true })
+        rig.produce('mail', [{ value: 'final', headers: { 'job-id': 'b', 'naru-job-after': after } }])
+        for (const id of ['other', 'b.1', 'b.2']) add(rig, `id=${id}`)
+      },
+      complete,
+    ],
+  ])('a redriven final job dies again if a job without a result %s', (fate, send, endFirst) => {
+    const rig = outliveResults(send, endFirst)
+    if (fate === REUSED) add(rig, 'id=b.0&delay=1h')
+    rig.http('POST', 'queues/mail/redrive')
+    settle(rig, 'ack')
+    for (const ms of [1_000, 70_000, 5_000]) {
+      rig.pass(ms)
+      expect([...receive(rig), ...receive(rig)]).toEqual([])
+    }
+    expect(get(rig, 'b')).toMatchObject({ state: 'dead', reason: expect.stringContaining('no result at the deadline') })
+    expect(rig.http('GET', 'topics/mail.results/keys/mail:mail:b.0').code).toBe('key-not-found')
+  })
+
   test.each([0, 4_000])('an overdue final job waits for a job of its batch that runs for %d ms', (runMs) => {
     const rig = start()
     sendBatch(rig, true)

@@ -109,6 +109,11 @@ export class RecordSlicer {
     return isCovered ? new RecordSlicer(this.#batches, offset, this.#codec, this.#isExpired) : null
   }
 
+  /** Whether the first batch was appended with exactly these offsets, whichever of its records are left. */
+  hasFirstSpan(firstOffset: number, lastOffset: number): boolean {
+    return baseOffsetOf(this.#batches, 0) === firstOffset && lastOffsetOf(this.#batches, 0) === lastOffset
+  }
+
   get firstAppendedAt(): number {
     return appendedAtOf(this.#batches, 0)
   }

@@ -2,7 +2,7 @@
 // success is final, so a job that runs again after a crash between the two steps keeps it. A failure gives way to any
 // later outcome, and a redrive deletes it. Of the cancellation and the success of one job, the first that is stored wins.
 
-import { formatJobId, isBugInjected, jobResultKey } from '../../../foundation/base/index.ts'
+import { formatJobId, isBugInjected, jobResultKey, RESULT_WRAPPERS } from '../../../foundation/base/index.ts'
 import { hasFeature } from '../../../cluster/metadata/index.ts'
 import type { ProduceRefusal } from '../../../data/contracts/index.ts'
 import { IF_ABSENT, ifUnchanged, type KeyService } from '../../keys/index.ts'
@@ -51,6 +51,9 @@ interface RunName {
 const CONCURRENT_REQUESTS_MAX = 500
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
+const EXPIRED_RESULT = encoder.encode(
+  JSON.stringify({ status: 'completed', value: { [RESULT_WRAPPERS.notStored]: 'it has expired' } }),
+)
 
 export class JobResultWriter {
   readonly #coordinator: QueueOperations
@@ -202,6 +205,19 @@ export class JobResultWriter {
         mark,
       ),
     ])
+  }
+
+  /** Stores a result without a value for jobs that have completed, and whose results have expired. */
+  storeExpired(
+    queue: QueueState,
+    topic: string,
+    jobs: readonly (RecordLocation & { readonly key: string })[],
+  ): Promise<QueueRefusal | null> {
+    const results = jobs.map(({ key, partition, offset }): JobResult => {
+      const run = { partition, offset, attempts: 0 }
+      return { key: encoder.encode(key), tags: [], status: 'completed', value: EXPIRED_RESULT, run }
+    })
+    return this.#store(queue, topic, results)
   }
 
   /** Builds the result of a job that leaves its queue without having run. */
