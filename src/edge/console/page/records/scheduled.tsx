@@ -164,9 +164,8 @@ function CancelAllDialog({ topic, at, onDone, onClose }: CancelAllProps & { onCl
         // A busy topic always has a few more, so the user is asked only once.
         if (recounted === null && latest > count!) {
           setRecounted(latest)
-          throw new Error(
-            `Nothing was discarded, because the topic now has ${formatCountWithNoun(latest, 'delayed record')}. To discard them all, confirm again.`,
-          )
+          const amount = formatCountWithNoun(latest, 'delayed record')
+          throw new Error(`Nothing was discarded, because the topic now has ${amount}. To discard them, confirm again.`)
         }
         await sendJson('DELETE', at)
         onClose()
