@@ -29,6 +29,14 @@ test.each(['resolve', 'reject'] as const)('calls during a request share the next
   expect(requests).toHaveLength(3)
 })
 
+test('calls in a request-scoped host share nothing', () => {
+  const { call, requests } = createCall()
+  Reflect.set(globalThis, 'EdgeRuntime', 'test')
+  for (let i = 0; i < 3; i++) void call.run()
+  Reflect.deleteProperty(globalThis, 'EdgeRuntime')
+  expect(requests).toHaveLength(3)
+})
+
 test('a call does not wait for a request that hangs', async () => {
   const { call, requests, nextSend } = createCall()
   void call.run()

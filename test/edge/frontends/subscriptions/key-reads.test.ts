@@ -6,7 +6,8 @@ import { MemoryReservation } from '../../../../src/core/foundation/base/memory-p
 import { RecordAttribute, RecordFieldSpans, setRecordHeaders } from '../../../../src/core/storage/record/index.ts'
 import { AuthenticatedCaller } from '../../../../src/edge/auth/index.ts'
 import { PrincipalQuota } from '../../../../src/edge/auth/quotas.ts'
-import { OperationRecorder } from '../../../../src/edge/operations/index.ts'
+import { OperationRecorder, Permit } from '../../../../src/edge/operations/index.ts'
+import { Problem } from '../../../../src/edge/wire/index.ts'
 import { withLimits } from '../../../sim/small-limits.ts'
 import { type FakeSocket, SubscriptionRig } from './subscription-rig.ts'
 
@@ -147,6 +148,24 @@ test('a socket that closes during a read releases the memory of the keys before 
   gate.resolve()
   rig.settle()
   expect(reservedBytes(reserve)).toBe(0)
+})
+
+test('a permit that ends during a read also withholds the values that were read before', () => {
+  const { rig, socket } = openSocket()
+  const { keys } = rig.broker
+  const [read, gate] = [keys.read.bind(keys), Promise.withResolvers<void>()]
+  keys.read = (request) => (request.key.length === 1 ? gate.promise.then(() => read(request)) : read(request))
+  get(socket, ['wide', 'a'])
+  const denial = Object.getOwnPropertyDescriptor(Permit.prototype, 'denial')!
+  Object.defineProperty(Permit.prototype, 'denial', { get: () => new Problem('not-allowed', 'The grant has ended') })
+  try {
+    gate.resolve()
+    rig.settle()
+  } finally {
+    Object.defineProperty(Permit.prototype, 'denial', denial)
+  }
+  const entries = socket.last('values')!['entries'] as Entry[]
+  expect(entries.map(({ problem }) => problem?.code)).toEqual(['not-allowed', 'not-allowed'])
 })
 
 test('a read that throws is logged, closes its socket, and releases the memory of the other keys', () => {
