@@ -338,6 +338,22 @@ test('running a produced delayed job reports that it has not moved', async () =>
   expect(await rig.countJobs('produced')).toMatchObject({ delayed: 1, waiting: 0 })
 })
 
+test('retrying a dead job after its TTL says why it stays dead', async () => {
+  await rig.broker.call('PUT', '/v1/queues/expired', { attemptsMax: 1 })
+  await rig.broker.call('POST', '/v1/queues/expired/jobs?format=record', { records: [{ value: 1, ttlMs: 5_000 }] })
+  const expiresAt = Date.now() + 5_000
+  const { records } = await rig.broker.call<{ records: { receipt: string }[] }>(
+    'POST',
+    '/v1/queues/expired/receive?wait=2s',
+  )
+  await rig.broker.call('POST', '/v1/queues/expired/nack', { receipts: records.map(({ receipt }) => receipt) })
+  await waitUntil(() => Date.now() > expiresAt)
+  await using page = await rig.open('queues/expired/expired/dead?at=0.0')
+  await perform(page, 'Retry this job')
+  await page.getByText('The job stays dead').waitFor()
+  expect(await rig.countJobs('expired')).toMatchObject({ dead: 1 })
+})
+
 test('the table reaches every call in the console that sends a change', () => {
   const sources = [...new Bun.Glob('**/*.{ts,tsx}').scanSync(SOURCE)]
     .filter((file) => file !== 'api/request.ts')

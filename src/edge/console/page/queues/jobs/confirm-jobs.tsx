@@ -68,10 +68,9 @@ export async function settleJobs(queue: Queue, action: BulkAction, selection: Jo
   for (const body of bodies)
     results.push(await sendJson(method, `${queuePath(queue)}/${path}`, method === 'POST' ? body : undefined))
   if (results.some(({ operation }) => operation !== undefined)) return ''
-  return `${formatCountWithNoun(
-    results.reduce((sum, { count }) => sum + count, 0),
-    'job',
-  )} ${WORDS[action].done}`
+  const total = (field: 'count' | 'expired'): number => results.reduce((sum, one) => sum + (one[field] ?? 0), 0)
+  const left = total('expired') === 0 ? '' : `, and ${formatCountWithNoun(total('expired'), 'expired job')} left dead`
+  return `${formatCountWithNoun(total('count'), 'job')} ${WORDS[action].done}${left}`
 }
 
 /** Returns null if the jobs cannot all be listed. */

@@ -64,8 +64,10 @@ export function JobPanel({ queue, at, onChange }: JobPanelProps) {
     onChange()
   }
   const settle = async (action: BulkAction, message: string): Promise<void> => {
-    const { count } = await sendJson<Settled>('POST', `${path}/${action}`, body)
+    const { count, expired } = await sendJson<Settled>('POST', `${path}/${action}`, body)
     report(count === 0 ? '' : message)
+    if (expired !== undefined)
+      throw new Error('The job stays dead, because its TTL has ended. Discard it, and add it again.')
     if (count === 0)
       throw new Error(`The job was not changed, because it is no longer ${action === 'retry' ? 'retrying' : 'dead'}.`)
     setDiscarding(false)
