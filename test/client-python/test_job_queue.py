@@ -91,7 +91,8 @@ def test_concurrent_adds_keep_their_order_and_fail_one_by_one(stage):
             await queue.work(handle, block=False)
             assert await queue.result((await queue.add_batch([20, 22], final=0)).id, wait_ms=WAIT_MS) == 42
             assert values[:19] == [n for n in range(20) if n != 3]
-            await queue.schedule("often", every="1s", value="tick", attempts_max=1)
+            assert await queue.schedules() == []
+            assert (await queue.schedule("often", every="1s", value="tick", attempts_max=1))["name"] == "often"
             await asyncio.to_thread(until, lambda: "tick" in values)
             assert [await queue.unschedule("often") for _ in range(2)] == [True, False]
 

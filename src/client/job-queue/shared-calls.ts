@@ -2,6 +2,7 @@
 // sees, and affects, everything that a request of its own would.
 
 import { sleep } from '../backoff.ts'
+import type { ApiKeySource } from '../brokers.ts'
 import { isRequestScopedHost } from '../host.ts'
 import { StopController } from '../stop.ts'
 
@@ -9,19 +10,22 @@ import { StopController } from '../stop.ts'
 const WAIT_MS_MAX = 20
 
 export class SharedCall<Result> {
+  readonly #hasOneKey: boolean
   readonly #send: () => Promise<Result>
   /** Aborts when the latest request has ended. */
   #latest: StopController | null = null
   #next: Promise<Result> | null = null
 
-  constructor(send: () => Promise<Result>) {
+  /** Calls share nothing if `key` is a function, which can return another key for each of them. */
+  constructor(key: ApiKeySource | undefined, send: () => Promise<Result>) {
+    this.#hasOneKey = typeof key !== 'function'
     this.#send = send
   }
 
   /** The callers of one request get the same value, which they must copy before they change it. */
   run(): Promise<Result> {
     // In such a host, a call must not wait for the request of another.
-    if (isRequestScopedHost()) return this.#send()
+    if (isRequestScopedHost() || !this.#hasOneKey) return this.#send()
     if (this.#next === null && this.#latest?.aborted !== false) return this.#start()
     return (this.#next ??= sleep(WAIT_MS_MAX, this.#latest!).then(() => this.#start()))
   }

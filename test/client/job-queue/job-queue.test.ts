@@ -1,6 +1,7 @@
 // `JobQueue` against a broker process. The tests also make calls that its types forbid.
 
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
 import { z } from 'zod'
 import {
   Admin,
@@ -10,6 +11,7 @@ import {
   JobTimeoutError,
   NonRetryableError,
 } from '../../../src/client/index.ts'
+import { binaryPath, createScratchFolder } from '../../support/broker-process.ts'
 import { BrokerFixture } from '../broker-fixture.ts'
 
 /** Parsed JSON, or the target of a call that the types forbid. */
@@ -262,7 +264,32 @@ const PENDING_CALLS: Record<string, (queue: JobQueue) => Promise<unknown>> = {
   addMany: (queue) => queue.addMany([{ value: 1 }]),
   addBatch: (queue) => queue.addBatch([1], { final: 2 }),
   schedule: (queue) => queue.schedule('hourly', { every: '1h', value: 1 }),
+  unschedule: (queue) => queue.unschedule('hourly'),
 }
+
+test('the calls about one schedule use one name, and take effect in their order', async () => {
+  const queue = open('ordered-schedules')
+  expect(await queue.schedules()).toEqual([])
+  const [saved, wasThere] = await Promise.all([queue.schedule('a', { every: '1h', value: 1 }), queue.unschedule('a')])
+  expect([saved.name, wasThere, await queue.schedules()]).toEqual(['a', true, []])
+})
+
+test('a key that may only add jobs is told what it may not read', async () => {
+  await using cleanup = new AsyncDisposableStack()
+  const { folder } = cleanup.adopt(createScratchFolder('narrow'), ({ remove }) => remove())
+  const keyFile = `${folder}/admin.key`
+  writeFileSync(keyFile, await Bun.$`${binaryPath()} key new`.text(), { mode: 0o600 })
+  const secured = cleanup.adopt(await BrokerFixture.start(['--admin-key-file', keyFile]), (one) => one.end())
+  const connection = { brokers: secured.url, key: (await Bun.file(keyFile).text()).trim() }
+  await cleanup.use(new JobQueue('mail', connection)).configure()
+  const body = JSON.stringify({ name: 'producer', grants: [{ actions: ['write'], topics: ['mail'] }] })
+  const headers = { authorization: `Bearer ${connection.key}`, 'content-type': 'application/json' }
+  const { key }: Unchecked = await (await fetch(`${secured.url}/v1/keys`, { method: 'POST', headers, body })).json()
+  const queue = cleanup.use(new JobQueue('mail', { ...connection, key }))
+  await queue.schedule('hourly', { every: '1h', value: 1 })
+  expect((await failureOf(queue.schedules())).message).toContain('read permission on topic mail')
+  expect((await failureOf(queue.result('a'))).message).toContain('read permission on any topic')
+})
 
 test.each(Object.keys(PENDING_CALLS))('close waits for a pending %s, and refuses a later one', async (name) => {
   const queue = open(`closing-${name}`)

@@ -3,10 +3,10 @@
 import { expect, test } from 'bun:test'
 import { SharedCall } from '../../../src/client/job-queue/shared-calls.ts'
 
-function createCall() {
+function createCall(key?: () => string) {
   const requests: PromiseWithResolvers<string>[] = []
   let onSend = Promise.withResolvers<void>()
-  const call = new SharedCall(() => {
+  const call = new SharedCall(key, () => {
     requests.push(Promise.withResolvers())
     onSend.resolve()
     return requests.at(-1)!.promise
@@ -34,6 +34,12 @@ test('calls in a request-scoped host share nothing', () => {
   Reflect.set(globalThis, 'EdgeRuntime', 'test')
   for (let i = 0; i < 3; i++) void call.run()
   Reflect.deleteProperty(globalThis, 'EdgeRuntime')
+  expect(requests).toHaveLength(3)
+})
+
+test('calls share nothing if each can have its own key', () => {
+  const { call, requests } = createCall(() => 'key')
+  for (let i = 0; i < 3; i++) void call.run()
   expect(requests).toHaveLength(3)
 })
 
