@@ -102,10 +102,10 @@ test('a manifest stores a value that its topic only follows, because the cluster
 })
 
 test.each(['the upgraded cluster', 'a new cluster', 'a cluster that is upgraded later'])(
-  'an export of version 0.11.0 keeps the protected keys and jobs of %s',
+  'an export from before the upgrade keeps the protected keys and jobs of %s',
   async (target) => {
     const source = new Cluster({}, 'hold').fill()
-    const manifest = (await source.export()).replaceAll('"7d"', String(7 * DAY_MS))
+    const manifest = await source.export()
     source.call('POST', 'cluster/upgrade', {})
     const upgraded = source.configs
     expect(upgraded).toMatchObject({

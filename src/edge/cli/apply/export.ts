@@ -65,12 +65,14 @@ export function buildManifest(resources: readonly Resource[], includesPushUrls: 
 }
 
 /** Includes the values from `--topic-defaults`, which another cluster may lack. */
-function exportedConfigOf({ settings, brokerConfig = {} }: Resource): Settings {
+function exportedConfigOf({ settings, brokerConfig = {}, pinnedDefaults = [] }: Resource): Settings {
   const own = groupOf(settings, 'config')!
   // A compacted topic ignores the broker's `archive`, and cannot state it.
   const isCompacted = (own['cleanup'] ?? brokerConfig['cleanup'] ?? 'delete') !== 'delete'
   const inherited = filterSettings(brokerConfig, (_, name) => name !== 'archive' || !isCompacted)
   const config = { ...inherited, ...own }
   const names = TOPIC_CONFIG_KEYS.filter((name) => name in config)
-  return withStatedRetention(Object.fromEntries(names.map((name) => [name, config[name]])))
+  const exported = Object.fromEntries(names.map((name) => [name, config[name]]))
+  // Until the cluster is upgraded, the seven days may be those that the protection has stored.
+  return pinnedDefaults.includes('retentionMs') ? exported : withStatedRetention(exported)
 }
