@@ -5693,6 +5693,10 @@ export type Restored = {
      * Append time of the newest archived record.
      */
     lastRecordAt: string | null;
+    /**
+     * What changes for the topics of an earlier version.
+     */
+    warnings?: Array<string>;
 };
 
 export type RestoreRequest = {

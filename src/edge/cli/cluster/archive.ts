@@ -131,6 +131,7 @@ async function restore(options: Options & { takeOver?: boolean; acceptDataLoss?:
   warn(
     'an archive has no API keys, queues, schedules, inbound webhooks or transactions. Create those that you need again',
   )
+  for (const warning of restored.warnings ?? []) warn(warning)
   if (options.json === true) return printJson(restored)
   const { topics, emptyTopics, bytes, groups, unknownObjects, skippedObjects = [], seenAt, lastRecordAt } = restored
   const lines = [

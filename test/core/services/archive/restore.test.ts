@@ -282,7 +282,9 @@ test.each([
   for (const [name, config] of Object.entries(configs)) lost.create(name, 1, config)
   lost.pass(60_000)
   const rig = new ArchiveRig(lost.archive, defaults).start()
-  expect(restore(rig)).toMatchObject({ state: 'done', emptyTopics: 4 })
+  const progress = restore(rig)
+  expect(progress).toMatchObject({ state: 'done', emptyTopics: 4 })
+  expect(progress?.warnings?.length).toBe('raisePolicy' in settings ? 2 : undefined)
   lost.run(lost.broker.member.upgrade({ kind: 'upgrade-cluster', isDryRun: false }))
   const [restored, upgraded] = [rig, lost].map((one) => {
     one.pass(5_000)

@@ -134,6 +134,7 @@ async function restoreArchive({ broker }: ControlPathDeps, { body }: ControlRequ
     skippedObjects: progress.skippedObjects,
     seenAt: toIsoTime(seenAt),
     lastRecordAt: toIsoTime(lastRecordAt),
+    warnings: progress.warnings,
   }
   return jsonResponse(view)
 }

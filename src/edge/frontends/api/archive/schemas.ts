@@ -119,6 +119,7 @@ export const ArchiveRestoreProgressSchema = z
       .nullable()
       .describe('Time when the original cluster last wrote to the archive, accurate to a minute.'),
     lastRecordAt: z.iso.datetime().nullable().describe('Append time of the newest archived record.'),
+    warnings: z.array(z.string()).optional().describe('What changes for the topics of an earlier version.'),
   })
   .openapi('Restored')
 
