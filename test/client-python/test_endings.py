@@ -114,6 +114,17 @@ def test_add_leaves_sigterm_to_a_host_that_handles_it(stage, install):
     assert (child.wait(WAIT_S), stage.stored()) == (0, [1])
 
 
+def test_sigterm_stays_pending_while_the_host_blocks_it(stage):
+    stage.create_topic()
+    child = stage.spawn("""
+        Producer().send(topic, 1)
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+        os.kill(os.getpid(), signal.SIGTERM)
+        sys.exit(3 if signal.sigpending() == {signal.SIGTERM} else 4)
+    """)
+    assert child.wait(WAIT_S) == 3
+
+
 # What a host does after the first `add`, and the exit status that it has without that call.
 LATER_HOSTS = {
     "restores the earlier handler": (

@@ -13,6 +13,7 @@ from ._call_queue import CallQueue
 from ._errors import StopWorkerError
 from ._greenlets import loop_hidden
 from ._job import AbortSignal
+from ._signal_mask import unblock_sigterm
 
 # Surrounds a function on its own thread or task.
 Scope = contextlib.AbstractContextManager[None]
@@ -65,11 +66,15 @@ class ThreadRunner:
 
         if self._busy_count == self._thread_count:
             with loop_hidden():
-                threading.Thread(target=self._calls.serve, name="naru-handler", daemon=True).start()
+                threading.Thread(target=self._serve, name="naru-handler", daemon=True).start()
             self._thread_count += 1
         self._busy_count += 1
         self._calls.put(run)
         return ended
+
+    def _serve(self) -> None:
+        unblock_sigterm()
+        self._calls.serve()
 
     def close(self) -> None:
         for _ in range(self._thread_count):
