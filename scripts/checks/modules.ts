@@ -1005,7 +1005,7 @@ export const MODULES = new Map(LAYERS.flatMap((layer) => Object.entries(layer)))
 
 /** The modules of the Python client, lowest layer first. Imports for types count. */
 export const PYTHON_LAYERS: readonly (readonly string[])[] = [
-  ['_arguments', '_call_queue', '_erasure', '_errors', '_exits', '_greenlets', '_sigterm'],
+  ['_arguments', '_call_queue', '_erasure', '_errors', '_exits', '_greenlets', '_signal_mask', '_sigterm'],
   ['_callers', '_credentials', '_log_relay', '_priorities', '_receive_ids', '_transaction_sizer'],
   ['_records', '_responses', '_runtime'],
   ['_leaders', '_results', '_termination', '_transaction', '_write_sequencer'],
