@@ -6,7 +6,7 @@ import json
 import signal
 import threading
 from collections import OrderedDict
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from naru_client import AsyncJobQueue, JobFailedError, JobQueue, JobTimeoutError, NaruError, NonRetryableError
@@ -38,7 +38,7 @@ def test_a_job_runs_and_reports_its_progress_and_result(queue):
         return [job.id, job.value]
 
     queue.work(handle, block=False)
-    job = queue.add({"n": 2**70}, deliver_at=datetime.now(timezone.utc) - timedelta(minutes=10))
+    job = queue.add({"n": 2**70}, deliver_at=datetime.now(UTC) - timedelta(minutes=10))
     result = queue.result(job.id, wait_ms=WAIT_MS, on_progress=lambda value, _: (reports.append(value), seen.set()))
     assert (result, reports, job.duplicate) == ([job.id, {"n": 2**70}], [50], False)
     until(lambda: queue.get(job.id).state == "completed")

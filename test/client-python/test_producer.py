@@ -5,7 +5,7 @@ import pickle
 import socket
 import threading
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from uuid import UUID
 
@@ -41,7 +41,7 @@ def test_send_batch_returns_the_position_of_each_record(stage):
 
 def test_dates_decimals_and_uuids_are_stored_as_strings(stage):
     stage.create_topic()
-    stage.produce([[datetime(2026, 1, 2, tzinfo=timezone.utc), Decimal("1.10"), UUID(int=1)]])
+    stage.produce([[datetime(2026, 1, 2, tzinfo=UTC), Decimal("1.10"), UUID(int=1)]])
     assert stage.stored() == [["2026-01-02T00:00:00+00:00", "1.10", "00000000-0000-0000-0000-000000000001"]]
 
 

@@ -26,7 +26,7 @@ UNCLAIMED_FAILURES_MAX = 1_024
 class Adds:
     """The records that one thread or task has passed to one producer since its previous flush."""
 
-    def __init__(self, ledger: "FailureLedger", job: "JobWrites | None") -> None:
+    def __init__(self, ledger: FailureLedger, job: JobWrites | None) -> None:
         self.ledger = ledger
         # Set if that thread or task is the handler of a job.
         self.job = job
@@ -42,14 +42,14 @@ class Origin(NamedTuple):
     """Where a buffered record comes from, and the jobs that depend on it."""
 
     adds: Adds
-    jobs: "frozenset[JobWrites]"
+    jobs: frozenset[JobWrites]
 
 
 class JobWrites:
     """The writes on which a job depends. The worker settles the job only after them."""
 
     # The jobs of this process whose handlers are running. Only the I/O thread replaces the set.
-    running: "frozenset[JobWrites]" = frozenset()
+    running: frozenset[JobWrites] = frozenset()
 
     def __init__(self) -> None:
         self.pending: set[asyncio.Future[Any]] = set()
@@ -72,7 +72,7 @@ class JobWrites:
             self.pending.add(write)
             write.add_done_callback(self.pending.discard)
 
-    def find_failure(self, ledger: "FailureLedger | None" = None) -> NaruError | None:
+    def find_failure(self, ledger: FailureLedger | None = None) -> NaruError | None:
         # The thread of a pool may have flushed these records on behalf of another job.
         unraised = [adds for adds in self.failed if not (adds.is_claimed and adds.job is self)]
         failed = [adds for adds in unraised if ledger in (None, adds.ledger)]

@@ -41,7 +41,7 @@ class AbortSignal:
         """Blocks like `time.sleep`, but returns True as soon as the signal aborts."""
         return self._event.wait(seconds) and self.aborted
 
-    def __reduce__(self) -> tuple[type["AbortSignal"], tuple[()]]:
+    def __reduce__(self) -> tuple[type[AbortSignal], tuple[()]]:
         """Lets a job be copied or pickled, for example for a process pool.
 
         The copy gets a new signal that is not connected to the worker, so cancelling the job does not abort it.

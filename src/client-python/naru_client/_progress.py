@@ -5,7 +5,7 @@ import contextlib
 import os
 from collections.abc import Awaitable, Callable, Hashable
 from time import monotonic
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ._errors import warn
 from ._results import encode_result
@@ -16,10 +16,8 @@ REPORT_INTERVAL_S = 1
 # This many values of the maximum size fit in one request.
 REPORTS_PER_REQUEST_MAX = 500
 
-L = TypeVar("L", bound=Hashable)
 
-
-class ProgressReporter(Generic[L]):
+class ProgressReporter[L: Hashable]:
     """`send` sends one JSON value for each lease, and returns False if the request has failed."""
 
     def __init__(self, send: Callable[[list[L], list[bytes]], Awaitable[bool]]) -> None:

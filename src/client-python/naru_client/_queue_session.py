@@ -85,14 +85,14 @@ class Lease:
 class _Ack:
     lease: Lease
     result: bytes | None
-    outcome: "asyncio.Future[AckOutcome]" = field(default_factory=asyncio.Future)
+    outcome: asyncio.Future[AckOutcome] = field(default_factory=asyncio.Future)
 
 
 @dataclass
 class Provisional:
     """An acknowledgement that the broker has accepted, but may not have on disk yet."""
 
-    confirmation: "asyncio.Future[AckOutcome]"
+    confirmation: asyncio.Future[AckOutcome]
 
 
 # None if the acknowledgement is on disk, or else the reason why it has failed.

@@ -29,7 +29,7 @@ EXIT_SILENCE_S = 10
 TERMINATION_SILENCE_S = 1
 
 # The buffers of each process. A forked child must neither repeat nor wait for the records of its parent.
-_buffers: dict[int, "weakref.WeakSet[RecordBuffer]"] = {}
+_buffers: dict[int, weakref.WeakSet[RecordBuffer]] = {}
 _exiting_processes: set[int] = set()
 
 

@@ -40,7 +40,7 @@ def decode_result(stored: Any) -> tuple[Any, str | None]:
         return None, str(stored[key])
     try:
         return b64decode(stored[key]) if key == _BYTES else stored[key], None
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return stored, None
 
 

@@ -59,7 +59,7 @@ def end_delay(holder: object, is_idle: Callable[[], bool]) -> None:
     if not is_idle():  # Another thread has added a record meanwhile.
         _holders.add(holder)
     elif _own_handler is not None:
-        is_unneeded = map(operator.and_, _is_handler(_own_handler), map(operator.not_, [_holders]))
+        is_unneeded = map(operator.and_, _is_handler(_own_handler), map(operator.not_, [_holders]), strict=False)
         _run_atomically(is_unneeded, [_unregister])
 
 
@@ -72,7 +72,7 @@ def _run_atomically(condition: Iterator[bool], steps: Sequence[Callable[[], Any]
 
 
 def _is_handler(address: int | None) -> Iterator[bool]:
-    return map(operator.eq, [address], map(_load_getsig(), [signal.SIGTERM]))
+    return map(operator.eq, [address], map(_load_getsig(), [signal.SIGTERM]), strict=False)
 
 
 def _unregister_if_installed() -> None:
@@ -100,7 +100,7 @@ def _load_getsig() -> Callable[[int], int | None]:
         from ctypes import PYFUNCTYPE, c_int, c_void_p, pythonapi
 
         return PYFUNCTYPE(c_void_p, c_int)(("PyOS_getsig", pythonapi))
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return lambda _: -1
 
 

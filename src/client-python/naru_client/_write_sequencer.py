@@ -2,11 +2,9 @@
 
 import asyncio
 from collections.abc import Callable, Hashable, Set
-from typing import Any, TypeVar
+from typing import Any
 
 from ._runtime import Operation, spawn
-
-T = TypeVar("T")
 
 
 class WriteSequencer:
@@ -14,7 +12,7 @@ class WriteSequencer:
         # The latest write of each name that has one in progress.
         self._latest: dict[Hashable, asyncio.Task[Any]] = {}
 
-    def start(self, names: Set[Hashable], write: Callable[[], Operation[T]]) -> asyncio.Task[T]:
+    def start[T](self, names: Set[Hashable], write: Callable[[], Operation[T]]) -> asyncio.Task[T]:
         """Calls `write` when all earlier writes that share one of its names have ended."""
         latest, loop = self._latest, asyncio.get_running_loop()
         # A forked child has another loop, and must not wait for the writes of its parent.
