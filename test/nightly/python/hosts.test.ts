@@ -1,5 +1,4 @@
-// Installs the Python client's wheel, and runs it in every host and in the recipes of the manual that depend on the
-// version of Python. NARU_USER_PYTHON selects the interpreter. The hosts are the newest releases that support it.
+// Installs the Python client's wheel, and runs it in the newest release of every host and in the recipes of the manual.
 
 import { $ } from 'bun'
 import { afterAll, beforeAll, expect, test } from 'bun:test'
@@ -123,9 +122,8 @@ test.each([
       .env({ NARU_SERVER: broker.url, NARU_CA: caFile })
       .nothrow()
       .text()
-  const isStrict = (await run('print(sys.version_info >= (3, 13))')) === 'True\n'
   const [reissue] = /openssl req .*cRLSign/.exec(await run('Producer().send("t")')) ?? []
-  expect(reissue !== undefined).toBe(isStrict && name.includes('without'))
+  expect(reissue !== undefined).toBe(name.includes('without'))
   if (reissue !== undefined) await $`bash -ec ${reissue}`.cwd(folder).quiet()
   expect(await run('print(Producer().send("t").topic)')).toBe('t\n')
 })
