@@ -359,17 +359,6 @@ function findBrokenLinks(document: string, text: string): string[] {
   })
 }
 
-test('no runtime dependency makes npm warn about the version of Node.js 20', () => {
-  const manifestIn = (folder: string) =>
-    JSON.parse(readFileSync(join(import.meta.dir, '..', folder, 'package.json'), 'utf8'))
-  const names = new Set(Object.keys(manifestIn('.').dependencies))
-  for (const name of names) {
-    const { engines, dependencies = {} } = manifestIn(`node_modules/${name}`)
-    expect(Bun.semver.satisfies('20.20.0', engines?.node ?? '*'), name).toBe(true)
-    for (const dependency of Object.keys(dependencies)) names.add(dependency)
-  }
-})
-
 test('every ticket of the manual with tags or keys has a subject, so that it can be revoked', () => {
   const requests = tracked
     .filter((path) => /^docs\/.*\.(md|mjs|py|html)$/.test(path) && hasContent(path))

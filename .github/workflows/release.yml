@@ -11,7 +11,7 @@ jobs:
     timeout-minutes: 60
     # The images take their C library from this container, and the checks run them under bubblewrap.
     container:
-      image: node:22-bookworm
+      image: node:26-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4

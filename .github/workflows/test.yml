@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 60
     # The script installs Debian packages as root, and some tests create namespaces and mount small disks.
     container:
-      image: node:22-bookworm
+      image: node:26-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
@@ -42,6 +42,9 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: test-macos
+      - uses: actions/setup-node@v4
+        with:
+          node-version-file: package.json
       # macOS has only one loopback address by default. The tests that need a second one are otherwise skipped.
       - run: sudo ifconfig lo0 alias 127.0.0.2
       - run: ./scripts/test

@@ -4,7 +4,7 @@
 import { $, Glob } from 'bun'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { license, version } from '../../package.json'
+import { engines, license, version } from '../../package.json'
 import { limits } from '../../src/core/foundation/base/index.ts'
 
 const ROOT = join(import.meta.dir, '../..')
@@ -52,7 +52,7 @@ export async function buildClient(): Promise<void> {
     license,
     type: 'module',
     sideEffects: false,
-    engines: { node: '>=20' },
+    engines,
     // For TypeScript's `moduleResolution: node10` and bundlers that do not read `exports`.
     main: './index.js',
     types: './types/src/client/index.d.ts',

@@ -29,7 +29,6 @@ export function openAbortableSocket(url: string, protocols: readonly string[]): 
     if (request.headers.includes(mark)) connection = request.socket
   }
   const unsubscribe = (): unknown => channels?.unsubscribe(SENT_HEADERS_CHANNEL, onRequest)
-  // Node.js 20 can miss the request unless the subscription comes first.
   channels?.subscribe(SENT_HEADERS_CHANNEL, onRequest)
   const socket: WebSocket & { terminate?: () => void } = new WebSocket(url, [...protocols, mark])
   // After a refusal, the connection may serve other requests.

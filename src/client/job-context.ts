@@ -26,10 +26,7 @@ export function runInJobContext(job: object, callback: () => void): void {
   }
 }
 
-/**
- * Returns the job that the calling code belongs to. Browsers and Node.js before 20.16 cannot track a job past the
- * handler's first `await`.
- */
+/** Returns the job that the calling code belongs to. Browsers cannot track a job past the handler's first `await`. */
 export function currentJobContext(): object | undefined {
   return storage?.getStore() ?? synchronousJob
 }

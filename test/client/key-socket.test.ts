@@ -192,8 +192,8 @@ test.each<[string, (socket: Bun.ServerWebSocket<undefined>) => unknown]>([
 
 const HOSTS: [string, string[], boolean][] = [
   ['Bun', [process.execPath], true],
-  ['Node.js with WebSocket', ['node', '--experimental-websocket'], true],
-  ['Node.js without WebSocket', ['node', '--no-experimental-websocket'], false],
+  ['Node.js', ['node'], true],
+  ['a host without WebSocket', ['node', '--no-experimental-websocket'], false],
 ]
 
 /** Runs a program that reads until its socket is open, if it can have one, and then runs `ending`. */

@@ -57,9 +57,7 @@ testRequiring('node')('the package produces a record where require() cannot load
   const code = `const producer = new (require('naru-client').Producer)({ brokers: '${broker.url}' })
     producer.send('required', { value: 1 }).then(({ offset }) => (console.log(String(offset)), producer.close()))`
   writeFileSync(join(project.folder, 'required.cjs'), code)
-  const canRequire = (await $`node -p process.features.require_module`.text()).includes('true')
-  const flags = canRequire ? ['--no-experimental-require-module'] : []
-  expect(await $`node ${flags} required.cjs`.cwd(project.folder).text()).toBe('0\n')
+  expect(await $`node --no-require-module required.cjs`.cwd(project.folder).text()).toBe('0\n')
 })
 
 test('the group consumer of the client guide receives a record', async () => {

@@ -41,18 +41,12 @@ async function runWorker(runtime: string, which: string, topic: string): Promise
   return (JSON.parse(output) as { result: unknown }).result
 }
 
-/** Returns whether the runtime has a global `WebSocket`. Node 20 does not, so the WebSocket cases are skipped there. */
-async function hasWebSocket(runtime: string): Promise<boolean> {
-  return (await Bun.$`${runtime} -p "typeof WebSocket"`.quiet().nothrow().text()).trim() === 'function'
-}
-
 for (const runtime of CLIENT_RUNTIMES)
   testRequiring(runtime)(
     `a process exits after closing its consumer, on every transport and after garbage collection (${runtime})`,
     async () => {
       const topic = await newTopic(1, [1])
-      const ways = ['events', 'poll', 'group-poll']
-      if (await hasWebSocket(runtime)) ways.push('websocket', 'group-websocket')
+      const ways = ['events', 'poll', 'group-poll', 'websocket', 'group-websocket']
       for (const way of ways) expect([way, await runWorker(runtime, way, topic)]).toEqual([way, 1])
       await fixture.broker.call('DELETE', `/v1/groups/${topic}-poll`)
     },

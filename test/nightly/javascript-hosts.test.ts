@@ -18,7 +18,7 @@ const asCommonJs = (stage: HostStage) =>
 async function expectCommonJsTour(stage: HostStage): Promise<void> {
   stage.write({ 'application.cjs': await asCommonJs(stage) })
   const program = `require('./application.cjs').tour('${stage.fixture.url}', 'tour').then((result) => console.log(JSON.stringify(result)))`
-  const { stdout } = await stage.project.run('node', '--no-experimental-require-module', '-e', program)
+  const { stdout } = await stage.project.run('node', '--no-require-module', '-e', program)
   expect(JSON.parse(stdout)).toEqual(TOUR_RESULT)
 }
 

@@ -1,5 +1,5 @@
 # Build from the repository root: docker build -f scripts/deploy/docker/Dockerfile -t naru:local .
-FROM node:22-bookworm AS build
+FROM node:26-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN scripts/build && scripts/deploy/docker/root-filesystem.sh dist/naru "$(uname -m)" /rootfs \

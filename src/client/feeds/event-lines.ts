@@ -2,19 +2,12 @@
 
 const DATA = 'data:'
 
-/**
- * Yields the data of each event until the body ends or `signal` aborts. An abort cancels the reader directly, because
- * `fetch` on Node 20 references the request's signal weakly and ignores it after a garbage collection.
- */
+/** Yields the data of each event until the body ends. */
 export async function* readEventData(
   body: ReadableStream<Uint8Array>,
-  signal: AbortSignal,
   onProgress: () => void = () => {},
 ): AsyncGenerator<string, void, undefined> {
   const reader = body.getReader()
-  const cancel = (): void => void reader.cancel().catch(() => {})
-  signal.addEventListener('abort', cancel)
-  if (signal.aborted) cancel()
   const decoder = new TextDecoder()
   // A line may span many chunks. Collect them and join them once.
   let pieces: string[] = []
@@ -36,7 +29,6 @@ export async function* readEventData(
       if (start < text.length) pieces.push(text.slice(start))
     }
   } finally {
-    signal.removeEventListener('abort', cancel)
-    cancel()
+    void reader.cancel().catch(() => {})
   }
 }

@@ -28,7 +28,7 @@ export async function runEventStreamTransport(context: ConsumerTransportContext,
       clearTimeout(silence)
       silence = setTimeout(leave, IDLE_TIMEOUT_MS)
     }
-    for await (const data of readEventData(body, leaving.signal, onProgress)) {
+    for await (const data of readEventData(body, onProgress)) {
       watch?.recordActivity()
       clearTimeout(silence)
       handleEvent(context, context.read(data) as Event, data.length)

@@ -58,7 +58,7 @@ export async function describeContract(modulePath: string, keeps: (cell: Cell) =
 }
 
 function nameOf({ runtime, transport, pace, deployment }: Cell): string {
-  return `${/node-\d+/.exec(runtime)?.[0] ?? runtime} ${transport} ${pace} ${deployment}`
+  return `${runtime} ${transport} ${pace} ${deployment}`
 }
 
 function listCells(): readonly Cell[] {
@@ -66,11 +66,10 @@ function listCells(): readonly Cell[] {
   const pattern = new RegExp(SELECTED_CELLS === 'all' ? '' : SELECTED_CELLS)
   const cells: Cell[] = []
   for (const runtime of [...CLIENT_RUNTIMES, 'chromium']) {
-    const hasWebSocket = runtime === 'chromium' || Bun.spawnSync([runtime, '-e', 'WebSocket']).success
     for (const transport of ['websocket', 'events', 'poll'] as const)
       for (const pace of ['fast', 'slow'] as const)
         for (const deployment of ['standalone', 'cluster', 'cloud'] as const)
-          if (hasWebSocket || transport !== 'websocket') cells.push({ runtime, transport, pace, deployment })
+          cells.push({ runtime, transport, pace, deployment })
   }
   return cells.filter((cell) => pattern.test(nameOf(cell)))
 }

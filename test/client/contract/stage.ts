@@ -6,7 +6,7 @@ import { KEY_ROLES } from '../../../src/core/foundation/access/key-roles.ts'
 
 /** One combination of the conditions under which every promise must hold. */
 export interface Cell {
-  /** `bun`, `chromium`, or a Node.js executable. */
+  /** `bun`, `node` or `chromium`. */
   readonly runtime: string
   readonly transport: Transport
   readonly pace: 'fast' | 'slow'

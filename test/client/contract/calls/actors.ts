@@ -102,9 +102,7 @@ async function prepare(runtime: Runtime, folder: string, port: number): Promise<
   await Bun.build({ entrypoints: [join(import.meta.dir, 'actor.js')], outdir: folder, target: 'browser' })
   writeFileSync(join(folder, 'package.json'), '{"type":"module"}')
   writeFileSync(join(folder, 'main.js'), runtime === 'workerd' ? WORKERD_SERVER : NODE_SERVER)
-  // Node.js 20 has WebSockets only behind this flag.
-  if (runtime === 'node') return ['node', '--experimental-websocket', '--no-warnings', 'main.js', String(port)]
-  if (runtime === 'bun') return ['bun', 'main.js', String(port)]
+  if (runtime !== 'workerd') return [runtime, 'main.js', String(port)]
   const config = `using Workerd = import "/workerd/workerd.capnp";
     const config :Workerd.Config = (
       sockets = [(name = "http", address = "127.0.0.1:${port}", http = (), service = "main")],
