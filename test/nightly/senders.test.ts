@@ -99,12 +99,12 @@ test('the OpenTelemetry exporter stores its spans with gzip', async () => {
     .map((line) => line.split(/=(.*)/, 2))
   const script = `
     const { OTLPTraceExporter } = require('@opentelemetry/exporter-trace-otlp-http')
-    const { BasicTracerProvider, BatchSpanProcessor } = require('@opentelemetry/sdk-trace-base')
+    const { TracerProvider, BatchSpanProcessor } = require('@opentelemetry/sdk-trace')
     let coding
     require('node:diagnostics_channel').subscribe('http.client.request.start', ({ request }) => {
       coding = request.getHeader('content-encoding')
     })
-    const provider = new BasicTracerProvider({ spanProcessors: [new BatchSpanProcessor(new OTLPTraceExporter())] })
+    const provider = new TracerProvider({ spanProcessors: [new BatchSpanProcessor({ exporter: new OTLPTraceExporter() })] })
     const span = provider.getTracer('shop').startSpan('checkout', { attributes: { customer: 'José' } })
     span.end()
     provider.shutdown().then(() => console.log(JSON.stringify({ coding, ...span.spanContext() })))`

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import type { Targets } from './targets.ts'
 
 const PACKAGE = '@stryker-mutator/instrumenter'
-const VERSION = '10.1.1'
+const VERSION = '10.3.0'
 const TOOLS = join(import.meta.dir, '../../../.tools')
 
 /** These mutations mostly change messages, or break the code so badly that any test fails. */

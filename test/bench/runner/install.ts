@@ -9,7 +9,7 @@ export const VERSIONS = {
   nats: '2.15.3',
   natsClient: '3.4.0',
   redis: '8.8.0',
-  bullmq: '6.7.6',
+  bullmq: '6.9.14',
   ioredis: '6.2.0',
   celery: '5.7.0',
 } as const

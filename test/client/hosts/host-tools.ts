@@ -7,18 +7,20 @@ import { NPM_INSTALL } from '../../support/npm-project.ts'
 
 const TOOLS = join(import.meta.dir, '../../../.tools')
 const PACKAGES = {
-  workerd: ['workerd@1.20261217.1'],
+  workerd: ['workerd@1.20270101.1'],
   opentelemetry: [
-    '@opentelemetry/api@1.9.1',
-    '@opentelemetry/sdk-trace-node@2.12.2',
-    '@opentelemetry/instrumentation-undici@0.31.0',
+    '@opentelemetry/api@1.10.0',
+    '@opentelemetry/context-async-hooks@3.2.0',
+    '@opentelemetry/core@3.2.0',
+    '@opentelemetry/sdk-trace@3.2.0',
+    '@opentelemetry/instrumentation-undici@0.37.0',
   ],
   'edge-runtime': ['edge-runtime@4.0.1'],
   'next-14': ['next@14.2.35', 'react@18.3.1', 'react-dom@18.3.1'],
   'next-16': ['next@16.5.3', 'react@19.3.1', 'react-dom@19.3.1'],
   jest: ['jest@30.5.2', 'jest-environment-jsdom@30.5.2'],
   'react-native': ['@react-native/babel-preset@0.89.1', '@babel/core@7.29.21'],
-  'package-linters': ['publint@0.3.25', '@arethetypeswrong/cli@0.18.5'],
+  'package-linters': ['publint@0.3.25', '@arethetypeswrong/cli@0.18.6'],
 }
 
 export type HostTool = keyof typeof PACKAGES
