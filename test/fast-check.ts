@@ -1,6 +1,6 @@
 // Configures fast-check with the fixed test seed, so that every run checks the same cases.
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { TEST_SEED } from './sim/seeds.ts'
 
 fc.configureGlobal({ seed: TEST_SEED })

@@ -14,9 +14,9 @@ import {
 } from '../../src/core/storage/record/index.ts'
 import { bunCodec } from '../../src/edge/host/index.ts'
 
-test('the table-based CRC-32 matches the native one, including when computed incrementally', () => {
+test('the table-based CRC-32 matches the native one, including when computed incrementally', async () => {
   const table = createTableCrc32()
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), fc.uint8Array({ maxLength: 40 }), (a, b) => {
       expect(table(a)).toBe(crc32(a))
       expect(table(b, table(a))).toBe(crc32(b, crc32(a)))

@@ -52,7 +52,7 @@ test('a prefetch buffer that is ended with an error delivers its buffered batche
 
 test('merged batches keep each topic in order, respect the limit, and have exact cursors', async () => {
   const arrivals = fc.array(fc.constantFrom('a', 'b', 'c'), { minLength: 1, maxLength: 30, size: 'max' })
-  const property = fc.asyncProperty(arrivals, fc.boolean(), async (topics, isGroupMember) => {
+  const property = fc.property(arrivals, fc.boolean(), async (topics, isGroupMember) => {
     const inbox = new PrefetchBuffer({ records: 10, bytes: 100 }, null)
     let waiting = topics.map((topic, offset) => ({
       topic,
@@ -83,9 +83,9 @@ test('merged batches keep each topic in order, respect the limit, and have exact
   await fc.assert(property)
 })
 
-test('paced batches end within pollMs, and grow if the time of the handler does not depend on their size', () => {
+test('paced batches end within pollMs, and grow if the time of the handler does not depend on their size', async () => {
   const ms = fc.integer({ min: 0, max: 70_000 })
-  fc.assert(
+  await fc.assert(
     fc.property(ms, fc.oneof(fc.constant(0), ms), (batchMs, recordMs) => {
       const pacer = new BatchPacer(300_000, 60_000)
       for (let round = 0; round < 12; round++)
@@ -96,8 +96,8 @@ test('paced batches end within pollMs, and grow if the time of the handler does 
   )
 })
 
-test('batches grow at any fixed cost below pollMs, also after a fast batch', () => {
-  fc.assert(
+test('batches grow at any fixed cost below pollMs, also after a fast batch', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 299_000 }), fc.boolean(), (batchMs, startsFast) => {
       const pacer = new BatchPacer(300_000, 60_000)
       if (startsFast) pacer.recordBatch(1, 10)
@@ -107,8 +107,8 @@ test('batches grow at any fixed cost below pollMs, also after a fast batch', () 
   )
 })
 
-test('at most one batch times out at any cost per record below pollMs', () => {
-  fc.assert(
+test('at most one batch times out at any cost per record below pollMs', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 299_000 }), (recordMs) => {
       const pacer = new BatchPacer(300_000, 60_000)
       let timeouts = 0

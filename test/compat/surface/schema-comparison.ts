@@ -1,6 +1,7 @@
 // Compares a released schema with the current one. Which changes break a program depends on the direction of the data.
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
+import { xorshift128plus } from 'pure-rand/generator/xorshift128plus'
 import type { Field, Schema, Signature } from './surface.ts'
 
 /**
@@ -15,6 +16,8 @@ const LOWER_BOUNDS = ['minimum', 'minLength', 'minItems', 'minProperties'] as co
 const UPPER_BOUNDS = ['maximum', 'maxLength', 'maxItems', 'maxProperties'] as const
 const SUPERTYPES: Record<string, string> = { integer: 'number', Uint8Array: 'ArrayBufferView' }
 const PATTERN_SAMPLES = 200
+/** One choice in this many favors extreme values. */
+const SAMPLE_BIAS = 3
 
 export class SchemaComparison {
   readonly #released: Record<string, Schema>
@@ -169,10 +172,11 @@ function compareConstraints(released: Schema, current: Schema): string[] {
  */
 function sampleStrings({ enum: values, pattern = '^.*$', minLength = 0, maxLength = Infinity }: Schema): string[] {
   if (values !== undefined) return values.map(String)
+  // `fc.sample` is asynchronous, and the comparison is not.
+  const random = new fc.Random(xorshift128plus(1))
   return (['xsmall', 'small'] as const)
-    .flatMap((size) =>
-      fc.sample(fc.stringMatching(new RegExp(pattern), { size }), { seed: 1, numRuns: PATTERN_SAMPLES }),
-    )
+    .map((size) => fc.stringMatching(new RegExp(pattern), { size }))
+    .flatMap((strings) => Array.from({ length: PATTERN_SAMPLES }, () => strings.generate(random, SAMPLE_BIAS).value))
     .filter(({ length }) => length >= minLength && length <= maxLength)
 }
 

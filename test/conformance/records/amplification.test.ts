@@ -74,7 +74,7 @@ test('a request stores a bounded multiple of its size with bounded memory, or re
   })
   const deliveries = fc.constantFrom('', '&delay=1h')
   await fc.assert(
-    fc.asyncProperty(shapes, fc.boolean(), deliveries, fc.boolean(), async (shape, isChunked, delay, topicExists) => {
+    fc.property(shapes, fc.boolean(), deliveries, fc.boolean(), async (shape, isChunked, delay, topicExists) => {
       const topic = uniqueTopicName()
       if (topicExists) await createTopic(target, topic, 1)
       const { response, peakBytes, reserved, sentBytes } = await send(topic, shape, isChunked, delay)

@@ -33,7 +33,7 @@ forEachTarget(
       const socket = await ValidatingSocketClient.open(target())
       const text = fc.string({ unit: 'grapheme', minLength: 1, maxLength: 8 })
       const events = fc.record({ id: text, type: text, data: fc.jsonValue({ stringUnit: 'binary', maxDepth: 2 }) })
-      const property = fc.asyncProperty(events, async (event) => {
+      const property = fc.property(events, async (event) => {
         const json = JSON.stringify(event)
         const record = { key: event.id, tags: [event.type], value: JSON.parse(json) }
         const padded = { ...NULL_FIELDS, ...record }
@@ -103,7 +103,7 @@ forEachTarget(
       ] as const
       const sources = ['https://shop.example/a%20b', '/a%2Fb', 'urn:shop:%C3%A9', '/shop?off=5%25']
       const batchType = 'application/cloudevents-batch+json'
-      const property = fc.asyncProperty(attributes, async (random) => {
+      const property = fc.property(attributes, async (random) => {
         for (const [i, [datacontenttype, data, body]] of contents.entries()) {
           const named = { specversion: '1.0', source: sources[i], ...random }
           const event = { ...named, datacontenttype, ...data }

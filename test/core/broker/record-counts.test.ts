@@ -143,14 +143,14 @@ function expectQueueCounts(rig: CountRig): void {
   expect([sum(drained.places.map(({ backlog }) => backlog)), drained.oldestAt]).toEqual([0, null])
 }
 
-test('when no operation is in progress, the record counts of a topic, a group and a queue equal the number of records that a client can read', () => {
+test('when no operation is in progress, the record counts of a topic, a group and a queue equal the number of records that a client can read', async () => {
   const setup = fc.record({
     isCompacted: fc.boolean(),
     tags: fc.constantFrom<string[]>([], ['a'], ['a', 'b']),
     order: fc.constantFrom('none' as const, 'key' as const),
   })
   let compactedRuns = 0
-  fc.assert(
+  await fc.assert(
     fc.property(
       setup,
       fc.array(step, { minLength: 5, maxLength: 30, size: 'max' }),

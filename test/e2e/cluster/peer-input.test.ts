@@ -231,7 +231,7 @@ test('random peer messages of every type do not crash the broker', async () => {
     })
   const message = fc.oneof(commands, answers, raft, fc.uint8Array({ maxLength: 200 }))
   await fc.assert(
-    fc.asyncProperty(subjects, message, async (subject, value) => {
+    fc.property(subjects, message, async (subject, value) => {
       if (peer.isClosed) peer = await ScriptedPeer.connect()
       peer.send(subject, value)
     }),

@@ -109,7 +109,7 @@ test('replacing the admin key invalidates the old key, including for callers tha
   ])
 })
 
-test('rejects a malformed key or a scheme other than Bearer with token-invalid', () => {
+test('rejects a malformed key or a scheme other than Bearer with token-invalid', async () => {
   const world = new GateFixture()
   const good = world.adminText
   const bad = [
@@ -126,7 +126,7 @@ test('rejects a malformed key or a scheme other than Bearer with token-invalid',
   ]
   for (const shown of bad) expect([shown, world.who(shown)]).toEqual([shown, 'token-invalid'])
   // Change one character of the key. The checksum rejects it before any lookup.
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 5, max: good.length - 1 }), fc.constantFrom('a', 'Z', '0', '_'), (at, other) => {
       fc.pre(good[at] !== other)
       expect(world.who(`Bearer ${good.slice(0, at)}${other}${good.slice(at + 1)}`)).toBe('token-invalid')
@@ -134,9 +134,9 @@ test('rejects a malformed key or a scheme other than Bearer with token-invalid',
   )
 })
 
-test('rejects arbitrary bearer strings with token-invalid and never throws', () => {
+test('rejects arbitrary bearer strings with token-invalid and never throws', async () => {
   const world = new GateFixture()
-  fc.assert(fc.property(fc.string(), (shown) => world.who(`Bearer ${shown}`) === 'token-invalid'))
+  await fc.assert(fc.property(fc.string(), (shown) => world.who(`Bearer ${shown}`) === 'token-invalid'))
 })
 
 test('a broker without a cluster lease rejects API keys with no-leader but accepts the admin key', () => {

@@ -18,12 +18,12 @@ function rebuildFromSpans(text: string): unknown {
   return JSON.parse(value)
 }
 
-test('the JSON scanner yields the same structure as JSON.parse for any value and indentation', () => {
+test('the JSON scanner yields the same structure as JSON.parse for any value and indentation', async () => {
   const property = fc.property(fc.jsonValue({ maxDepth: 3 }), fc.constantFrom(0, 1, ' \t'), (value, spaces) => {
     const text = JSON.stringify(value, null, spaces)
     expect(rebuildFromSpans(text)).toEqual(JSON.parse(text))
   })
-  fc.assert(property, { numRuns: 100 })
+  await fc.assert(property, { numRuns: 100 })
 })
 
 test('the JSON scanner preserves number spelling, key order, duplicate keys and brackets inside strings', () => {

@@ -27,8 +27,8 @@ describe('host checksums and UTF-8 validation', () => {
 describe.each(['gzip', 'zstd'] as const)('%s compression', (codec) => {
   const repeated = encodeUtf8('a line of text\n'.repeat(500))
 
-  test('decompression restores the original bytes if the output limit is exactly their size', () => {
-    fc.assert(
+  test('decompression restores the original bytes if the output limit is exactly their size', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 3000 }), (bytes) => {
         const packed = bunCodec.compress(codec, bytes)
         expect(bunCodec.inflate(codec, packed, bytes.length)).toEqual(bytes)
@@ -69,9 +69,9 @@ describe.each(['gzip', 'zstd'] as const)('%s compression', (codec) => {
     expect(await bunCodec.inflateAsync(codec, bomb, 8 * 1024 * 1024)).toBeNull()
   })
 
-  test('inflate never throws or exceeds the size limit on corrupted input', () => {
+  test('inflate never throws or exceeds the size limit on corrupted input', async () => {
     const packed = bunCodec.compress(codec, repeated)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(packed.length - 1), fc.integer({ min: 1, max: 255 }), fc.nat(10_000), (at, flip, bound) => {
         const mutated = packed.slice()
         mutated[at] ^= flip

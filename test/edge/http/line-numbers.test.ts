@@ -2,9 +2,9 @@ import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import { RecordLineNumberMap } from '../../../src/edge/http/body/line-numbers.ts'
 
-test('maps each record to its line number despite blank lines, even after the entries for earlier records are discarded', () => {
+test('maps each record to its line number despite blank lines, even after the entries for earlier records are discarded', async () => {
   const blanksBefore = fc.array(fc.constantFrom(0, 0, 0, 1, 3), { minLength: 1, maxLength: 200 })
-  fc.assert(
+  await fc.assert(
     fc.property(blanksBefore, fc.nat(), (blanks, cut) => {
       const numbers = new RecordLineNumberMap()
       const lines: number[] = []

@@ -64,7 +64,7 @@ const sum = (counts: readonly number[]): number => counts.reduce((a, b) => a + b
 test('random reservations exceed the memory budget only for a single oversized body and never leak memory', async () => {
   const step = fc.record({ share: fc.nat(9), bytes: fc.integer({ min: 1, max: 60 }), ends: fc.boolean() })
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 60 }), async (steps) => {
+    fc.property(fc.array(step, { maxLength: 60 }), async (steps) => {
       const room = new BodyMemoryBudget(new DeadlineList(), 100)
       const shares = Array.from({ length: 10 }, () => room.reserve())
       const held = shares.map(() => 0)
@@ -234,7 +234,7 @@ describe('while one topic fills the budget', () => {
     expect(entered.filter(Boolean)).toHaveLength(14)
   })
 
-  test('every way to resize a reservation keeps its size, and returns all memory', () => {
+  test('every way to resize a reservation keeps its size, and returns all memory', async () => {
     const step = fc.tuple(
       fc.nat(3),
       fc.constantFrom('extend', 'tryExtend', 'set'),
@@ -259,7 +259,7 @@ describe('while one topic fills the budget', () => {
         expect(room.usedBytes).toBe(0)
       },
     )
-    fc.assert(property)
+    await fc.assert(property)
   })
 })
 

@@ -104,8 +104,8 @@ describe('peer handshake', () => {
     expect(acceptor.receive(proof)).toMatchObject({ kind: 'refuse', refused: { code: 4401 } })
   })
 
-  test('a peer handshake fails if one character of its hello or challenge message is altered in transit', () => {
-    fc.assert(
+  test('a peer handshake fails if one character of its hello or challenge message is altered in transit', async () => {
+    await fc.assert(
       fc.property(fc.nat(), fc.boolean(), (at, isHello) => {
         const dialing = new DialerHandshake(identity(1), [SECRET], 'bulk', NONCES[0])
         const acceptor = createAcceptor()
@@ -123,8 +123,8 @@ describe('peer handshake', () => {
     )
   })
 
-  test('a peer handshake neither completes nor throws if it receives arbitrary text', () => {
-    fc.assert(
+  test('a peer handshake neither completes nor throws if it receives arbitrary text', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.oneof(fc.string(), fc.json()), { maxLength: 4 }), (texts) => {
         const acceptor = createAcceptor()
         for (const text of texts) expect(acceptor.receive(text).kind).not.toBe('done')
@@ -140,9 +140,9 @@ function splitIntoParts(message: Uint8Array): Uint8Array[] {
 }
 
 describe('peer message framing', () => {
-  test('the peer message assembler restores the original messages from their frames', () => {
+  test('the peer message assembler restores the original messages from their frames', async () => {
     const size = fc.oneof(fc.nat(64), fc.integer({ min: PEER_FRAME_BYTES_MAX - 4, max: PEER_FRAME_BYTES_MAX + 4 }))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(fc.constantFrom(...PEER_MESSAGE_SUBJECTS), size), { maxLength: 6 }), (messages) => {
         const assembly = new PeerMessageAssembler()
         const got: [PeerMessageSubject, number][] = []
@@ -162,8 +162,8 @@ describe('peer message framing', () => {
     )
   })
 
-  test('the peer message assembler classifies arbitrary bytes as a complete, partial or invalid message without throwing', () => {
-    fc.assert(
+  test('the peer message assembler classifies arbitrary bytes as a complete, partial or invalid message without throwing', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 8 }), { maxLength: 8 }), (frames) => {
         const assembly = new PeerMessageAssembler()
         for (const frame of frames) expect(['message', 'more', 'garbage']).toContain(assembly.addFrame(frame).kind)

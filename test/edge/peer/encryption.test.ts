@@ -73,7 +73,7 @@ test('brokers with the old and the new secret can connect during secret rotation
   })
 })
 
-test('a handshake fails if the key exchange is stripped or a message is altered', () => {
+test('a handshake fails if the key exchange is stripped or a message is altered', async () => {
   const without = (_: number, text: string): string => text.replace(/,"key":"[^"]+"/, '')
   expect(runHandshake(createDialer(), createAcceptor(), without).step).toMatchObject({
     kind: 'refuse',
@@ -82,7 +82,7 @@ test('a handshake fails if the key exchange is stripped or a message is altered'
   expect(
     runHandshake(new DialerHandshake(identity(1), [SECRET], 'bulk', 'a'.repeat(64)), createAcceptor()).step.kind,
   ).toBe('refuse')
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(4), fc.nat(), (step, at) => {
       // Skip the dialer's last message, which only signals readiness after both proofs are verified.
       fc.pre(step !== 4)
@@ -96,7 +96,7 @@ test('a handshake fails if the key exchange is stripped or a message is altered'
   )
 })
 
-test('decryption rejects frames that are altered, forged, replayed, reordered, dropped, truncated or reflected', () => {
+test('decryption rejects frames that are altered, forged, replayed, reordered, dropped, truncated or reflected', async () => {
   const text = (i: number): Buffer => Buffer.from(`frame ${i}`)
   const attacks: readonly [name: string, attack: (frames: Uint8Array[], back: Uint8Array) => Uint8Array[]][] = [
     ['changed', ([first]) => [first.map((byte, i) => (i === 3 ? byte ^ 1 : byte))]],
@@ -116,7 +116,7 @@ test('decryption rejects frames that are altered, forged, replayed, reordered, d
     )
     expect([name, sent.map((frame) => other.decrypt(frame)).includes(null)]).toEqual([name, true])
   }
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
       expect(createCipherPair()[0].decrypt(bytes)).toBeNull()
     }),

@@ -2,8 +2,8 @@ import { expect, test } from 'bun:test'
 import { OpenRequests } from '../../../src/edge/server/open-requests.ts'
 import { fc } from '../../fast-check.ts'
 
-test('behaves like a set, also if a request is removed twice', () => {
-  fc.assert(
+test('behaves like a set, also if a request is removed twice', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(4), fc.boolean()), { minLength: 30 }), (steps) => {
       const entries = Array.from({ length: 5 }, (_, id) => ({ id, index: 0 }))
       const open = new OpenRequests<(typeof entries)[number]>()

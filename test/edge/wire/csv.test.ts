@@ -194,7 +194,7 @@ const tables = fc.integer({ min: 1, max: 4 }).chain((width) =>
 
 test('a generated table reads back whole or is rejected, and always reads back with explicit options', async () => {
   let readCount = 0
-  const property = fc.asyncProperty(
+  const property = fc.property(
     tables,
     async ({ header, rows, name, quoting, lineEnd, titles, isPadded, chunkBytes }) => {
       const delimiter = DELIMITERS[name]

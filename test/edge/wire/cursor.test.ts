@@ -20,8 +20,8 @@ function flattenPositions(
   return topics.flatMap(([id, places]) => places.map((p) => ({ ...p, topicId: id })))
 }
 
-test('a cursor round-trips through its text form, which needs no URL escaping', () => {
-  fc.assert(
+test('a cursor round-trips through its text form, which needs no URL escaping', async () => {
+  await fc.assert(
     fc.property(fc.uniqueArray(topic, { minLength: 1, maxLength: 4, selector: ([id]) => id }), (topics) => {
       const places = flattenPositions(topics)
       const text = writeCursor(places)
@@ -38,8 +38,8 @@ test('an encoded cursor omits partitions at offset 0, except for the first parti
   expect(writeCursor([at(0, 0), at(1, 0)])).toBe(`${id}_0.0`)
 })
 
-test('parsing a truncated cursor either fails or returns only partitions of the complete cursor', () => {
-  fc.assert(
+test('parsing a truncated cursor either fails or returns only partitions of the complete cursor', async () => {
+  await fc.assert(
     fc.property(topic, fc.nat(), ([id, places], cut) => {
       const whole = flattenPositions([[id, places]])
       const text = writeCursor(whole)
@@ -54,8 +54,8 @@ test('parsing a truncated cursor either fails or returns only partitions of the 
   )
 })
 
-test('readCursor returns malformed for invalid text and never throws', () => {
-  fc.assert(
+test('readCursor returns malformed for invalid text and never throws', async () => {
+  await fc.assert(
     fc.property(
       fc.string({ unit: fc.constantFrom('0', '1', '9', '.', '_', 'a', 'z', '-', ' '), maxLength: 60 }),
       (text) => {
@@ -66,13 +66,13 @@ test('readCursor returns malformed for invalid text and never throws', () => {
   )
 })
 
-test('a packed cursor of 1,024 partitions round-trips within the size limit, and every truncation is rejected', () => {
+test('a packed cursor of 1,024 partitions round-trips within the size limit, and every truncation is rejected', async () => {
   const id = topicIdFromRandomBytes(new Uint8Array(20))
   const cell = fc.record({
     offset: fc.oneof(fc.constant(0), fc.nat(), fc.maxSafeNat()),
     epoch: fc.option(fc.integer({ min: 0, max: 2 ** 32 - 1 }), { nil: null }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(cell, { minLength: 1_024, maxLength: 1_024 }), fc.nat(), (cells, cut) => {
       const positions = cells.map((one, partition) => ({
         topicId: id,

@@ -11,7 +11,7 @@ function formatWithWriteDecimal(value: number): string {
   return decoder.decode(bytes.subarray(2, end))
 }
 
-test('writeDecimal matches String() for safe integers of every length', () => {
+test('writeDecimal matches String() for safe integers of every length', async () => {
   for (let power = 1; power < 2 ** 53; power *= 10) {
     for (const value of [power - 1, power, power + 1, 7 * power]) {
       if (value > Number.MAX_SAFE_INTEGER) continue
@@ -20,17 +20,17 @@ test('writeDecimal matches String() for safe integers of every length', () => {
     }
   }
   expect(formatWithWriteDecimal(Number.MAX_SAFE_INTEGER)).toBe('9007199254740991')
-  fc.assert(
+  await fc.assert(
     fc.property(fc.maxSafeInteger(), (value) => {
       expect(formatWithWriteDecimal(value)).toBe(`${value}`)
     }),
   )
 })
 
-test('InPlaceDecimalCounter overwrites a number in a buffer only if the new number has the same length', () => {
+test('InPlaceDecimalCounter overwrites a number in a buffer only if the new number has the same length', async () => {
   const number = fc.oneof(fc.maxSafeInteger(), fc.maxSafeNat(), fc.integer({ min: -20, max: 120 }))
   const step = fc.oneof(fc.constant(1), fc.integer({ min: -1000, max: 1000 }), fc.maxSafeInteger())
-  fc.assert(
+  await fc.assert(
     fc.property(number, fc.array(step, { maxLength: 8 }), (first, steps) => {
       const bytes = new Uint8Array(24).fill(0x78)
       const placed = new InPlaceDecimalCounter()

@@ -20,7 +20,7 @@ function parseOrNull(text: string): unknown {
   }
 }
 
-test('split=array accepts exactly the valid JSON arrays, and stores one record per element', () => {
+test('split=array accepts exactly the valid JSON arrays, and stores one record per element', async () => {
   const tokens = fc.array(fc.constantFrom('1', '"a"', '{"b":[2]}', '[]', ',', ',', ']', '[', ' ', '\n'), {
     maxLength: 7,
   })
@@ -38,5 +38,5 @@ test('split=array accepts exactly the valid JSON arrays, and stores one record p
     )
     expect(error === null ? values : null, text).toEqual(parseOrNull(text) as never)
   })
-  fc.assert(property, { seed: 1, numRuns: 5_000 })
+  await fc.assert(property, { seed: 1, numRuns: 5_000 })
 })

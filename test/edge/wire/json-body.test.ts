@@ -367,9 +367,9 @@ describe('JSON body validation', () => {
   })
 })
 
-test('the JSON body reader round-trips arbitrary keys and values, with or without indentation', () => {
+test('the JSON body reader round-trips arbitrary keys and values, with or without indentation', async () => {
   const record = fc.record({ key: fc.string({ unit: 'grapheme' }), value: fc.jsonValue() })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(record, { maxLength: 5 }), fc.constantFrom(undefined, 1), (given, indent) => {
       const seen = expectRecords(JSON.stringify({ records: given }, null, indent))
       const parsed = seen.map(({ key, value }) => ({ key, value: JSON.parse(value!) }))

@@ -244,7 +244,7 @@ describe('extracting keys and tags by JSON pointer', () => {
     }
   })
 
-  test('the NDJSON parser extracts the same record key as applying the JSON pointer to the result of JSON.parse', () => {
+  test('the NDJSON parser extracts the same record key as applying the JSON pointer to the result of JSON.parse', async () => {
     const name = fc.constantFrom('a', 'b', '0', '1', 'é', '~', '/', '')
     const leaf = fc.oneof(fc.string(), fc.integer(), fc.constant(null))
     const { tree } = fc.letrec<{ tree: unknown }>((tie) => ({
@@ -255,7 +255,7 @@ describe('extracting keys and tags by JSON pointer', () => {
         fc.dictionary(name, tie('tree'), { maxKeys: 4 }),
       ),
     }))
-    fc.assert(
+    await fc.assert(
       fc.property(tree, fc.array(name, { maxLength: 3 }), (value, steps) => {
         let expected: unknown = value
         for (const step of steps) {

@@ -29,10 +29,10 @@ test('parses a receipt after a valid one as it parses that receipt alone', () =>
   }
 })
 
-test('writes the receipt and the attempt of each record of a lease', () => {
+test('writes the receipt and the attempt of each record of a lease', async () => {
   const offset = fc.oneof(fc.nat(120), fc.maxSafeNat())
   const deliveries = fc.array(fc.tuple(offset, fc.constantFrom(1, 2, 10)))
-  fc.assert(
+  await fc.assert(
     fc.property(deliveries, fc.nat(200), fc.boolean(), (entries, partition, isDone) => {
       const attempts = new Map(entries)
       const part = { partition, batches: [], lease: 'abc', leasedUntil: 5, attempts }

@@ -145,13 +145,13 @@ describe('serializing a record as JSON', () => {
     expect(text).toBe(`{"partition":3,"offset":0,"timestamp":1700000000000,"appendedAt":1790000000123,${expected}}`)
   })
 
-  test('the record serializer round-trips arbitrary text and binary keys and values at any position in a batch', () => {
+  test('the record serializer round-trips arbitrary text and binary keys and values at any position in a batch', async () => {
     const value = fc.oneof(
       fc.string({ unit: 'binary' }),
       fc.uint8Array({ maxLength: 40 }),
       fc.string({ maxLength: 60 }),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.record({ key: value, value }), { minLength: 1, maxLength: 5 }), (given) => {
         const seen = parseRecords(writeRecords(buildBatch(0, given)).text)
         const back = (text: unknown, base64: unknown) =>

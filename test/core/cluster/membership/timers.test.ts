@@ -6,7 +6,7 @@ import { fc } from '../../../fast-check.ts'
 import { Timers } from '../../../../src/core/foundation/timers/timers.ts'
 import { SimClock } from '../../../sim/clock.ts'
 
-test('a timer fires once, within 1 ms of its deadline, unless it is cancelled', () => {
+test('a timer fires once, within 1 ms of its deadline, unless it is cancelled', async () => {
   const timer = fc.record({
     setAtMs: fc.double({ min: 0, max: 3_000, noNaN: true }),
     afterMs: fc.double({ min: -10, max: 90_000, noNaN: true }),
@@ -37,7 +37,7 @@ test('a timer fires once, within 1 ms of its deadline, unless it is cancelled', 
       }
     }
   })
-  fc.assert(property, { numRuns: 200, seed: 3 })
+  await fc.assert(property, { numRuns: 200, seed: 3 })
 })
 
 test('if a response is ready when its deadline passes, it is handled before the timeout fires', () => {

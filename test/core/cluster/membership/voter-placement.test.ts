@@ -49,9 +49,9 @@ test.each([
   },
 )
 
-test('with three or more racks, any voter set converges to one that survives the loss of any rack', () => {
+test('with three or more racks, any voter set converges to one that survives the loss of any rack', async () => {
   const racks = fc.stringMatching(/^[a-d]{3,9}$/).filter((text) => new Set(text).size >= 3)
-  fc.assert(
+  await fc.assert(
     fc.property(racks, fc.uniqueArray(fc.nat(8), { minLength: 1, maxLength: 5 }), (text, picks) => {
       const brokers = parseBrokerRacks(text)
       const voters = convergeVoters([...new Set(picks.map((pick) => (pick % brokers.length) + 1))], brokers)

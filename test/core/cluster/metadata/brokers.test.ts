@@ -298,8 +298,8 @@ function assertInvariants(bench: ClusterMachineRig, before: ReadonlyMap<string, 
   }
 }
 
-test('after random broker and topic commands, every leader is a live in-sync replica, only eligible replicas join the ISR, and no epoch decreases', () => {
-  fc.assert(
+test('after random broker and topic commands, every leader is a live in-sync replica, only eligible replicas join the ISR, and no epoch decreases', async () => {
+  await fc.assert(
     fc.property(fc.array(stepArbitrary, { maxLength: 50, size: 'max' }), (steps) => {
       const bench = new ClusterMachineRig({ partitions: 2 })
       for (const [at, next] of steps.entries()) {

@@ -31,16 +31,16 @@ test('the host that replica placement derives from a broker address ignores the 
   expect(hosts).toEqual(['a.example', 'a.example', '[::1]', '[::1]'])
 })
 
-test('the replicas of a partition span as many hosts as possible', () => {
+test('the replicas of a partition span as many hosts as possible', async () => {
   const property = fc.property(hostLayouts, fc.nat(100), (hosts, rotation) => {
     const brokers = brokersOn(hosts)
     const [replicas] = placeReplicas(brokers, [{ count: 3, replicas: [], candidates: nodeIdsOf(brokers), rotation }])
     expect(new Set(replicas.map((id) => hosts[id - 1])).size).toBe(Math.min(3, new Set(hosts).size))
   })
-  fc.assert(property, { seed: 1, numRuns: 500 })
+  await fc.assert(property, { seed: 1, numRuns: 500 })
 })
 
-test('with three or more hosts, the final voter set keeps a majority if any one host fails, regardless of the order in which brokers join', () => {
+test('with three or more hosts, the final voter set keeps a majority if any one host fails, regardless of the order in which brokers join', async () => {
   const property = fc.property(hostLayouts, (hosts) => {
     const brokers = brokersOn(hosts)
     let voters = [1]
@@ -50,10 +50,10 @@ test('with three or more hosts, the final voter set keeps a majority if any one 
     for (const lost of hosts)
       expect(voters.filter((id) => hosts[id - 1] !== lost).length).toBeGreaterThan(voters.length / 2)
   })
-  fc.assert(property, { seed: 1, numRuns: 500 })
+  await fc.assert(property, { seed: 1, numRuns: 500 })
 })
 
-test('automatic voter placement reaches a stable voter set if racks contain several hosts', () => {
+test('automatic voter placement reaches a stable voter set if racks contain several hosts', async () => {
   const property = fc.property(hostLayouts, (hosts) => {
     const brokers = brokersOn(hosts, (host) => `rack-${host % 3}`)
     expect(
@@ -63,5 +63,5 @@ test('automatic voter placement reaches a stable voter set if racks contain seve
       ),
     ).toHaveLength(targetVoterCount(brokers))
   })
-  fc.assert(property, { seed: 1, numRuns: 500 })
+  await fc.assert(property, { seed: 1, numRuns: 500 })
 })

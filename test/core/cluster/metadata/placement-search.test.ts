@@ -116,7 +116,7 @@ const scenario = fc.record({
 })
 
 describe('placement is as good as an exhaustive search', () => {
-  test.each(['creating', 'restoring'])('when %s a topic', (operation) => {
+  test.each(['creating', 'restoring'])('when %s a topic', async (operation) => {
     const property = fc.property(
       scenario,
       fc.nat(5),
@@ -140,10 +140,10 @@ describe('placement is as good as an exhaustive search', () => {
         cluster.expectOptimal(cluster.partitions.map(() => extensions([], cluster.ids, factor)))
       },
     )
-    fc.assert(property, RUNS)
+    await fc.assert(property, RUNS)
   })
 
-  test('when adding partitions, whose leaders are assigned round-robin', () => {
+  test('when adding partitions, whose leaders are assigned round-robin', async () => {
     const property = fc.property(scenario, ({ first, later, stopped, partitions, factor }) => {
       const cluster = new Cluster(first)
       cluster.create(2, factor)
@@ -159,10 +159,10 @@ describe('placement is as good as an exhaustive search', () => {
         ...added.map(([leader]) => extensions([leader], cluster.ids, factor)),
       ])
     })
-    fc.assert(property, RUNS)
+    await fc.assert(property, RUNS)
   })
 
-  test('when adding replicas', () => {
+  test('when adding replicas', async () => {
     const property = fc.property(scenario, ({ first, later, stopped, partitions, factor }) => {
       const cluster = new Cluster(first)
       cluster.create(partitions, factor)
@@ -174,10 +174,10 @@ describe('placement is as good as an exhaustive search', () => {
       const size = Math.min(factor + 1, cluster.live.length)
       cluster.expectOptimal(before.map((kept) => extensions(kept, cluster.live, size)))
     })
-    fc.assert(property, RUNS)
+    await fc.assert(property, RUNS)
   })
 
-  test('when lowering the replication factor, which keeps the leader', () => {
+  test('when lowering the replication factor, which keeps the leader', async () => {
     const property = fc.property(scenario, ({ first, later, stopped, partitions, factor }) => {
       const cluster = new Cluster([...first, ...later])
       cluster.create(partitions, factor + 2)
@@ -186,10 +186,10 @@ describe('placement is as good as an exhaustive search', () => {
       cluster.submit({ kind: 'alter-topic', name: 't', config: {}, replicationFactor: factor })
       cluster.expectOptimal(before.map(({ leader, replicas }) => extensions([leader!], replicas, factor)))
     })
-    fc.assert(property, RUNS)
+    await fc.assert(property, RUNS)
   })
 
-  test('when balancing, after which a second run moves nothing', () => {
+  test('when balancing, after which a second run moves nothing', async () => {
     const property = fc.property(scenario, ({ first, later, stopped, partitions, factor }) => {
       const cluster = new Cluster(first)
       cluster.create(partitions, factor)
@@ -209,10 +209,10 @@ describe('placement is as good as an exhaustive search', () => {
       )
       expect(cluster.submit({ kind: 'balance-replicas', isDryRun: true })).toMatchObject({ moves: [] })
     })
-    fc.assert(property, RUNS)
+    await fc.assert(property, RUNS)
   })
 
-  test('when draining', () => {
+  test('when draining', async () => {
     const property = fc.property(scenario, ({ first, later, stopped, partitions, factor }) => {
       const cluster = new Cluster(first)
       cluster.create(partitions, factor)
@@ -234,10 +234,10 @@ describe('placement is as good as an exhaustive search', () => {
       cluster.fire('drain/1')
       cluster.expectOptimal(options)
     })
-    fc.assert(property, RUNS)
+    await fc.assert(property, RUNS)
   })
 
-  test.each([true, false])('when the only replica is lost and its broker is replaced: %p', (isReplaced) => {
+  test.each([true, false])('when the only replica is lost and its broker is replaced: %p', async (isReplaced) => {
     const property = fc.property(scenario, site, ({ first, later, partitions }, spare) => {
       const cluster = new Cluster(first)
       cluster.create(partitions, 1)
@@ -255,10 +255,10 @@ describe('placement is as good as an exhaustive search', () => {
         ),
       )
     })
-    fc.assert(property, RUNS)
+    await fc.assert(property, RUNS)
   })
 
-  test('when choosing voters, which survive the loss of a rack or a host if any three or five brokers would', () => {
+  test('when choosing voters, which survive the loss of a rack or a host if any three or five brokers would', async () => {
     const located = fc.tuple(fc.constantFrom('a', 'b', 'c', 'd'), fc.nat(2))
     const property = fc.property(fc.array(located, { minLength: 3, maxLength: 8 }), fc.boolean(), (sites, hasRacks) => {
       const brokers = sites.map(([rack, host], i) => ({
@@ -284,7 +284,7 @@ describe('placement is as good as an exhaustive search', () => {
         expect([domain, survives(voters.map((id) => brokers[id - 1]))]).toEqual([domain, isPossible])
       }
     })
-    fc.assert(property, { numRuns: RUNS.numRuns * 3 })
+    await fc.assert(property, { numRuns: RUNS.numRuns * 3 })
   })
 })
 

@@ -35,8 +35,8 @@ function createCluster(racks: readonly (string | null)[]): ClusterMachineRig {
 }
 
 describe('replica placement', () => {
-  test('places replicas on distinct live brokers, up to the replication factor or the broker count', () => {
-    fc.assert(
+  test('places replicas on distinct live brokers, up to the replication factor or the broker count', async () => {
+    await fc.assert(
       fc.property(brokersArbitrary, replicationFactorArbitrary, fc.nat(5_000), (all, wanted, turn) => {
         const replicas = place(all, wanted, turn)
         expect(replicas).toHaveLength(Math.min(wanted, all.length))
@@ -46,8 +46,8 @@ describe('replica placement', () => {
     )
   })
 
-  test('spreads replicas over as many racks as possible, and evenly across the racks that still have a broker without a replica', () => {
-    fc.assert(
+  test('spreads replicas over as many racks as possible, and evenly across the racks that still have a broker without a replica', async () => {
+    await fc.assert(
       fc.property(brokersArbitrary, replicationFactorArbitrary, fc.nat(5_000), (all, wanted, turn) => {
         const replicas = place(all, wanted, turn)
         const racks = new Set(all.map((site) => site.rack))
@@ -64,8 +64,8 @@ describe('replica placement', () => {
     )
   })
 
-  test('spreads the leaders of a topic evenly over all brokers', () => {
-    fc.assert(
+  test('spreads the leaders of a topic evenly over all brokers', async () => {
+    await fc.assert(
       fc.property(
         brokersArbitrary,
         replicationFactorArbitrary,
@@ -93,8 +93,8 @@ describe('replica placement', () => {
     },
   )
 
-  test('keeps the existing replicas and their order when adding replicas', () => {
-    fc.assert(
+  test('keeps the existing replicas and their order when adding replicas', async () => {
+    await fc.assert(
       fc.property(
         brokersArbitrary,
         replicationFactorArbitrary,

@@ -89,8 +89,8 @@ describe('metadata log record codec', () => {
     expect(() => clusterRecordCodec.decode(encoder.encode(text))).toThrow(UnreadableRecordError)
   })
 
-  test('decoding arbitrary bytes either succeeds or throws UnreadableRecord', () => {
-    fc.assert(
+  test('decoding arbitrary bytes either succeeds or throws UnreadableRecord', async () => {
+    await fc.assert(
       fc.property(
         fc.oneof(
           fc.uint8Array(),

@@ -1,7 +1,7 @@
 // The revocations of tickets in the metadata, compared with a model that never forgets.
 
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { decideAccessCommand } from '../../../../src/core/cluster/metadata/access.ts'
 import { accessSnapshotRecords, applyAccessRecord } from '../../../../src/core/cluster/metadata/access/access-image.ts'
 import { REVOCATION_PERIOD_MS } from '../../../../src/core/cluster/metadata/access/ticket-revocations.ts'
@@ -37,7 +37,7 @@ class Controller {
   }
 }
 
-test('a ticket stays revoked for ever, and one that can still be valid is revoked only by its own revocation', () => {
+test('a ticket stays revoked for ever, and one that can still be valid is revoked only by its own revocation', async () => {
   const step = fc.record({
     creator: fc.constantFrom(APP, OTHER),
     subjectHash: fc.constantFrom('ann', 'bob'),
@@ -46,7 +46,7 @@ test('a ticket stays revoked for ever, and one that can still be valid is revoke
     passMs: fc.constantFrom(0, 1, 600_000, HOUR_MS, 30 * HOUR_MS),
     isBackward: fc.nat(40).map((draw) => draw === 7),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 30, size: 'max' }), (steps) => {
       const controller = new Controller()
       const tickets: (RevocableTicket & { isRevoked: boolean; createdAtMs: number })[] = []

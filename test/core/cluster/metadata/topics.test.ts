@@ -362,8 +362,8 @@ const commandArbitrary: fc.Arbitrary<ClusterCommand> = fc.oneof(
   fc.record({ kind: fc.constant('allocate-producer-ids' as const), count: fc.integer({ min: 1, max: 9 }) }),
 )
 
-test('after random topic commands, rebuilding the metadata from the log, a snapshot or deltas gives the live metadata, and earlier images are unchanged', () => {
-  fc.assert(
+test('after random topic commands, rebuilding the metadata from the log, a snapshot or deltas gives the live metadata, and earlier images are unchanged', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(commandArbitrary, fc.integer({ min: 0, max: 50_000 })), { maxLength: 40, size: 'max' }),
       (commands) => {

@@ -10,8 +10,8 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ reset: fc.integer({ min: 1, max: 90 }) }) },
 )
 
-test('RaftEntryIndex matches a plain list of entries under random appends, truncations, trims and resets', () => {
-  fc.assert(
+test('RaftEntryIndex matches a plain list of entries under random appends, truncations, trims and resets', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const index = new RaftEntryIndex(1)
       let end = 1

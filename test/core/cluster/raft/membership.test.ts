@@ -33,9 +33,9 @@ describe('Raft membership', () => {
     expect(applyMembershipChange(ids(1), { kind: 'remove', replica: ids(1)[0] })).toEqual({ kind: 'last-voter' })
   })
 
-  test('guarantees that majorities overlap before and after a single-voter change', () => {
+  test('guarantees that majorities overlap before and after a single-voter change', async () => {
     const sets = fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 7 })
-    fc.assert(
+    await fc.assert(
       fc.property(sets, fc.integer({ min: 1, max: 9 }), fc.boolean(), (nodes, node, add) => {
         const before = ids(...nodes)
         const after = applyMembershipChange(before, { kind: add ? 'add' : 'remove', replica: replicaIdOf(node, 'a') })

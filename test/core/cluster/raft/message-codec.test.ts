@@ -102,15 +102,15 @@ const decode = (bytes: Uint8Array) => decodeRaftMessage(bytes, bunCodec)
 const encode = (it: RaftMessage) => encodeRaftMessage(it, bunCodec)
 
 describe('Raft message codec', () => {
-  test('every Raft message is unchanged after encoding and decoding', () => {
-    fc.assert(
+  test('every Raft message is unchanged after encoding and decoding', async () => {
+    await fc.assert(
       fc.property(message, (it) => expect(decode(encode(it))).toEqual(it)),
       { numRuns: 500 },
     )
   })
 
-  test('decoding a truncated, extended, bit-flipped or random Raft message never throws and never yields the original message', () => {
-    fc.assert(
+  test('decoding a truncated, extended, bit-flipped or random Raft message never throws and never yields the original message', async () => {
+    await fc.assert(
       fc.property(message, fc.nat(), fc.nat(7), fc.uint8Array({ maxLength: 300 }), (it, at, bit, noise) => {
         const bytes = encode(it)
         expect(decode(bytes.subarray(0, at % bytes.length))).not.toEqual(it)
@@ -170,8 +170,8 @@ describe('Raft message codec', () => {
 })
 
 describe('Raft entry codec', () => {
-  test('round-trips every entry through a record batch', () => {
-    fc.assert(
+  test('round-trips every entry through a record batch', async () => {
+    await fc.assert(
       fc.property(entries, (list) => {
         for (const entry of list) expect(decodeRaftEntry(encodeRaftEntry(entry, bunCodec), 0, bunCodec)).toEqual(entry)
       }),

@@ -44,17 +44,17 @@ describe('Raft quorum', () => {
     expect(highestValueReachedByMajority(values)).toBe(reached),
   )
 
-  test('highestValueReachedByMajority agrees with the reference implementation for random match indices', () => {
+  test('highestValueReachedByMajority agrees with the reference implementation for random match indices', async () => {
     const values = fc.array(fc.integer({ min: 0, max: 12 }), { minLength: 1, maxLength: 9 })
-    fc.assert(fc.property(values, (it) => highestValueReachedByMajority([...it]) === referenceMajorityIndex(it)))
+    await fc.assert(fc.property(values, (it) => highestValueReachedByMajority([...it]) === referenceMajorityIndex(it)))
   })
 
   test('highestValueReachedByMajority throws if there are no voters', () =>
     expect(() => highestValueReachedByMajority([])).toThrow('without voters'))
 
-  test('VoteTracker computes the same election result as the reference implementation despite reordered, duplicate and non-voter responses', () => {
+  test('VoteTracker computes the same election result as the reference implementation despite reordered, duplicate and non-voter responses', async () => {
     const answers = fc.array(fc.tuple(fc.integer({ min: 0, max: 8 }), fc.boolean()), { maxLength: 14 })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 7 }), answers, (count, given) => {
         const voters = Array.from({ length: count }, (_, i) => i)
         const ballot = new VoteTracker(voters)

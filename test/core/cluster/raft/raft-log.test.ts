@@ -175,13 +175,13 @@ describe('RaftLog', () => {
     expect(logOver(image).members.current).toEqual({ index: 2, voters })
   })
 
-  test('matches an array model under random leader changes and never reports unstored entries as durable', () => {
+  test('matches an array model under random leader changes and never reports unstored entries as durable', async () => {
     const command = fc.record({
       keep: fc.nat({ max: 6 }),
       counts: fc.array(fc.integer({ min: 1, max: 3 }), { minLength: 1, maxLength: 3 }),
       store: fc.nat({ max: 3 }),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(command, { maxLength: 20 }), (commands) => {
         const image = new SimRaftLog()
         const log = logOver(image)

@@ -214,8 +214,8 @@ describe.each([
   ['at the leader', false],
   ['through another broker', true],
 ])('dispatched reads %s', (_, isRemote) => {
-  test('each reader receives what a plain scan gives, despite reconnects, transactions, pauses and leader loss', () => {
-    fc.assert(
+  test('each reader receives what a plain scan gives, despite reconnects, transactions, pauses and leader loss', async () => {
+    await fc.assert(
       fc.property(fc.noShrink(fc.nat()), (seed) => runScenario(isRemote, seed)),
       { numRuns: 25 },
     )

@@ -182,8 +182,8 @@ describe('an interrupted request under an idempotency key', () => {
     rig.run(session.finish())
   }
 
-  test('a retry stores exactly the missing records for any interruption point and batch sizes', () => {
-    fc.assert(
+  test('a retry stores exactly the missing records for any interruption point and batch sizes', async () => {
+    await fc.assert(
       fc.property(
         fc.record({
           partitions: fc.constantFrom(1, 2, 5),

@@ -107,7 +107,7 @@ test.each([
   },
 )
 
-test('any mix of produce requests gives the same outcomes, stored records and counters whether or not the requests share batches', () => {
+test('any mix of produce requests gives the same outcomes, stored records and counters whether or not the requests share batches', async () => {
   const rarely = <T>(value: fc.Arbitrary<T>): fc.Arbitrary<T | undefined> =>
     fc.oneof({ weight: 4, arbitrary: fc.constant(undefined) }, { weight: 1, arbitrary: value })
   const record = fc.record({
@@ -144,7 +144,7 @@ test('any mix of produce requests gives the same outcomes, stored records and co
     }
     expectSameResult(scenario, topicConfig, 2)
   })
-  fc.assert(property, { numRuns: 30 })
+  await fc.assert(property, { numRuns: 30 })
 })
 
 test('on a full disk, all requests that share a batch are rejected and none of their records is stored', () => {

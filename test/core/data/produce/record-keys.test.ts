@@ -11,7 +11,7 @@ const rows = (length: number) =>
     idempotencyKey: `${i}`,
   }))
 
-test('overlapping requests store each key once, and report its position, also after a crash', () => {
+test('overlapping requests store each key once, and report its position, also after a crash', async () => {
   const row = fc.record({ id: fc.option(fc.nat(25), { freq: 10 }), ttlMs: fc.constantFrom(0, 0, 0, 0, 0, 1e9) })
   const request = fc.record({
     rows: fc.array(row, { minLength: 1, maxLength: 20, size: 'max' }),
@@ -49,7 +49,7 @@ test('overlapping requests store each key once, and report its position, also af
       expect([freshCount, rig.values('t').sort()]).toEqual([values.size, [...values].sort()])
     },
   )
-  fc.assert(property)
+  await fc.assert(property)
 })
 
 test('a key adds at most 17 bytes to a compressed record', () => {

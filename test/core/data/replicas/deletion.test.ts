@@ -120,7 +120,7 @@ function foldersOf(rig: BrokerRig): string[] {
 }
 
 describe('during topic deletion', () => {
-  test('if a topic is deleted, every concurrent operation on it completes with a known result', () => {
+  test('if a topic is deleted, every concurrent operation on it completes with a known result', async () => {
     const told = new Set<string>()
     const schedule = fc.array(
       fc.record({ what: fc.constantFrom(...TOPIC_OPERATIONS), afterMs: fc.double({ min: 0, max: 2, noNaN: true }) }),
@@ -154,7 +154,7 @@ describe('during topic deletion', () => {
         expect(foldersOf(rig)).toEqual([])
       },
     )
-    fc.assert(property, { numRuns: 150, seed: 11 })
+    await fc.assert(property, { numRuns: 150, seed: 11 })
     for (const answer of told) {
       const isFine = ['kept', 'read', 'trimmed', 'altered', 'grown', 'deleted', 'maintained', 'polled'].includes(answer)
       expect(isFine || EXPECTED_ERRORS.includes(answer) ? '' : answer).toBe('')

@@ -37,8 +37,8 @@ const grants: fc.Arbitrary<Grant[]> = fc.array(
 /** Number of permission checks made for each generated list of grants. */
 const CHECKS_PER_RUN = TOPIC_ACTIONS.length + GROUP_ACTIONS.length + CLUSTER_ACTIONS.length
 
-test('permission checks agree with the reference implementation for random grants', () => {
-  fc.assert(
+test('permission checks agree with the reference implementation for random grants', async () => {
+  await fc.assert(
     fc.property(grants, name, (given, on) => {
       for (const action of TOPIC_ACTIONS) {
         expect(isTopicActionAllowed(given, action, on)).toBe(

@@ -28,8 +28,8 @@ function writeBetweenGuards(width: number, write: (bytes: Uint8Array, at: number
 }
 
 describe('fixed-width integer encoding', () => {
-  test('reads and writes u16 and u32 in the same little-endian format as DataView', () => {
-    fc.assert(
+  test('reads and writes u16 and u32 in the same little-endian format as DataView', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 0xffff_ffff }), (value) => {
         expect(writeBetweenGuards(4, (bytes, at) => writeU32(bytes, at, value)).getUint32(0, true)).toBe(value)
         expect(writeBetweenGuards(2, (bytes, at) => writeU16(bytes, at, value)).getUint16(0, true)).toBe(
@@ -42,8 +42,8 @@ describe('fixed-width integer encoding', () => {
     )
   })
 
-  test('round-trips every safe integer as a 64-bit two’s complement value', () => {
-    fc.assert(
+  test('round-trips every safe integer as a 64-bit two’s complement value', async () => {
+    await fc.assert(
       fc.property(safeIntegers, (value) => {
         const view = writeBetweenGuards(8, (bytes, at) => writeU64(bytes, at, value))
         expect(view.getBigInt64(0, true)).toBe(BigInt(value))
@@ -57,8 +57,8 @@ describe('fixed-width integer encoding', () => {
   })
 })
 
-test('concatBytes joins arrays in order, and equalBytes detects a different length or byte', () => {
-  fc.assert(
+test('concatBytes joins arrays in order, and equalBytes detects a different length or byte', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 9 })), (parts) => {
       const whole = concatBytes(parts)
       expect([...whole]).toEqual(parts.flatMap((part) => [...part]))

@@ -2,8 +2,8 @@ import { expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
 import { Deque } from '../../../../src/core/foundation/base/index.ts'
 
-test('Deque matches an array under random push, shift and pop operations', () => {
-  fc.assert(
+test('Deque matches an array under random push, shift and pop operations', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.constantFrom('push', 'push', 'push', 'shift', 'pop'), { maxLength: 300, size: 'max' }),
       (steps) => {

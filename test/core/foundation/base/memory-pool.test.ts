@@ -1,7 +1,7 @@
 // Tests the rule by which transfers share a memory pool, and the table of budgets.
 
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { limits, MEMORY_BUDGETS, memoryBudgetsFor, MemoryPool } from '../../../../src/core/foundation/base/index.ts'
 import { SimClock } from '../../../sim/clock.ts'
 
@@ -269,7 +269,7 @@ test('a shared copy stays until its last reader ends, and its stalled readers st
   expect(events).toEqual(['closed x', 'a1'])
 })
 
-test('any transfers stay within the limit, all get their turn, and return all memory', () => {
+test('any transfers stay within the limit, all get their turn, and return all memory', async () => {
   const transfer = fc.record({
     topic: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f'),
     sizes: fc.array(
@@ -278,7 +278,7 @@ test('any transfers stay within the limit, all get their turn, and return all me
     ),
     readMs: fc.constantFrom(1, 5_000, Infinity),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(transfer, { maxLength: 25 }), (transfers) => {
       const { clock, pool } = createPool()
       const readers = []

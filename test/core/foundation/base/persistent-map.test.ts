@@ -29,8 +29,8 @@ function entriesOf(map: PersistentMap<number>): Map<string, number> {
 }
 
 describe('PersistentMap', () => {
-  test('PersistentMap behaves like a Map under random updates and leaves its earlier versions unchanged', () => {
-    fc.assert(
+  test('PersistentMap behaves like a Map under random updates and leaves its earlier versions unchanged', async () => {
+    await fc.assert(
       fc.property(anySteps, anySteps, (first, second) => {
         const before = applySteps(PersistentMap.empty<number>(), first)
         const after = applySteps(before, second)
@@ -40,8 +40,8 @@ describe('PersistentMap', () => {
     )
   })
 
-  test('PersistentMap.forEachDifference reports exactly the keys that differ between two versions of a map', () => {
-    fc.assert(
+  test('PersistentMap.forEachDifference reports exactly the keys that differ between two versions of a map', async () => {
+    await fc.assert(
       fc.property(anySteps, anySteps, anySteps, (base, first, second) => {
         const common = applySteps(PersistentMap.empty<number>(), base)
         const [one, other] = [applySteps(common, first), applySteps(common, second)]
@@ -59,8 +59,8 @@ describe('PersistentMap', () => {
     )
   })
 
-  test('iterates keys in an order that is independent of insertion order', () => {
-    fc.assert(
+  test('iterates keys in an order that is independent of insertion order', async () => {
+    await fc.assert(
       fc.property(fc.uniqueArray(fc.string({ minLength: 1 })), (keys) => {
         const forth = applySteps(
           PersistentMap.empty<number>(),

@@ -58,8 +58,8 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('sleep' as const) }) },
 )
 
-test('TimingWheel matches a sorted list under random add, cancel and advance operations', () => {
-  fc.assert(
+test('TimingWheel matches a sorted list under random add, cancel and advance operations', async () => {
+  await fc.assert(
     fc.property(
       fc.oneof(fc.constant(0), fc.integer({ min: 0, max: 10_000 }), fc.constant(1_790_000_000_000)),
       fc.array(step, { maxLength: 120, size: 'max' }),

@@ -34,8 +34,8 @@ function encode(value: number): number[] {
 }
 
 describe('varint', () => {
-  test('an unsigned varint matches the reference encoding, decodes to the original value and has the predicted length', () => {
-    fc.assert(
+  test('an unsigned varint matches the reference encoding, decodes to the original value and has the predicted length', async () => {
+    await fc.assert(
       fc.property(unsigned, (value) => {
         const bytes = encode(value)
         expect(bytes).toEqual(encodeWithBigInt(value))
@@ -47,8 +47,8 @@ describe('varint', () => {
     )
   })
 
-  test('the varint decoder rejects input that is truncated at any byte', () => {
-    fc.assert(
+  test('the varint decoder rejects input that is truncated at any byte', async () => {
+    await fc.assert(
       fc.property(unsigned, (value) => {
         const bytes = Uint8Array.from(encode(value))
         for (let end = 0; end < bytes.length; end++) expect(readVarint(bytes, 0, end)).toBe(-1)
@@ -87,8 +87,8 @@ describe('zigzag', () => {
     fc.integer({ min: -(2 ** 52), max: 2 ** 52 - 1 }),
   )
 
-  test('encodes signed integers like the BigInt reference and decodes them again', () => {
-    fc.assert(
+  test('encodes signed integers like the BigInt reference and decodes them again', async () => {
+    await fc.assert(
       fc.property(signed, (value) => {
         const big = BigInt(value)
         expect(BigInt(zigzag(value))).toBe(big >= 0n ? big * 2n : -big * 2n - 1n)

@@ -1,7 +1,7 @@
 // Tests the state log that joins the decisions of one event-loop tick, and keeps only the latest record of each key.
 
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { LatestRecordStateLog } from '../../../../src/core/services/coordinator/latest-record-state-log.ts'
 import { SimClock } from '../../../sim/clock.ts'
 
@@ -43,10 +43,10 @@ function openBusyLog() {
   return { log, replica, batches, losses, clock, tick, move }
 }
 
-test('holds the state of exactly the decisions below its end offset, whenever the lease or the tick ends', () => {
+test('holds the state of exactly the decisions below its end offset, whenever the lease or the tick ends', async () => {
   const keys = fc.array(fc.oneof(fc.nat(3), fc.nat(200)), { minLength: 1, maxLength: 40, size: 'max' })
   const step = fc.oneof({ weight: 2, arbitrary: keys }, fc.constantFrom('tick', 'commit', 'lease'))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40, size: 'max' }), (steps) => {
       const { log, replica, batches, tick, move } = openBusyLog()
       const decisions = [{ end: 1, records: [record(0, 0)] }]

@@ -6,8 +6,8 @@ import { bunCodec } from '../../../../src/edge/host/index.ts'
 /** Generates keys near the maximum length that is stored without hashing, with bytes that resemble padding. */
 const key = fc.uint8Array({ maxLength: 18, max: 2 })
 
-test('KeyOffsetMap returns the same latest offset for each key as a plain Map until it is full', () => {
-  fc.assert(
+test('KeyOffsetMap returns the same latest offset for each key as a plain Map until it is full', async () => {
+  await fc.assert(
     fc.property(fc.array(key, { maxLength: 200 }), fc.array(key), fc.integer(), (keys, others, seed) => {
       const table = new KeyOffsetMap(1_000, seed, bunCodec, 64)
       const map = new Map<string, number>()

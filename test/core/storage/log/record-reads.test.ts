@@ -128,8 +128,8 @@ function runScenario(seed: number): void {
   expect(batchMaps.usedBytes).toBe(0)
 }
 
-test('a record read matches a read of the whole batch despite truncation, trimming, compaction and eviction', () => {
-  fc.assert(fc.property(fc.noShrink(fc.nat()), runScenario), { numRuns: byTier(15, 4) })
+test('a record read matches a read of the whole batch despite truncation, trimming, compaction and eviction', async () => {
+  await fc.assert(fc.property(fc.noShrink(fc.nat()), runScenario), { numRuns: byTier(15, 4) })
 })
 
 test.each(['warm', 'cold'])('a flipped bit in a mapped batch is reported or has no effect (%s)', (state) => {

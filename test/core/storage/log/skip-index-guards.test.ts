@@ -167,8 +167,8 @@ function runScenario(seed: number): void {
   expect(skipIndexes.usedBytes).toBe(0)
 }
 
-test('reads with a hint match a scan despite truncation, trimming, compaction, collisions and eviction', () => {
-  fc.assert(fc.property(fc.noShrink(fc.nat()), runScenario), { numRuns: 12 })
+test('reads with a hint match a scan despite truncation, trimming, compaction, collisions and eviction', async () => {
+  await fc.assert(fc.property(fc.noShrink(fc.nat()), runScenario), { numRuns: 12 })
 })
 
 test.each([

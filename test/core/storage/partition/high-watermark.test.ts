@@ -6,7 +6,7 @@ import {
   HighWatermark,
 } from '../../../../src/core/storage/partition/high-watermark.ts'
 
-test('every caller that waits for an offset to commit is notified of the success or failure, unless its wait has timed out', () => {
+test('every caller that waits for an offset to commit is notified of the success or failure, unless its wait has timed out', async () => {
   const step = fc.oneof(
     fc.record({ kind: fc.constant('append' as const), count: fc.integer({ min: 1, max: 3 }) }),
     fc.record({ kind: fc.constant('repeat' as const), back: fc.nat({ max: 8 }) }),
@@ -14,7 +14,7 @@ test('every caller that waits for an offset to commit is notified of the success
     fc.record({ kind: fc.constant('advance' as const), by: fc.nat({ max: 4 }) }),
     fc.record({ kind: fc.constant('refuse' as const), by: fc.nat({ max: 4 }) }),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
       const highWatermark = new HighWatermark(0)
       let end = 0

@@ -100,14 +100,14 @@ test('a full pool spares the latest 1,000 entries of each partition', () => {
   expect(tables.map(({ count }) => count)).toEqual([1_000, 1_000, 1_000])
 })
 
-test('the idempotency key table matches a plain list model for any sequence of appends', () => {
+test('the idempotency key table matches a plain list model for any sequence of appends', async () => {
   const hashes = Array.from({ length: 41 }, (_, key) => hashOf(key))
   const step = fc.record({
     key: fc.integer({ min: 0, max: 40 }),
     count: fc.integer({ min: 1, max: 3 }),
     waitMs: fc.integer({ min: 0, max: 120 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 400, size: 'max' }), (steps) => {
       const keys = new IdempotencyKeys()
       let list: { key: number; first: number; count: number; offset: number; at: number }[] = []

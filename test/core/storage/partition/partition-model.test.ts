@@ -142,8 +142,8 @@ function restart(bench: PartitionRig, how: string, seed: number): void {
     )
 }
 
-test('a partition matches the reference model for any sequence of appends, trims, full disks and restarts', () => {
-  fc.assert(
+test('a partition matches the reference model for any sequence of appends, trims, full disks and restarts', async () => {
+  await fc.assert(
     fc.property(fc.array(stepArbitrary, { maxLength: 60, size: 'max' }), (steps) => {
       const bench = new PartitionRig({ segmentBytes: 700 }).open()
       const twin = new ReferencePartition()

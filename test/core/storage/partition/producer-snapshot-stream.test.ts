@@ -48,14 +48,14 @@ function transferParts(parts: ProducerSnapshotStream): Uint8Array {
   return Buffer.concat(chunks)
 }
 
-test('a replica that receives a producer state snapshot in chunks and replays later records ends with the same state as a full replay', () => {
+test('a replica that receives a producer state snapshot in chunks and replays later records ends with the same state as a full replay', async () => {
   const step = fc.record({
     producer: fc.integer({ min: 0, max: 4 }),
     key: fc.integer({ min: 0, max: 5 }),
     epoch: fc.integer({ min: 0, max: 2 }),
     afterMs: fc.integer({ min: 0, max: 40 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), fc.nat(), (steps, seed) => {
       const start = seed % (steps.length + 1)
       const whole = new ProducerState(0, new IdempotencyKeyBudget())

@@ -54,8 +54,8 @@ describe('producer sequence validation', () => {
     expect(story.endOffset).toBe(16)
   })
 
-  test('captures the newest batch, whatever time an earlier expiry used', () => {
-    fc.assert(
+  test('captures the newest batch, whatever time an earlier expiry used', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: -100, max: 100 })), (clockHours) => {
         const story = new ProducerRig()
         for (const [id, hours] of clockHours.entries()) {
@@ -143,14 +143,14 @@ class ReferenceProducers {
   }
 }
 
-test('sequence validation matches the reference model for any series of batches', () => {
+test('sequence validation matches the reference model for any series of batches', async () => {
   const sending = fc.record({
     id: fc.integer({ min: 1, max: 3 }),
     epoch: fc.integer({ min: 0, max: 2 }),
     base: fc.integer({ min: 0, max: 12 }),
     count: fc.integer({ min: 1, max: 3 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(sending, { maxLength: 100, size: 'max' }), (sendings) => {
       const story = new ProducerRig()
       const historian = new ReferenceProducers()

@@ -239,8 +239,8 @@ function runSteps(steps: readonly Step[]): void {
   expect(follower.partition.stateChecksum()).toBe(bench.partition.stateChecksum())
 }
 
-test('readers see the latest committed value of each key after any writes, compactions and restarts', () => {
-  fc.assert(fc.property(fc.array(stepArbitrary, { maxLength: 120, size: 'max' }), runSteps), { numRuns: 40 })
+test('readers see the latest committed value of each key after any writes, compactions and restarts', async () => {
+  await fc.assert(fc.property(fc.array(stepArbitrary, { maxLength: 120, size: 'max' }), runSteps), { numRuns: 40 })
 })
 
 test('a new replica of a compacted log has the same producer state as the leader, even for a producer that has long been idle', () => {

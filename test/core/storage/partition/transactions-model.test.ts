@@ -76,8 +76,8 @@ function restart(bench: PartitionRig, how: string, seed: number): void {
   }
 }
 
-test('readers on every replica see only committed records, in order, across failovers, trims and restarts', () => {
-  fc.assert(
+test('readers on every replica see only committed records, in order, across failovers, trims and restarts', async () => {
+  await fc.assert(
     fc.property(fc.array(stepArbitrary, { maxLength: 70, size: 'max' }), (steps) => {
       const all = openThreeReplicas({ segmentBytes: 600, retentionBytes: 1_800 })
       const twins = new Map(all.map((bench) => [bench, new ReferenceLog()]))

@@ -29,9 +29,9 @@ import { decodeWithReferenceDecoder } from './reference-decoder.ts'
 const compression = fc.constantFrom<BatchCompression>('none', 'gzip', 'zstd')
 const OFFSETS = [0, 1, 0xffff_ffff, 2 ** 32, Number.MAX_SAFE_INTEGER - 100]
 
-test('batches from a reused builder pass validation, and both decoders return the original records', () => {
+test('batches from a reused builder pass validation, and both decoders return the original records', async () => {
   const builder = new BatchBuilder(bunCodec)
-  fc.assert(
+  await fc.assert(
     fc.property(plainRecordsArbitrary, compression, fc.constantFrom(...OFFSETS), (records, codec, base) => {
       addRecordsToBuilder(builder, records)
       const bytesBefore = builder.batchBytes
@@ -54,13 +54,13 @@ test('batches from a reused builder pass validation, and both decoders return th
   )
 })
 
-test('records that share batch-level headers pass validation, and the decoder returns the same headers as the reference decoder', () => {
+test('records that share batch-level headers pass validation, and the decoder returns the same headers as the reference decoder', async () => {
   const headers = fc.array(
     fc.tuple(fc.constantFrom('traceparent', 'x', 'é', ''), fc.constantFrom('', 'v', 'w'.repeat(4_000))),
     { minLength: 1, maxLength: 3 },
   )
   const builder = new BatchBuilder(bunCodec)
-  fc.assert(
+  await fc.assert(
     fc.property(plainRecordsArbitrary, fc.array(headers, { maxLength: 2 }), headers, (records, own, shared) => {
       fc.pre(shared.flat().join('').length < 8_000)
       for (const [i, some] of own.entries())
@@ -82,8 +82,8 @@ test('records that share batch-level headers pass validation, and the decoder re
 })
 
 describe('BatchBuilder limits', () => {
-  test('stays within the byte limit for any tags and loses no record when it reports a full batch', () => {
-    fc.assert(
+  test('stays within the byte limit for any tags and loses no record when it reports a full batch', async () => {
+    await fc.assert(
       fc.property(
         fc.array(plainRecordsArbitrary, { minLength: 1, maxLength: 8 }),
         fc.integer({ min: 400, max: 2_000 }),

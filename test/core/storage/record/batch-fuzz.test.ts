@@ -83,9 +83,9 @@ function tryReferenceDecode(bytes: Uint8Array): PlainRecord[] | null {
   }
 }
 
-test('validateClientBatch and the reference decoder agree on randomly mutated batches', () => {
+test('validateClientBatch and the reference decoder agree on randomly mutated batches', async () => {
   let admitted = 0
-  fc.assert(
+  await fc.assert(
     fc.property(
       plainRecordsArbitrary,
       fc.constantFrom('none', 'none', 'gzip', 'zstd'),

@@ -182,8 +182,8 @@ describe('skipJsonValue', () => {
     }
   })
 
-  test('the JSON scanner accepts any output of JSON.stringify', () => {
-    fc.assert(
+  test('the JSON scanner accepts any output of JSON.stringify', async () => {
+    await fc.assert(
       fc.property(fc.json({ depthSize: 'large' }), fc.constantFrom('', ' ', '\n\t'), (text, space) => {
         const bytes = encoder.encode(space + text + space)
         const end = skipBothWays(bytes)
@@ -193,7 +193,7 @@ describe('skipJsonValue', () => {
     )
   })
 
-  test('agrees with JSON.parse on random sequences of JSON tokens', () => {
+  test('agrees with JSON.parse on random sequences of JSON tokens', async () => {
     const piece = fc.constantFrom(
       ...'{}[]:,"\\ \n0123456789-+.eEtruefalsn/bu',
       '"a"',
@@ -206,7 +206,7 @@ describe('skipJsonValue', () => {
       'é',
       '😀',
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(piece, { maxLength: 12 }), (pieces) => {
         const text = pieces.join('')
         const bytes = encoder.encode(text)

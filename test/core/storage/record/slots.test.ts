@@ -45,8 +45,8 @@ describe('hashing a record key to a hash slot', () => {
     expect(hashSlotOfKey(key, 0, key.length)).toBe(hash % limits.SLOTS)
   })
 
-  test('hashSlotOfKey hashes only the key bytes within the given range of the buffer', () => {
-    fc.assert(
+  test('hashSlotOfKey hashes only the key bytes within the given range of the buffer', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 70 }), fc.nat(8), (key, at) => {
         const bytes = new Uint8Array(key.length + 16).fill(0xab)
         bytes.set(key, at)
@@ -96,8 +96,8 @@ describe('mapping hash slots to partitions', () => {
     },
   )
 
-  test('retiring a partition reassigns only the hash slots of that partition', () => {
-    fc.assert(
+  test('retiring a partition reassigns only the hash slots of that partition', async () => {
+    await fc.assert(
       fc.property(fc.uniqueArray(fc.nat(1_023), { minLength: 2, maxLength: 20 }), fc.nat(), (active, pick) => {
         const retired = active[pick % active.length]
         const before = partitionsOf(active)

@@ -5,8 +5,8 @@ import { fc } from '../../../fast-check.ts'
 const names = fc.array(fc.constantFrom('a', 'b', 'ab'), { minLength: 1, maxLength: 4 }).map((parts) => parts.join('/'))
 const steps = fc.array(fc.record({ path: names, isSet: fc.boolean() }), { maxLength: 60 })
 
-test('PathMap.below returns the same paths as a full scan for the prefix', () => {
-  fc.assert(
+test('PathMap.below returns the same paths as a full scan for the prefix', async () => {
+  await fc.assert(
     fc.property(steps, names, (script, asked) => {
       const map = new PathMap<number>()
       const plain = new Map<string, number>()

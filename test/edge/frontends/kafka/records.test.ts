@@ -11,7 +11,7 @@ beforeEach(() => void (rig = new KafkaRig().start().create('t')))
 
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, i) => String(i))
 
-test('a client reads back the bytes and the timestamp that it wrote', () => {
+test('a client reads back the bytes and the timestamp that it wrote', async () => {
   const tricky = fc.constantFrom(
     null,
     '',
@@ -45,7 +45,7 @@ test('a client reads back the bytes and the timestamp that it wrote', () => {
     const base = Number(rig.write('t', records, { codec }))
     expect(rig.read('t', base).records).toEqual(records.map((one, i) => ({ ...one, offset: base + i })))
   })
-  fc.assert(property, { numRuns: 200 })
+  await fc.assert(property, { numRuns: 200 })
 })
 
 test('a fetch reads past a gap, and a gap at the end still advances the position', () => {
@@ -178,7 +178,7 @@ test('an indexed topic accepts Kafka producers only if it has one partition', ()
   expect(['one', 'two'].map((topic) => rig.write(topic, [{ key: 'k', value: 'v' }]))).toEqual([0, 'POLICY_VIOLATION'])
 })
 
-test('a search by time finds the first record at or after it, while unordered timestamps keep arriving', () => {
+test('a search by time finds the first record at or after it, while unordered timestamps keep arriving', async () => {
   const stored: number[] = []
   const time = fc.integer({ min: 0, max: 2_000 }).map((ms) => ms + 10 * stored.length)
   const property = fc.property(fc.array(time, { minLength: 1 }), fc.nat(7_000), (times, timestamp) => {
@@ -190,7 +190,7 @@ test('a search by time finds the first record at or after it, while unordered ti
     const { topics } = rig.send('ListOffsets', { topics: [{ name: 't', partitions: [{ timestamp }] }] })
     expect(topics[0].partitions[0].offset).toBe(stored.findIndex((one) => one >= timestamp))
   })
-  fc.assert(property, { numRuns: 100, endOnFailure: true })
+  await fc.assert(property, { numRuns: 100, endOnFailure: true })
 })
 
 test.each([

@@ -12,7 +12,7 @@ import { signHeaders } from '../../../conformance/sqs/sqs-client.ts'
 const RUNS = { numRuns: 2_000 }
 const anyText = fc.string({ unit: 'binary' })
 
-test('the Query decoder returns a structure or an SQS error for any form, and pollutes no prototype', () => {
+test('the Query decoder returns a structure or an SQS error for any form, and pollutes no prototype', async () => {
   const segment = fc.constantFrom(
     'Attribute',
     'MessageAttribute',
@@ -34,7 +34,7 @@ test('the Query decoder returns a structure or an SQS error for any form, and po
   const field = fc
     .tuple(fc.array(segment, { maxLength: 9 }), anyText)
     .map(([segments, value]) => `${segments.join('.')}=${value}`)
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.oneof(field, anyText), { maxLength: 5 }), (fields) => {
       try {
         expect(Object.getPrototypeOf(decodeQueryRequest(fields.join('&')))).toBe(Object.prototype)
@@ -47,8 +47,8 @@ test('the Query decoder returns a structure or an SQS error for any form, and po
   )
 })
 
-test('the Query decoder preserves the text of maps and the order of lists', () => {
-  fc.assert(
+test('the Query decoder preserves the text of maps and the order of lists', async () => {
+  await fc.assert(
     fc.property(fc.uniqueArray(anyText, { minLength: 1, maxLength: 12 }), (texts) => {
       const fields = texts.flatMap((text, i) => [
         [`Tag.${i + 1}.Key`, text],
@@ -61,11 +61,11 @@ test('the Query decoder preserves the text of maps and the order of lists', () =
   )
 })
 
-test('no text adds markup or a forbidden character to an XML response', () => {
+test('no text adds markup or a forbidden character to an XML response', async () => {
   const markupOf = (text: string) =>
     encodeQueryResponse('A', { Tags: { [text]: text }, Messages: [{ Body: text }] }, 'r')
   const tagsOf = (xml: string) => xml.match(/<[^>]*>/g)
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(anyText, fc.string({ unit: fc.constantFrom(...'<>&"/\r\0]a', '\uD800', '\uFFFF') })),
       (text) => {
@@ -78,7 +78,7 @@ test('no text adds markup or a forbidden character to an XML response', () => {
   )
 })
 
-test('the signing hash verifies a signature of the entire key, and no change to a signed value passes', () => {
+test('the signing hash verifies a signature of the entire key, and no change to a signed value passes', async () => {
   const key = generateApiKey(randomFillSync)
   // HMAC hashes only a key of more than 64 bytes, which includes the prefix `AWS4`.
   expect(key.length).toBeGreaterThanOrEqual(61)
@@ -100,7 +100,7 @@ test('the signing hash verifies a signature of the entire key, and no change to 
   }
   expect(verifies(signed)).toBe(true)
   const inserted = fc.oneof(anyText, fc.constantFrom('', ';constructor', ';__proto__', '/', ',', '0', 'f'))
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(...Object.keys(signed)),
       fc.nat(220),
@@ -117,10 +117,10 @@ test('the signing hash verifies a signature of the entire key, and no change to 
   )
 })
 
-test('a signature verifies only with its own secret, whichever secrets and dates were verified before', () => {
+test('a signature verifies only with its own secret, whichever secrets and dates were verified before', async () => {
   const keys = [generateApiKey(randomFillSync), generateApiKey(randomFillSync)]
   const bodyHash = new Bun.CryptoHasher('sha256').digest('hex')
-  fc.assert(
+  await fc.assert(
     // There are more pairs of a key and a day than the cache of derived keys can hold.
     fc.property(fc.constantFrom(...keys), fc.integer({ min: 0, max: 5_000 }), (signer, day) => {
       const nowMs = day * 86_400_000

@@ -6,7 +6,7 @@ import { parseClientOp } from '../../../../src/edge/frontends/subscriptions/inde
 
 const decoder = new TextDecoder()
 
-test('readOp never throws and returns null only if the frame is not a JSON object', () => {
+test('readOp never throws and returns null only if the frame is not a JSON object', async () => {
   const text = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.json(),
@@ -14,7 +14,7 @@ test('readOp never throws and returns null only if the frame is not a JSON objec
       .tuple(fc.constantFrom('produce', 'subscribe', 'credit', 'ping', '__proto__', 'constructor'), fc.jsonValue())
       .map(([op, records]) => JSON.stringify({ op, id: 'x', records })),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(text, (frame) => {
       const op = parseClientOp(frame)
       let isObject = false
@@ -28,10 +28,10 @@ test('readOp never throws and returns null only if the frame is not a JSON objec
   )
 })
 
-test('readOp preserves the raw bytes of the records in a produce operation', () => {
+test('readOp preserves the raw bytes of the records in a produce operation', async () => {
   const record = fc.record({ value: fc.jsonValue(), key: fc.string() })
   const members = fc.tuple(fc.array(record), fc.string(), fc.nat(2), fc.constantFrom('', ' ', '\n\t'))
-  fc.assert(
+  await fc.assert(
     fc.property(members, ([records, key, at, space]) => {
       const sent = JSON.stringify(records)
       const idempotencyKey = key === '' ? 'k' : key.slice(0, 100)

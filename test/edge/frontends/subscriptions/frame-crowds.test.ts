@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
 import { closed, createBroker, MIB } from './frame-rig.ts'
 
-test('any crowd stays within the memory limit, and each client above the minimum rate finishes its frame', () => {
+test('any crowd stays within the memory limit, and each client above the minimum rate finishes its frame', async () => {
   const crowd = fc.record({
     count: fc.integer({ min: 1, max: 100 }),
     bytes: fc.constantFrom(30_000, 500_000, 2 * MIB),
@@ -22,7 +22,7 @@ test('any crowd stays within the memory limit, and each client above the minimum
     expect(unfinished()).toBe(0)
     expect(broker.peakMib).toBeLessThan(256)
   })
-  fc.assert(property, { numRuns: 12 })
+  await fc.assert(property, { numRuns: 12 })
 })
 
 test('unfinished frames are bounded on a large host, where idle sockets keep their buffers', () => {

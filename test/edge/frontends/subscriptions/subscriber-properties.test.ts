@@ -166,8 +166,8 @@ function runScenario(steps: readonly Step[], seed: number): void {
   }
 }
 
-test('subscribers receive every record once and in order despite random disconnects, backpressure and added partitions', () => {
-  fc.assert(fc.property(fc.array(stepArbitrary, { minLength: 5, maxLength: 60 }), fc.nat(), runScenario), {
+test('subscribers receive every record once and in order despite random disconnects, backpressure and added partitions', async () => {
+  await fc.assert(fc.property(fc.array(stepArbitrary, { minLength: 5, maxLength: 60 }), fc.nat(), runScenario), {
     numRuns: repetitionCount(120, 40),
   })
 })

@@ -66,8 +66,8 @@ const editedFrame = fc
     return frame.slice(0, at) + inserted + frame.slice(at + removed)
   })
 
-test('the quick parser accepts every usual produce frame, with the result of the schemas', () => {
-  fc.assert(
+test('the quick parser accepts every usual produce frame, with the result of the schemas', async () => {
+  await fc.assert(
     fc.property(usualFrame, (frame) => {
       expect(parseUsualProduce(frame)).toStrictEqual(parseWithSchemas(frame) as never)
       expect(parseUsualProduce(frame)?.op).toBe('produce')
@@ -76,8 +76,8 @@ test('the quick parser accepts every usual produce frame, with the result of the
   )
 })
 
-test('an edited produce frame has the same result with and without the quick parser', () => {
-  fc.assert(
+test('an edited produce frame has the same result with and without the quick parser', async () => {
+  await fc.assert(
     fc.property(editedFrame, (frame) => expect(parseClientOp(frame)).toStrictEqual(parseWithSchemas(frame))),
     { numRuns: 3_000 },
   )

@@ -146,12 +146,12 @@ function movesBetween(before: AssignmentsByMember, after: AssignmentsByMember): 
 }
 
 describe('sticky assignor', () => {
-  test('the sticky assignor assigns every partition to a subscribed member, with the best possible balance', () => {
+  test('the sticky assignor assigns every partition to a subscribed member, with the best possible balance', async () => {
     const small = fc.record({
       topics: fc.array(fc.integer({ min: 1, max: 4 }), { minLength: 1, maxLength: 4 }),
       subscriptions: fc.array(fc.integer({ min: 1, max: 15 }), { minLength: 1, maxLength: 4 }),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(small, fc.nat(), (shape, seed) => {
         const members = membersOf(shape, randomAssignment(shape, seed))
         const division = stickyAssignment(members)
@@ -163,8 +163,8 @@ describe('sticky assignor', () => {
     )
   })
 
-  test('the sticky assignor moves no partition if members and topics are unchanged', () => {
-    fc.assert(
+  test('the sticky assignor moves no partition if members and topics are unchanged', async () => {
+    await fc.assert(
       fc.property(mixedSubscriptions, fc.nat(), (shape, seed) => {
         const division = stickyAssignment(membersOf(shape, randomAssignment(shape, seed)))
         expect(stickyAssignment(membersOf(shape, division))).toEqual(division)
@@ -173,8 +173,8 @@ describe('sticky assignor', () => {
     )
   })
 
-  test('moves the minimum number of partitions if all members have the same subscription', () => {
-    fc.assert(
+  test('moves the minimum number of partitions if all members have the same subscription', async () => {
+    await fc.assert(
       fc.property(identicalSubscriptions, fc.nat(), (shape, seed) => {
         const before = randomAssignment(shape, seed)
         const division = stickyAssignment(membersOf(shape, before))
@@ -186,8 +186,8 @@ describe('sticky assignor', () => {
     )
   })
 
-  test('when a member joins or leaves, the sticky assignor moves at most (partitions of that member) x (group size) partitions', () => {
-    fc.assert(
+  test('when a member joins or leaves, the sticky assignor moves at most (partitions of that member) x (group size) partitions', async () => {
+    await fc.assert(
       fc.property(mixedSubscriptions, fc.nat(), (shape, seed) => {
         const before = stickyAssignment(membersOf(shape, randomAssignment(shape, seed)))
         const fewer: SubscriptionLayout = { ...shape, subscriptions: shape.subscriptions.slice(0, -1) }
@@ -228,8 +228,8 @@ describe('sticky assignor', () => {
 })
 
 describe('range assignor', () => {
-  test('splits each topic into contiguous ranges of nearly equal size, in order of member name', () => {
-    fc.assert(
+  test('splits each topic into contiguous ranges of nearly equal size, in order of member name', async () => {
+    await fc.assert(
       fc.property(mixedSubscriptions, (shape) => {
         const members = membersOf(shape)
         const division = rangeAssignment(members)

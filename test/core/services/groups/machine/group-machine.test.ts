@@ -212,8 +212,8 @@ const steps: fc.Arbitrary<Step> = fc.oneof(
   fc.constant<Step>((rig) => rig.reload()),
 )
 
-test('random group commands never give a partition two owners or lower a generation, and the compacted log restores the same state', () => {
-  fc.assert(
+test('random group commands never give a partition two owners or lower a generation, and the compacted log restores the same state', async () => {
+  await fc.assert(
     fc.property(fc.array(steps, { maxLength: 60, size: 'max' }), (asked) => {
       const rig = new GroupMachineRig()
       rig.topics.create('orders', 6)

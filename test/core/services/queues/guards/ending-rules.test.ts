@@ -235,13 +235,13 @@ test('only a batch from which records were removed has holes', () => {
   expect([batch, hidden, removed, ofProducer].map((one) => hasHoles(one, 0))).toEqual([false, false, true, true])
 })
 
-test('overlaying and limiting ranges uncovers no offset, and gives none a wrong cause', () => {
+test('overlaying and limiting ranges uncovers no offset, and gives none a wrong cause', async () => {
   const lists = fc
     .array(
       fc.tuple(fc.nat(40), fc.nat(6), fc.constantFrom('purged', 'expired', 'unreadable'), fc.constantFrom(0, 9_000)),
     )
     .map((ranges) => toRangeList(ranges.map(([from, count, cause, at]) => [from, from + count, cause, at])))
-  fc.assert(
+  await fc.assert(
     fc.property(lists, lists, fc.integer({ min: 1, max: 6 }), fc.nat(40), (bottom, top, countMax, logStart) => {
       const list = overlayRanges(bottom, top)
       const limited = limitRanges(list, countMax, logStart)

@@ -63,14 +63,14 @@ test('rejects changing the order setting of an existing queue', () => {
   expect(rig.ask({ ...put, settings: { order: 'key', leaseMs: 5_000 } })).toMatchObject({ kind: 'put', isNew: false })
 })
 
-test('preserves per-key order under random deliveries, acks, nacks, timeouts and reloads', () => {
+test('preserves per-key order under random deliveries, acks, nacks, timeouts and reloads', async () => {
   const act = fc.oneof(
     fc.record({ kind: fc.constant('take' as const), next: fc.nat(6), max: fc.integer({ min: 1, max: 4 }) }),
     fc.record({ kind: fc.constantFrom('ack' as const, 'nack' as const, 'release' as const), which: fc.nat(9) }),
     fc.record({ kind: fc.constant('pass' as const), ms: fc.constantFrom(500, 1_000, 31_000) }),
     fc.record({ kind: fc.constant('load' as const) }),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(act, { maxLength: 60 }), (acts) => {
       const keyOf = (offset: number): number | null => [null, 1, 2, 3][(offset * 7) % 4]
       const rig = new QueueMachineRig().put({ order: 'key', attemptsMax: 0, backoffMs: [0, 1_000] })

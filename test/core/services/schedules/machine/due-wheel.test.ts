@@ -35,8 +35,8 @@ const step = fc.oneof(
   },
 )
 
-test('the timing wheel returns exactly the due entries, ordered by due time and then by offset', () => {
-  fc.assert(
+test('the timing wheel returns exactly the due entries, ordered by due time and then by offset', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const wheel = new DueTimeWheel(START_MS, () => true)
       let waiting: Entry[] = []
@@ -93,7 +93,7 @@ function drainWheel(wheel: DueTimeWheel): number[] {
   return all
 }
 
-test('a timing wheel restored from a snapshot returns all unfinished entries, including those taken before the snapshot', () => {
+test('a timing wheel restored from a snapshot returns all unfinished entries, including those taken before the snapshot', async () => {
   const op = fc.oneof(
     {
       weight: 9,
@@ -102,7 +102,7 @@ test('a timing wheel restored from a snapshot returns all unfinished entries, in
     { weight: 3, arbitrary: fc.record({ kind: fc.constant('pass' as const), ahead, countMax: fc.nat({ max: 20 }) }) },
     { weight: 1, arbitrary: fc.record({ kind: fc.constant('reload' as const) }) },
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(op, { maxLength: 200 }), (ops) => {
       const all = new Map<number, number>()
       const isWanted = (place: number): boolean => all.has(place)

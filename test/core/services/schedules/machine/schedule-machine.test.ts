@@ -199,8 +199,8 @@ const op = fc.record({
   partition: fc.nat({ max: 1 }),
 })
 
-test('under random commands, each scheduled record is in at most one delivery batch, batch sequences have no gaps, and compaction preserves the state', () => {
-  fc.assert(
+test('under random commands, each scheduled record is in at most one delivery batch, batch sequences have no gaps, and compaction preserves the state', async () => {
+  await fc.assert(
     fc.property(fc.array(op, { maxLength: 120 }), (ops) => {
       const rig = new ScheduleMachineRig()
       const delivered = new Set<number>()
