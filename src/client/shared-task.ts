@@ -29,7 +29,10 @@ export class SharedTask<Result = unknown> {
 
   /** Resolves when this task and its earlier ones have ended or have been cancelled. Never rejects. */
   async whenOver(): Promise<void> {
-    if (!isRequestScopedHost()) return void (await this.result.catch(() => {}))
+    if (!isRequestScopedHost()) {
+      await this.result.catch(() => {})
+      return
+    }
     for (let silentMs = 0, waitMs = 2; !this.#isOver && silentMs < CANCELLED_AFTER_MS;) {
       const before = this.#heartbeats
       await new Promise((resolve) => setTimeout(resolve, waitMs))

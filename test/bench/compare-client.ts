@@ -128,7 +128,9 @@ async function startBullMqWorker(spec: Round, onCompleted: () => void): Promise<
 /** Fills a queue and starts a worker. A job counts when the server has confirmed its completion. */
 async function prepareWorker(spec: Round): Promise<Phase> {
   let completed = 0
-  await (spec.system === 'naru' ? startNaruWorker : startBullMqWorker)(spec, () => void completed++)
+  await (spec.system === 'naru' ? startNaruWorker : startBullMqWorker)(spec, () => {
+    completed++
+  })
   while (completed === 0) await Bun.sleep(2)
   return async (deadline, limit) => {
     const before = completed

@@ -120,7 +120,9 @@ async function connectBullMq({ topic, targets }: LoadSpec, cleanup: AsyncDisposa
       const worker = new Worker(topic, returningResult(handle), { connection })
       worker.on('completed', onCompleted)
       worker.on('error', fail)
-      cleanup.defer(async () => void (await worker.close()))
+      cleanup.defer(async () => {
+        await worker.close()
+      })
     },
   }
 }
@@ -182,7 +184,9 @@ async function prepareFullQueue(driver: Driver, { records }: LoadSpec): Promise<
   let completed = 0
   await driver.work(
     () => {},
-    () => void completed++,
+    () => {
+      completed++
+    },
   )
   while (completed === 0) await Bun.sleep(2)
   return async (deadline) => {

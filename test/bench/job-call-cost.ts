@@ -32,7 +32,9 @@ const folders = ['new', 'old'].map(
 )
 const startBrokers = (): Promise<BrokerProcess[]> => Promise.all(folders.map((data) => BrokerProcess.start({ data })))
 let brokers = await startBrokers()
-const killBrokers = async (): Promise<void> => void (await Promise.all(brokers.map((broker) => broker.kill())))
+const killBrokers = async (): Promise<void> => {
+  await Promise.all(brokers.map((broker) => broker.kill()))
+}
 cleanup.defer(killBrokers)
 
 function cpuMicroseconds({ pid }: BrokerProcess): number {

@@ -29,7 +29,9 @@ async function drain({ brokers, deadEvery = Infinity, priorities }: Load): Promi
   await producer.close()
   const drained = Promise.withResolvers<number>()
   let ended = 0
-  const onEnded = (): void => void (++ended === JOBS && drained.resolve(performance.now()))
+  const onEnded = (): void => {
+    if (++ended === JOBS) drained.resolve(performance.now())
+  }
   const worker = new Worker({ brokers, topic, queue: 'q', concurrency: 100, onCompleted: onEnded, onFailed: onEnded })
   const startedMs = performance.now()
   const running = worker.run(({ value }) => {

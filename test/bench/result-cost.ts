@@ -32,7 +32,9 @@ async function drain(jobs: number, options: WorkOptions, hasResults: boolean): P
   const drained = Promise.withResolvers<number>()
   let left = jobs
   const before = cpuMicroseconds()
-  const onCompleted = (): void => void (--left === 0 && drained.resolve(cpuMicroseconds()))
+  const onCompleted = (): void => {
+    if (--left === 0) drained.resolve(cpuMicroseconds())
+  }
   await queue.work(() => ({ isSent: true }), { ...options, onCompleted })
   const after = await drained.promise
   await queue.close()

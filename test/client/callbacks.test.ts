@@ -69,7 +69,12 @@ describe.each(TRANSPORTS)('consumer callbacks: %s', (_, transport, isGroup) => {
       if (json === '13') throw unlucky
       return JSON.parse(json)
     }
-    const consumer = createConsumer(topic, transport, isGroup, { parse, onInterrupted: () => void joins++ })
+    const consumer = createConsumer(topic, transport, isGroup, {
+      parse,
+      onInterrupted: () => {
+        joins++
+      },
+    })
     expect(await readAll(consumer)).toEqual({ values: [1, 2], thrown: unlucky })
     expect(joins).toBe(0)
     if (!isGroup) return

@@ -68,8 +68,12 @@ test('slow clients get the exact state although keys change and their broker is 
         from: 'state',
         transports: [transport],
         prefetchBytes: 100_000,
-        onStateComplete: () => void client.markers++,
-        onReset: () => void client.resets++,
+        onStateComplete: () => {
+          client.markers++
+        },
+        onReset: () => {
+          client.resets++
+        },
         onWarning: () => {},
       })
       const records = consumer[Symbol.asyncIterator]()

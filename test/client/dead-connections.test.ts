@@ -218,7 +218,9 @@ for (const group of [undefined, 'g'])
         topics: topic,
         group: group && topic,
         onWarning() {},
-        onInterrupted: () => void interruptions++,
+        onInterrupted: () => {
+          interruptions++
+        },
       })
       void consumer.run(({ records }) => void values.push(...records.map(({ value }) => value)))
       await broker.produce(topic, [{ key: 'k', value: 0 }])

@@ -162,7 +162,9 @@ test.each([
     // If the first transport cannot reconnect, the consumer tries the next one.
     const transports = before === after ? [before] : [before, after]
     let interruptions = 0
-    const onInterrupted = (): void => void interruptions++
+    const onInterrupted = (): void => {
+      interruptions++
+    }
     const brokers = `http://127.0.0.1:${wire.port}`
     const ann = new RecordingConsumer(given, { member: 'one', brokers, transports, onInterrupted })
     await ann.consumer.opened

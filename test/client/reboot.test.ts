@@ -19,7 +19,9 @@ test.concurrent.each(['stop', 'kill'])(
     const proxy = await DisconnectingProxy.start(broker.port)
     await broker.setUp('PUT', '/v1/topics/t', { partitions: 1 })
     const consumers: Consumer[] = []
-    stack.defer(async () => void (await Promise.allSettled(consumers.map((one) => one.close()))))
+    stack.defer(async () => {
+      await Promise.allSettled(consumers.map((one) => one.close()))
+    })
     const join = async (group: string, port: number, options = {}): Promise<void> => {
       const { promise, resolve } = Promise.withResolvers()
       const brokers = `http://127.0.0.1:${port}`

@@ -17,7 +17,9 @@ const createTicket = (): string => `nt1.${btoa(JSON.stringify(['key:a', Date.now
 async function openCache(second: () => Promise<string>) {
   const counts = { calls: 0, renewals: 0 }
   const cache = new TicketCache(() => (++counts.calls === 2 ? second() : createTicket()))
-  cache.onRenewed = () => void counts.renewals++
+  cache.onRenewed = () => {
+    counts.renewals++
+  }
   return { cache, counts, first: await cache.get() }
 }
 

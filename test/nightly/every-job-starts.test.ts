@@ -26,7 +26,10 @@ test(
     for (const [index, followLeader] of (['any', 'any', 'none', 'none'] as const).entries()) {
       const brokers = [...urls.slice(index % 3), ...urls.slice(0, index % 3)]
       const options = { brokers, ...ADDRESS, followLeader, concurrency: 4, onWarning: () => {} }
-      void stack.use(new Worker<number>(options)).run(({ value }) => void (starts[value]++, startCount++))
+      void stack.use(new Worker<number>(options)).run(({ value }) => {
+        starts[value]++
+        startCount++
+      })
     }
     const share = JOBS / KILLS
     for (let kill = 0; kill < KILLS; kill++) {

@@ -18,6 +18,8 @@ export async function startPostgres(cleanup: AsyncDisposableStack): Promise<numb
   const port = findFreePort()
   await run('initdb', '--auth=trust', '--username=postgres', '--no-sync')
   await run('pg_ctl', 'start', '-l', 'log', '-o', `-h 127.0.0.1 -p ${port} -k ${folder} -c wal_level=logical`)
-  cleanup.defer(async () => void (await run('pg_ctl', 'stop', '-m', 'immediate')))
+  cleanup.defer(async () => {
+    await run('pg_ctl', 'stop', '-m', 'immediate')
+  })
   return port
 }

@@ -53,7 +53,9 @@ test('each order gives one job and a true result while the relay, the worker and
   const programs = new Map<string, Bun.Subprocess>()
   const start = (name: string) => programs.set(name, Bun.spawn(['node', `${name}.mjs`], { cwd: folder, env }))
   const kill = (name: string) => (programs.get(name)!.kill('SIGKILL'), programs.get(name)!.exited)
-  cleanup.defer(async () => void (await Promise.all([...programs.keys()].map(kill))))
+  cleanup.defer(async () => {
+    await Promise.all([...programs.keys()].map(kill))
+  })
   for (const name of ['web', 'relay', 'worker']) start(name)
   const page = await cleanup.use(await startChromium()).newPage()
   await until(async () => (await fetch(site)).ok)

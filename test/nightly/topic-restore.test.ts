@@ -64,7 +64,9 @@ async function startExample(
   const start = (name: string): (() => Promise<unknown>) => {
     const child = Bun.spawn(['node', `${name}.mjs`], { cwd: folder, env })
     const kill = () => (child.kill('SIGKILL'), child.exited)
-    cleanup.defer(async () => void (await kill()))
+    cleanup.defer(async () => {
+      await kill()
+    })
     return kill
   }
   start('web')

@@ -36,7 +36,10 @@ export async function startNginxSite(
   const site: NginxSite = {
     readLogs: () =>
       ['naru', 'access', 'error'].map((name) => readFileSync(join(folder, `${name}.log`), 'utf8')).join(''),
-    [Symbol.asyncDispose]: async () => (child.kill(), void (await child.exited)),
+    [Symbol.asyncDispose]: async () => {
+      child.kill()
+      await child.exited
+    },
   }
   await waitUntil(async () => (await fetch(`http://127.0.0.1:${port}`)).ok).catch((error: unknown) => {
     child.kill()

@@ -16,8 +16,9 @@ const OVERDUE_ADVICE = {
 
 export async function collectStoppageFindings(broker: Broker): Promise<HealthFinding[]> {
   const findings = new Map<string, HealthFinding>()
-  const add = (finding: HealthFinding | null): void =>
-    void (finding && findings.getOrInsert(`${finding.code} ${finding.subject.topic}`, finding))
+  const add = (finding: HealthFinding | null): void => {
+    if (finding) findings.getOrInsert(`${finding.code} ${finding.subject.topic}`, finding)
+  }
   await broker.inSlices(broker.localPartitions(), (local) => add(overdueFinding(local) ?? singleReplicaFinding(local)))
   await broker.inSlices(broker.groups.localGroups(), ({ name }) => {
     for (const topic of Object.values(retryTopicsOf(name))) add(retryFinding(broker, name, topic))

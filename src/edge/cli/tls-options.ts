@@ -54,7 +54,8 @@ export function applyTlsFlags({ ca, clientCert = '', clientKey = '' }: TlsFlags)
 function readPemCertificates(path: string): string {
   try {
     const text = readFileOrVariable(path)
-    void new X509Certificate(text)
+    // Throws if the text has no certificate.
+    new X509Certificate(text)
     return text
   } catch {
     throw new CommandError(`--ca: ${path} is not a readable PEM certificate file`)

@@ -95,5 +95,10 @@ export function clientOf(title: string, calls: Calls): Client {
 /** Returns a callback, and a promise that resolves when it has been called `count` times. */
 export function countDown(count: number): { tick: () => void; done: Promise<void> } {
   const { promise, resolve } = Promise.withResolvers<void>()
-  return { tick: () => void (--count === 0 && resolve()), done: promise }
+  return {
+    tick: () => {
+      if (--count === 0) resolve()
+    },
+    done: promise,
+  }
 }

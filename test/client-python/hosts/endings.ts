@@ -54,7 +54,9 @@ export async function checkEnding(
     detached: true,
   })
   const hasExited = (): boolean => host.exitCode !== null || host.signalCode !== null
-  cleanup.defer(() => void (hasExited() || process.kill(-host.pid, 'SIGKILL')))
+  cleanup.defer(() => {
+    if (!hasExited()) process.kill(-host.pid, 'SIGKILL')
+  })
 
   if (trigger === 'request')
     await waitUntil(async () => hasExited() || (await fetch('http://localhost/add', { unix: join(folder, SOCKET) })).ok)

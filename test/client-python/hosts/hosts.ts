@@ -74,7 +74,9 @@ export async function checkHost(python: string, { command, readyFile, asker, end
     detached: true,
   })
   const hasExited = (): boolean => host.exitCode !== null || host.signalCode !== null
-  cleanup.defer(() => void (hasExited() || process.kill(-host.pid, 'SIGKILL')))
+  cleanup.defer(() => {
+    if (!hasExited()) process.kill(-host.pid, 'SIGKILL')
+  })
 
   const ask = async (action: string): Promise<void> => {
     const answering =

@@ -16,7 +16,9 @@ export async function tour(brokers, topic) {
   const [read, worked] = [[], []]
   for await (const { value } of new Consumer({ brokers, topics: topic })) if (read.push(value) === 5) break
   const worker = new Worker({ brokers, topic, queue: 'q' })
-  await worker.run(({ value }) => void (worked.push(value) === 5 && worker.close()))
+  await worker.run(({ value }) => {
+    if (worked.push(value) === 5) void worker.close()
+  })
   return { read, worked, current: (await store.get('k')).value }
 }
 

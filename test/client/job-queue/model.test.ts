@@ -40,7 +40,10 @@ function typeScriptCaller(queue: JobQueue<string, string>, isAdmin: boolean): Ca
 
 function pythonCallers(url: string, keys: string[], cleanup: AsyncDisposableStack): Caller[] {
   const child = Bun.spawn([PYTHON, `${import.meta.dir}/model-caller.py`, 'mail', url, ...keys], { stdin: 'pipe' })
-  cleanup.defer(async () => void (await child.stdin.end(), await child.exited))
+  cleanup.defer(async () => {
+    await child.stdin.end()
+    await child.exited
+  })
   const output = child.stdout.pipeThrough(new TextDecoderStream()).getReader()
   return keys.map((_, index) => {
     const [add, get, wait, cancel, retry, list] = ['add', 'get', 'wait', 'cancel', 'retry', 'list'].map(

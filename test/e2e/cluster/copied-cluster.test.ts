@@ -23,7 +23,16 @@ test('copies that start with their own --seeds and the same secret never contact
 
     let contacts = 0
     const listeners = originalPorts.map((port) =>
-      Bun.listen({ hostname: '127.0.0.1', port, socket: { open: () => void contacts++, data() {} } }),
+      Bun.listen({
+        hostname: '127.0.0.1',
+        port,
+        socket: {
+          open: () => {
+            contacts++
+          },
+          data() {},
+        },
+      }),
     )
     const ports = NODE_IDS.map(() => findFreePort())
     const shared = ['--cluster-secret-file', join(original.folder, 'secret')]

@@ -49,7 +49,9 @@ test.each<Transport>(['websocket', 'events', 'poll'])(
         return createTicket(transport, rooms)
       },
       onConnected: () => void events.push('connected'),
-      onInterrupted: () => void (events.at(-1) === 'interrupted' || events.push('interrupted')),
+      onInterrupted: () => {
+        if (events.at(-1) !== 'interrupted') events.push('interrupted')
+      },
     })
     const ended = consumer
       .run(({ records }) => void values.push(...records.map(({ value }) => value)))

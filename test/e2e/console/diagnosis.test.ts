@@ -268,7 +268,9 @@ test('a key that may only read one topic sees its queue without errors, controls
   await page.keyboard.press('Enter')
   await page.getByRole('button', { name: 'Sign out' }).waitFor()
   const denied: string[] = []
-  page.on('response', (response) => void (response.status() === 403 && denied.push(response.url())))
+  page.on('response', (response) => {
+    if (response.status() === 403) denied.push(response.url())
+  })
   await openFromOverview('shipping')
   for (const tab of await page.getByRole('navigation', { name: 'Queue sections' }).getByRole('link').all()) {
     await tab.click()

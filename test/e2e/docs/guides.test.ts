@@ -81,7 +81,9 @@ test.each(scripts)('the examples of %s print the documented output', (_, steps) 
       const [, script = '', worker] = BACKGROUND_PATTERN.exec(command) ?? [command, command]
       const printed = await runShellScript(`${SCRIPT_PREAMBLE}\n${script}`, folder, environment)
       if (worker !== undefined)
-        workers.adopt(new ShellRun(worker, folder, environment), async (run) => void (await run.end()))
+        workers.adopt(new ShellRun(worker, folder, environment), async (run) => {
+          await run.end()
+        })
       const outputs = printed.split(COMMAND_SEPARATOR).map(normalizeOutput).filter(Boolean)
       const report = `${code}\nprinted:\n${printed}\ndocumented:\n${output}`
       expect(showsSomeOf(outputs, normalizeOutput(output)), report).toBe(true)

@@ -120,7 +120,9 @@ test('the manual is searchable, accessible, and loads nothing from other hosts',
   const page = await browser.newPage()
   const complaints: string[] = []
   page.on('console', (message) => complaints.push(message.text()))
-  page.on('request', (request) => void (request.url().startsWith(broker.url) || complaints.push(request.url())))
+  page.on('request', (request) => {
+    if (!request.url().startsWith(broker.url)) complaints.push(request.url())
+  })
   await page.goto(`${broker.url}/docs/manual`)
   await page.getByRole('searchbox').fill('dead-letter topic')
   await page.getByRole('link', { name: /^Retry failed and dead jobs › The dead-letter topic/ }).click()

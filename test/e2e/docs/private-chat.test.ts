@@ -28,7 +28,10 @@ async function startSite(
 ): Promise<NginxSite> {
   const spawn = (command: string[], env = {}): void => {
     const child = Bun.spawn(command, { cwd: folder, env: { ...process.env, ...env }, stdout: 'ignore' })
-    stack.defer(async () => (child.kill(), void (await child.exited)))
+    stack.defer(async () => {
+      child.kill()
+      await child.exited
+    })
   }
   cpSync(join(ROOT, 'docs/examples/chat'), folder, { recursive: true })
   const client = join(folder, 'node_modules/naru-client')

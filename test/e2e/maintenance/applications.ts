@@ -23,8 +23,9 @@ function feedWithProducer(stage: Stage, name: string): void {
 /** A client warns if it cannot reach a broker, or if the only broker is stopping or starting. It then continues. */
 function noticeWarnings({ isStandalone }: Stage, { notice }: Tally) {
   const expected = isStandalone ? ['unreachable', 'shutting-down', 'loading'] : ['unreachable']
-  return (warning: Error & { code: string }): void =>
-    void (expected.includes(warning.code) || notice(`warning: ${warning}`))
+  return (warning: Error & { code: string }): void => {
+    if (!expected.includes(warning.code)) notice(`warning: ${warning}`)
+  }
 }
 
 function consume(stage: Stage, name: string, options: Partial<ConsumerOptions>, handleMs = 0): void {
@@ -59,7 +60,9 @@ const group =
   async (stage, name) => {
     const { notice } = await stage.declare(name)
     let isStable = false
-    const report = (event: string) => () => void (isStable && notice(event))
+    const report = (event: string) => () => {
+      if (isStable) notice(event)
+    }
     const callbacks = { onAssigned: report('assigned'), onRevoked: report('revoked'), onLost: report('lost') }
     const owned = [new Set<number>(), new Set<number>()]
     for (const partitions of owned) {

@@ -169,7 +169,14 @@ test('the broker aborts an endless response from a push endpoint, and its memory
       controller.enqueue(piece)
       await new Promise(setImmediate)
     }
-    return new Response(new ReadableStream({ pull, cancel: () => void openCount-- }))
+    return new Response(
+      new ReadableStream({
+        pull,
+        cancel: () => {
+          openCount--
+        },
+      }),
+    )
   }
   const rssBytes = (): number =>
     Number(/VmRSS:\s+(\d+)/.exec(readFileSync(`/proc/${broker.pid}/status`, 'utf8'))![1]) * 1024

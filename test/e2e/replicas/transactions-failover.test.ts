@@ -25,7 +25,8 @@ async function produce(broker: BrokerProcess, path: string, value: number): Prom
   const deadline = Date.now() + WAIT_TIMEOUT_MS
   for (;;) {
     try {
-      return void (await broker.call('POST', path, { value }))
+      await broker.call('POST', path, { value })
+      return
     } catch (error) {
       if (!/"code":"no-leader","outcome":"none"/.test(String(error)) || Date.now() > deadline) throw error
       await Bun.sleep(50)

@@ -17,7 +17,12 @@ testRequiring('127.0.0.2')('a broker connects to the new address of a peer whose
     using _silent = Bun.listen({
       hostname: '127.0.0.2',
       port,
-      socket: { open: () => void silentConnections++, data() {} },
+      socket: {
+        open: () => {
+          silentConnections++
+        },
+        data() {},
+      },
     })
     one.transport.know(2, `http://${NAME}:${port}`)
     await waitForCondition(() => one.complaints.some((line) => line.includes(`${NAME} does not resolve`)))

@@ -76,8 +76,10 @@ export class KafkaCluster {
 
   async #startBroker(id: number): Promise<void> {
     const proxy = this.#proxies.at(id - 1)
-    if (proxy === undefined)
-      return void (await this.cluster.startBroker(id, ['--kafka-port', String(this.#ports[id - 1])]))
+    if (proxy === undefined) {
+      await this.cluster.startBroker(id, ['--kafka-port', String(this.#ports[id - 1])])
+      return
+    }
     const broker = await this.cluster.startBroker(id, [
       '--kafka-port',
       '0',

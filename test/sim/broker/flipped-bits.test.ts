@@ -305,7 +305,9 @@ const flipBitAndCrashOnStart: Corruptor = (rig, path, random) => {
   const { disk } = rig
   const dieAt = random.int(1, 400)
   let calls = 0
-  disk.onCall = () => void (++calls === dieAt && disk.die())
+  disk.onCall = () => {
+    if (++calls === dieAt) disk.die()
+  }
   void rig.starting().catch(() => {})
   rig.pass(3_000)
   const isKilled = random.chance(0.3)

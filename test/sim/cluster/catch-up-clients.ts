@@ -25,8 +25,10 @@ export function makeReadsCold(): Disposable {
 export function createCatchUpClients(cluster: ClusterSimulation, random: SimRandom): SimBrokerClient[] {
   async function step(broker: Broker, name: string): Promise<void> {
     const topic = broker.image.topicNamed(name)
-    if (topic === null)
-      return void (await broker.submit({ kind: 'create-topic', name, partitions: PARTITIONS, replicationFactor: 2 }))
+    if (topic === null) {
+      await broker.submit({ kind: 'create-topic', name, partitions: PARTITIONS, replicationFactor: 2 })
+      return
+    }
     const session = await broker.openProduce(buildProduceRequest(name, { timeoutMs: 500, mayCreate: () => false }))
     if (!(session instanceof ProduceSession)) return
     addRecordsToSession(

@@ -61,8 +61,10 @@ export class DeleteDoneClients {
 
   async #produce({ broker, ledger }: SimClientContext): Promise<void> {
     for (const topic of [TOPIC, DEAD_LETTERS]) ledger.checkedElsewhere.add(topic)
-    if (broker.image.topicNamed(TOPIC) === null)
-      return void (await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 3, config: {} }))
+    if (broker.image.topicNamed(TOPIC) === null) {
+      await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 3, config: {} })
+      return
+    }
     for (const queue of QUEUES.filter((one) => !this.#created.has(one))) {
       const request = { settings: SETTINGS, deadLetterIfNew: null, from: { kind: 'earliest' } } as const
       if ('kind' in (await broker.queues.put({ topic: TOPIC, queue, ...request }))) return
@@ -83,7 +85,10 @@ export class DeleteDoneClients {
     const ask = { recordsMax: 8, bytesMax: 1 << 20, isDone: false, onPark: () => {} }
     const delivery = await broker.queues.receive(address, { ...ask, deadlineMs: broker.monotonicMs() + 50 })
     if (delivery.kind !== 'delivery') return
-    if (delivery.parts.length === 0) return void (await broker.queues.settleDead(address, 'discard-dead', Infinity))
+    if (delivery.parts.length === 0) {
+      await broker.queues.settleDead(address, 'discard-dead', Infinity)
+      return
+    }
     const receipts = decodeDelivery(delivery)
     for (const { value } of receipts) this.#delivered[queue].add(value)
     const fate = this.#cluster.isCalm ? 'ack' : this.#random.pick(['ack', 'ack', 'dead', 'crash'])

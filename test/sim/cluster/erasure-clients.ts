@@ -91,7 +91,12 @@ export class ErasureClients {
       { step: ({ broker }) => this.#redirectResults(broker), thinkMsMean: 10_000 },
       { step: (site) => this.#write(site), thinkMsMean: 150 },
       { step: (site) => this.#writeDelayed(site), thinkMsMean: 1_000 },
-      { step: async ({ broker }) => void (await this.#work(broker, random.pick(QUEUED))), thinkMsMean: 100 },
+      {
+        step: async ({ broker }) => {
+          await this.#work(broker, random.pick(QUEUED))
+        },
+        thinkMsMean: 100,
+      },
       { step: (site) => this.#erase(site), thinkMsMean: cluster.swarm.troubleMs / ERASURES_MAX },
       { step: async () => this.#checkCompleted(), thinkMsMean: 500 },
     ]

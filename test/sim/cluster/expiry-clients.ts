@@ -49,7 +49,8 @@ export class QueueExpiryClients {
     const { broker, ledger } = site
     for (const topic of [TOPIC, DEAD_LETTER_TOPIC]) ledger.checkedElsewhere.add(topic)
     if (broker.image.topicNamed(TOPIC) === null) {
-      return void (await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 1 }))
+      await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 1 })
+      return
     }
     if (!this.#isMade) {
       const from = { kind: 'earliest' } as const

@@ -94,7 +94,8 @@ export class JobResultClients {
         config,
         ...(replicationFactor && { replicationFactor }),
       }
-      return void (await broker.submit({ kind: 'create-topic', ...topic }))
+      await broker.submit({ kind: 'create-topic', ...topic })
+      return
     }
     const random = this.#random
     for (let left = random.int(1, 4); left > 0; left--) {
@@ -135,7 +136,8 @@ export class JobResultClients {
     if (fate === 'crash') return
     if (fate === 'nack' || fate === 'dead') {
       const settlement = { kind: 'nack', delayMs: null, isDead: fate === 'dead', reason: `queue ${queue}` } as const
-      return void (await queues.settle({ ...address, receipts, settlement }))
+      await queues.settle({ ...address, receipts, settlement })
+      return
     }
     if (fate === 'late') await this.#cluster.sleep(this.#random.between(900, 1_100))
     if (site.isDead) return

@@ -122,13 +122,15 @@ export class KafkaClients {
 
   async #connected(broker: Broker, use: (client: WireClient) => Promise<void>): Promise<void> {
     for (const [name, partitions] of Object.entries(PARTITION_COUNTS))
-      if (broker.image.topicNamed(name) === null)
-        return void (await broker.submit({
+      if (broker.image.topicNamed(name) === null) {
+        await broker.submit({
           kind: 'create-topic',
           name,
           partitions,
           config: { idempotencyMs: WINDOW_MS },
-        }))
+        })
+        return
+      }
     const { hasKeys } = this.#cluster.swarm
     if (hasKeys && !broker.image.access.keys.has(PARSED_KEY.id)) return createKey(broker)
     const { clock, meter } = this.#cluster.brokerOf(broker.identity.nodeId)!.life!

@@ -99,7 +99,8 @@ export class KeptJobClients {
             ? { keep: 'queues', archive: 'copy', archiveRetentionMs: 1_000 }
             : { keep: 'queues', cleanup, deleteRetentionMs: 0, compactionLagMsMax: 1_000 }
       const config = { ...keeping, retentionMs: 1_000, segmentMs: 1_000 }
-      return void (await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 2, config }))
+      await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 2, config })
+      return
     }
     const settings = { order: this.#order, leaseMs: 500, attemptsMax: 0, backoffMs: [0] }
     this.#hasQueue ||= !(

@@ -147,7 +147,9 @@ export class KeyIndexClients {
   async #startOperation(site: SimClientContext): Promise<void> {
     this.#running.add(site)
     const running = this.#step(site)
-      .catch((error: unknown) => void (site.isDead || this.#cluster.fail(String(error))))
+      .catch((error: unknown) => {
+        if (!site.isDead) this.#cluster.fail(String(error))
+      })
       .finally(() => this.#running.delete(site))
     await Promise.race([running, site.sleep(PATIENCE_MS)])
   }
@@ -182,7 +184,8 @@ export class KeyIndexClients {
         ...replication,
         config: { ...config, ...this.#tombstoneConfig, ...(minInSyncReplicas && { minInSyncReplicas }) },
       }
-      return void (await site.broker.submit({ kind: 'create-topic', name: topic, ...settings }))
+      await site.broker.submit({ kind: 'create-topic', name: topic, ...settings })
+      return
     }
     if (this.#doubtful.length > 0 && random.chance(0.3)) return this.#send(site, this.#doubtful.shift()!, true)
     const key = this.#pickKey(topic)
@@ -280,7 +283,9 @@ export class KeyIndexClients {
     const { key, operation, request } = write
     const start = isRetry ? ++this.#time : operation.start
     ;(isRetry ? key.retried : key.operations).push(operation)
-    const sendAgain = (): void => void (request.idempotency !== null && this.#doubtful.push(write))
+    const sendAgain = (): void => {
+      if (request.idempotency !== null) this.#doubtful.push(write)
+    }
     const { doubtfulDeletions } = this.#committed[key.topic]
     const attempt = {}
     if (operation.writes === null) doubtfulDeletions.set(attempt, key.name)

@@ -106,8 +106,10 @@ export class PushClients {
   async #produce(site: SimClientContext): Promise<void> {
     const { broker, ledger } = site
     ledger.checkedElsewhere.add(TOPIC)
-    if (broker.image.topicNamed(TOPIC) === null)
-      return void (await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 2 }))
+    if (broker.image.topicNamed(TOPIC) === null) {
+      await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 2 })
+      return
+    }
     if (!this.#hasQueue) {
       const from = { kind: 'earliest' } as const
       const put = await broker.queues.put({ ...QUEUE, settings: SETTINGS, push: PUSH, deadLetterIfNew: null, from })

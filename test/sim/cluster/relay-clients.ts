@@ -40,13 +40,15 @@ export class RelayClients {
     const name = TOPIC
     ledger.checkedElsewhere.add(name)
     const topic = broker.image.topicNamed(name)
-    if (topic === null)
-      return void (await broker.submit({
+    if (topic === null) {
+      await broker.submit({
         kind: 'create-topic',
         name,
         partitions: 1,
         config: { idempotencyMs: WINDOW_MS },
-      }))
+      })
+      return
+    }
     if (topic.nextPartition < PARTITIONS_MAX && random.chance(0.1)) {
       const changes = [
         { kind: 'add-partitions', name, count: topic.partitions.length + 1 },

@@ -185,7 +185,11 @@ export class ResizeClients {
       ...MEMBERS.map((member) => (broker: Broker) => this.#poll(broker, member)),
       (broker) => this.#workInParallel(broker),
     ]
-    this.clients = steps.map((step) => ({ step: async ({ broker }) => void (await step(broker)) }))
+    this.clients = steps.map((step) => ({
+      step: async ({ broker }) => {
+        await step(broker)
+      },
+    }))
   }
 
   /** Whether a write or a resize is in progress. They use several brokers, so they can outlast their step. */
@@ -196,7 +200,10 @@ export class ResizeClients {
   /** Lets each producer send a request. From time to time, it starts a resize and lets them send many. */
   async #write(broker: Broker): Promise<void> {
     const topic = broker.image.topicNamed(TOPIC)
-    if (topic === null) return void (await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 2 }))
+    if (topic === null) {
+      await broker.submit({ kind: 'create-topic', name: TOPIC, partitions: 2 })
+      return
+    }
     const [cluster, random] = [this.#cluster, this.#random]
     const repeat = async (count: number, send: (at: Broker) => Promise<unknown>): Promise<void> => {
       this.#writing++

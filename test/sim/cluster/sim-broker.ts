@@ -73,7 +73,9 @@ export class SimBrokerProcess implements NetworkedProcess {
   readonly pools = new Map<string, () => number>()
   readonly meter: Meter = {
     counter: () => ({ add: () => {} }),
-    gauge: (name, read, labels) => void (name === 'naru_budget_used_bytes' && this.pools.set(labels!['pool'], read)),
+    gauge: (name, read, labels) => {
+      if (name === 'naru_budget_used_bytes') this.pools.set(labels!['pool'], read)
+    },
     histogram: () => ({ observe: () => {} }),
   }
   peer!: Peer

@@ -106,7 +106,10 @@ export class TicketClients {
   async #step(site: SimClientContext): Promise<void> {
     const { broker } = site
     const missing = BACKENDS.filter(({ key }) => broker.image.access.keys.get(key.id) === undefined)
-    if (missing.length > 0) return void (await Promise.all(missing.map((one) => this.#createKey(broker, one))))
+    if (missing.length > 0) {
+      await Promise.all(missing.map((one) => this.#createKey(broker, one)))
+      return
+    }
     const revocation = this.#random.pick(REVOCATIONS)
     const { subject, by, creator } = revocation
     this.#issue(broker, subject)

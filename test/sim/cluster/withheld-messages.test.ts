@@ -77,7 +77,10 @@ test.each(CASES)('if %s is invalid, only its request fails, with %s', (_, kind, 
   const rig = start()
   const { sim, ask } = rig
   let reportCount = 0
-  for (const { life } of sim.brokers) life!.peers.reportWithheld = () => void reportCount++
+  for (const { life } of sim.brokers)
+    life!.peers.reportWithheld = () => {
+      reportCount++
+    }
   const startMs = sim.world.now
   const results = sim.finish(Promise.all([ask({ kind: 'ask-status' }), send(rig), ask({ kind: 'ask-status' })]))
   expect(results.map((result) => result.kind)).toEqual(['status-told', kind, 'status-told'])

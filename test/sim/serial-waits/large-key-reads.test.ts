@@ -66,7 +66,10 @@ test.each(Object.keys(READERS).flatMap((name) => [LEADER, OTHER].map((entry) => 
     using _pools = watch(MemoryPool.prototype, 'reserve', function () {
       if (this.stallMs < Infinity) clientPools.add(this)
     })
-    using _reads = watch(RecordExtractor.prototype, 'copy', () => void (readsFirst ? checks++ : check('read')))
+    using _reads = watch(RecordExtractor.prototype, 'copy', () => {
+      if (readsFirst) checks++
+      else check('read')
+    })
     using _sends = watch(PeerDataTransport.prototype, 'send', (_, { kind }, bytes?: Uint8Array) => {
       if (kind === 'key-result' && bytes?.length > VALUE.length) check('sent')
     })

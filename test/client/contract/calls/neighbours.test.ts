@@ -46,7 +46,10 @@ async function startCutter(): Promise<number> {
     if (draw < 0.25) cutCount++
     if (draw < 0.125) return void socket.destroy()
     const upstream = connect(fixture.broker.port, '127.0.0.1')
-    const cut = (): void => void [socket.destroy(), upstream.destroy()]
+    const cut = (): void => {
+      socket.destroy()
+      upstream.destroy()
+    }
     socket.on('error', cut).pipe(upstream.on('error', cut))
     if (draw < 0.25) upstream.once('data', cut)
     else upstream.pipe(socket)
@@ -71,7 +74,10 @@ async function startNginx(upstreamPort: number): Promise<string> {
       location / { proxy_pass http://127.0.0.1:${upstreamPort}; } } }`,
   )
   const nginx = Bun.spawn([findProgram('nginx')!, '-e', 'stderr', '-p', folder, '-c', join(folder, 'nginx.conf')])
-  stack.defer(async () => void (nginx.kill(), await nginx.exited))
+  stack.defer(async () => {
+    nginx.kill()
+    await nginx.exited
+  })
   const url = `http://127.0.0.1:${port}`
   await waitUntil(() => fetch(`${url}/notice.html`).then(Boolean, () => false))
   return url

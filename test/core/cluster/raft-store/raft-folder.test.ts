@@ -51,7 +51,9 @@ class RaftFolderRig {
     this.folder.listen({
       onStored: (seq) => void (this.stored = seq),
       onEntriesAvailable: () => {},
-      onRefused: () => void this.refusals++,
+      onRefused: () => {
+        this.refusals++
+      },
     })
   }
 

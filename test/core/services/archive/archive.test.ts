@@ -330,9 +330,24 @@ function throwUnavailable(): never {
 }
 
 test.each<[string, (rig: ArchiveRig, call: ArchiveCall) => void]>([
-  ['is full', (_, { kind }) => void (kind === 'put' && throwUnavailable())],
-  ['discards writes', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.delete(name))],
-  ['corrupts writes', ({ archive }, { kind, name }) => void (kind === 'read' && archive.objects.get(name)!.fill(7))],
+  [
+    'is full',
+    (_, { kind }) => {
+      if (kind === 'put') throwUnavailable()
+    },
+  ],
+  [
+    'discards writes',
+    ({ archive }, { kind, name }) => {
+      if (kind === 'read') archive.objects.delete(name)
+    },
+  ],
+  [
+    'corrupts writes',
+    ({ archive }, { kind, name }) => {
+      if (kind === 'read') archive.objects.get(name)!.fill(7)
+    },
+  ],
 ])('reports the archive as unavailable until uploads work again if the storage serves reads but %s', (_, fail) => {
   const rig = new ArchiveRig().start()
   rig.create('t', 1, ARCHIVE_COPY_CONFIG)
@@ -340,7 +355,9 @@ test.each<[string, (rig: ArchiveRig, call: ArchiveCall) => void]>([
   rig.pass(2 * 60_000)
   const start = rig.localStart('t')
   const before = new Set(rig.archive.objects.keys())
-  rig.archive.onCall = (call) => void (before.has(call.name) || fail(rig, call))
+  rig.archive.onCall = (call) => {
+    if (!before.has(call.name)) fail(rig, call)
+  }
   values.push(...rig.fillSegments('t', 2, values.length))
   rig.pass(5_000)
   const { problem } = rig.broker.archives.status!

@@ -47,7 +47,9 @@ describe.each(Object.entries(SCENARIOS))('in %s', (_, { keepMs, oldFiles, merges
   const commands: Record<string, (rig: LocationRig, intercept: Interceptor) => Promise<string | void>> = {
     create: async (rig, intercept) => (await change(rig).backUp(keepMs[1], intercept)).id,
     verify: async (rig, intercept) => expect(await rig.verify(intercept)).toEqual([]),
-    restore: async (rig, intercept) => void (await rig.restore(await oldestPoint(rig), intercept)),
+    restore: async (rig, intercept) => {
+      await rig.restore(await oldestPoint(rig), intercept)
+    },
     async list(rig, intercept) {
       const tool = rig.tool(intercept)
       expect((await describePoints(tool, await openBackup(tool))).damaged).toEqual([])

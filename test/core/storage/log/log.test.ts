@@ -113,7 +113,6 @@ test('offsetAtTime returns the first batch appended at or after the timestamp', 
     rig.settle()
     rig.clock.pass(10)
   }
-  const find = (ms: number) => rig.clock.run(Promise.resolve(rig.log.offsetAtTime(ms)))
   for (const reopened of [false, true]) {
     if (reopened) rig.clock.run(rig.log.close())
     const log = reopened ? rig.next().open() : rig
@@ -124,7 +123,6 @@ test('offsetAtTime returns the first batch appended at or after the timestamp', 
     }
     expect(find(0)).toBe(0)
   }
-  void find
 })
 
 test('the log reports the epoch of each offset and the end offset of each epoch, also after a restart', () => {

@@ -107,7 +107,9 @@ test('large batches appended in one tick are written with one write per segment'
   const rig = openRigWithCache(0)
   const values = Array.from({ length: 5 }, (_, i) => String(i).repeat(60_000))
   let writeCount = 0
-  rig.disk.onCall = ({ kind, path }) => void (kind === 'write' && path.endsWith('.log') && writeCount++)
+  rig.disk.onCall = ({ kind, path }) => {
+    if (kind === 'write' && path.endsWith('.log')) writeCount++
+  }
   for (const value of values) rig.append(value)
   rig.settle()
   expect(writeCount).toBe(2)

@@ -125,7 +125,9 @@ test('a power loss at any disk call during a repair corrupts no other batch, and
     verify(rig)
     const [{ offset, nextReadableOffset }] = rig.log.damages
     const firstCall = rig.disk.calls
-    rig.disk.onCall = (_, number) => void (number === firstCall + dieAt && rig.disk.die())
+    rig.disk.onCall = (_, number) => {
+      if (number === firstCall + dieAt) rig.disk.die()
+    }
     void rig.log.repairer.repair(rig.log.damage!, [sourceOf(source)], () => {}).catch(() => {})
     do drainMicrotasks()
     while (rig.clock.world.step())

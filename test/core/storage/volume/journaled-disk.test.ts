@@ -231,7 +231,9 @@ describe('JournaledDisk crash recovery', () => {
     expect(whole.calls).toBeGreaterThan(20)
     for (let crashAt = 1; crashAt <= whole.calls; crashAt++) {
       const replaying = first.kill()
-      runUntil(replaying, crashAt, async () => void (await openJournaledDisk(replaying)))
+      runUntil(replaying, crashAt, async () => {
+        await openJournaledDisk(replaying)
+      })
       const next = replaying.powerLoss(randomPowerLossPolicy(random))
       next.clock.run(openJournaledDisk(next))
       script.check(next)
@@ -370,7 +372,9 @@ describe('JournaledDisk', () => {
       const journaled = clock.run(openJournaledDisk(disk))
       clock.run(rounds(journaled, clock.run(manyOn(journaled, 30)), 2))
       let calls = 0
-      disk.onCall = () => void (++calls === dieAt && disk.die())
+      disk.onCall = () => {
+        if (++calls === dieAt) disk.die()
+      }
       journaled.remove('0.log')
       clock.pass(10)
       isOver = !disk.isDead

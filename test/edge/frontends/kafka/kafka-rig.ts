@@ -27,7 +27,10 @@ export function override(target: object, values: object): Disposable {
   for (const [name, value] of Object.entries(values)) {
     const own = Object.getOwnPropertyDescriptor(target, name)
     Object.defineProperty(target, name, { value, configurable: true, writable: true })
-    restore.defer(() => void (own ? Object.defineProperty(target, name, own) : Reflect.deleteProperty(target, name)))
+    restore.defer(() => {
+      if (own) Object.defineProperty(target, name, own)
+      else Reflect.deleteProperty(target, name)
+    })
   }
   return restore
 }

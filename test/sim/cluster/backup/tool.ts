@@ -154,10 +154,12 @@ export function connectTool(request: BrokerRequester, clock: SimClock): RunningC
   return {
     address: 'simulated',
     takeCut: (backup) => retry(null, ({ backups }) => backups.takeCut(backup)),
-    updateLease: async (backup, isReleased) =>
-      void (await request(null, ({ backups }) => backups.updateLease(backup, isReleased))),
-    reportCompletion: async (_, createdAt) =>
-      void (await request(null, ({ backups }) => backups.recordCompletion(createdAt))),
+    updateLease: async (backup, isReleased) => {
+      await request(null, ({ backups }) => backups.updateLease(backup, isReleased))
+    },
+    reportCompletion: async (_, createdAt) => {
+      await request(null, ({ backups }) => backups.recordCompletion(createdAt))
+    },
     read: (read) => retry(read, ({ backups }) => backups.read(read)),
     restore(step) {
       const whole = { topics: [], metadata: [], finish: [], ...step }

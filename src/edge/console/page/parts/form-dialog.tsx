@@ -110,7 +110,9 @@ export function FormError() {
   const error = useContext(UnplacedError)
   const end = useRef<HTMLSpanElement>(null)
   // In a long form, the error can be far from the field in which Enter was pressed.
-  useEffect(() => void (error && end.current?.previousElementSibling?.scrollIntoView({ block: 'nearest' })), [error])
+  useEffect(() => {
+    if (error) end.current?.previousElementSibling?.scrollIntoView({ block: 'nearest' })
+  }, [error])
   return (
     <>
       <ErrorNotice error={error} />

@@ -28,7 +28,9 @@ export function PauseControls({ queue, onChange }: { queue: Queue; onChange: () 
   // Once the queue's state is known again or has changed, an earlier error says nothing about it.
   const [outdated, setOutdated] = useState<Error | null>(null)
   const isCurrent = !isStale(queue)
-  useEffect(() => void (isCurrent && setOutdated(toggle.error)), [isCurrent, queue.paused])
+  useEffect(() => {
+    if (isCurrent) setOutdated(toggle.error)
+  }, [isCurrent, queue.paused])
   const untilMs = parseDateTimeInput(until ?? '')
   const pausePath = Number.isNaN(untilMs)
     ? null

@@ -52,7 +52,9 @@ test('a description takes the backlog and the time of its oldest job from one re
 test('a redrive waits for two syncs, and a crash after it brings no failure back', () => {
   const rig = withDeadJobs(1)
   let syncs = 0
-  rig.disk.onCall = ({ kind }) => void (kind === 'sync' && syncs++)
+  rig.disk.onCall = ({ kind }) => {
+    if (kind === 'sync') syncs++
+  }
   redrive(rig, 0)
   expect(syncs).toBe(2)
   rig.crash()

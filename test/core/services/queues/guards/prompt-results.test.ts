@@ -21,7 +21,9 @@ class ResultsRig extends GuardRig {
     super({ syncMs: () => SYNC_MS })
     this.start().create('jobs').create('results', 1, { keyIndex: 'on' }).create('other', 1, { keyIndex: 'on' })
     this.put({ results: 'results', deadLetter: null, leaseMs: 600_000 })
-    this.disk.onCall = ({ kind }) => void (kind === 'sync' && this.syncs++)
+    this.disk.onCall = ({ kind }) => {
+      if (kind === 'sync') this.syncs++
+    }
   }
 
   addJobs(...ids: number[]): this {

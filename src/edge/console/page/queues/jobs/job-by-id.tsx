@@ -32,7 +32,9 @@ export function JobByIdPanel({ queue, id, onChange }: { queue: Queue; id: string
   }
   const run = useAsyncAction(async () => report(await runDelayedJob(queue, summary!)))
   const link = answer?.job ? linkToFoundJob(queue, id, answer) : null
-  useEffect(() => void (link !== null && !isCancelling && replaceRoute(link)), [link, isCancelling])
+  useEffect(() => {
+    if (link !== null && !isCancelling) replaceRoute(link)
+  }, [link, isCancelling])
   return (
     <aside ref={panel} class="panel" aria-label="Job" tabIndex={-1}>
       <header>

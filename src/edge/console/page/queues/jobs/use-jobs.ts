@@ -60,7 +60,9 @@ export function useJobs(path: string, version: string): JobPages {
   }
   useEffect(() => {
     void load(empty)
-    return () => void loads.latest++
+    return () => {
+      loads.latest++
+    }
   }, [path])
   useEffect(() => {
     if (!isLoading && loaded.requests <= 1 && loads.version !== version) void load(empty)
