@@ -81,8 +81,9 @@ const UNKNOWN_WORD = /^unknown (?:command|option) '([^'=]+)[^']*'/
 
 /** Returns Commander's error message for `command`, with a better suggestion if there is one. */
 export function explainGuess(command: Command, message: string): string {
+  // Commander lists the arguments, which can include a misplaced secret.
   if (message.startsWith('too many arguments'))
-    return message + formatMeanings(findPhraseMeanings(command, command.args[0]))
+    return message.replace(/: .*/s, '.') + formatMeanings(findPhraseMeanings(command, command.args[0]))
   const match = UNKNOWN_WORD.exec(message)
   if (match === null) return message
   const [complaint, word] = match
