@@ -36,7 +36,6 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: nightly-${{ matrix.suite }}
-      - run: apt-get update -qq && apt-get install -qq -y python3-venv python3-pip
       - name: Install the compilers for the generated clients, the Go examples and the second S3 server
         if: contains(fromJSON('["generated", "archive", "languages", "sqs", "kafka", "large_records"]'), matrix.suite)
         run: |

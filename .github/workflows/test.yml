@@ -26,8 +26,6 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: test-${{ matrix.part }}
-      # Without this package, the script skips the steps that need a Python environment.
-      - run: apt-get update -qq && apt-get install -qq -y python3-venv
       - run: ./scripts/test --full --part ${{ matrix.part }}
   macos:
     runs-on: macos-15

@@ -10,6 +10,11 @@ runs:
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
+    # The images have an older Python.
+    - run: |
+        micromamba create -y -q -p "$RUNNER_TEMP/python" -c conda-forge python=3.15 pip
+        echo "$RUNNER_TEMP/python/bin" >> "$GITHUB_PATH"
+      shell: bash
     - run: git config --global --add safe.directory "$PWD"
       shell: bash
     - uses: actions/cache@v4
