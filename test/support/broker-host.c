@@ -23,16 +23,16 @@
 #include <time.h>
 #include <unistd.h>
 
-#define REAL(name) ({ static __typeof__(name) *real; real ? real : (real = dlsym(RTLD_NEXT, #name)); })
+#define REAL(name) ({ static typeof(name) *real; real ? real : (real = dlsym(RTLD_NEXT, #name)); })
 
 // The fields are in the order in which `BrokerHost.set` writes them.
 static volatile struct {
   double sync_ms, read_ms, is_disk_hung, free_bytes, clock_offset_ms, cold_read_ms;
 } normal = {.free_bytes = -1}, *conditions = &normal;
 
-__attribute__((constructor)) static void map_conditions(void) {
+[[gnu::constructor]] static void map_conditions() {
   int fd = open(getenv("HOST_CONDITIONS_FILE"), O_RDONLY);
-  conditions = mmap(NULL, sizeof normal, PROT_READ, MAP_SHARED, fd, 0);
+  conditions = mmap(nullptr, sizeof normal, PROT_READ, MAP_SHARED, fd, 0);
   if (conditions == MAP_FAILED) abort();
   close(fd);
 }
@@ -43,7 +43,7 @@ static void sleep_ms(double ms) {
   while (ns > 0 && nanosleep(&left, &left) < 0 && errno == EINTR) {}
 }
 
-static void delay_sync(void) {
+static void delay_sync() {
   while (conditions->is_disk_hung) sleep_ms(10);
   sleep_ms(conditions->sync_ms);
 }
@@ -68,34 +68,34 @@ static void resume_call(uint64_t id, int error) {
 
 static void start_thread(void *(*run)(void *), void *argument) {
   pthread_t thread;
-  if (pthread_create(&thread, NULL, run, argument) != 0) abort();
+  if (pthread_create(&thread, nullptr, run, argument) != 0) abort();
   pthread_detach(thread);
 }
 
 static void *delay_read(void *id) {
   sleep_ms(conditions->read_ms ?: conditions->cold_read_ms);
   resume_call((uint64_t)id, 0);
-  return NULL;
+  return nullptr;
 }
 
-static int is_append(struct seccomp_data *call) {
+static bool is_append(struct seccomp_data *call) {
   struct stat file;
   return fstat(call->args[0], &file) == 0 && (off_t)call->args[3] >= file.st_size;
 }
 
-static void *handle_calls(void *unused) {
+[[noreturn]] static void *handle_calls(void *) {
   for (;;) {
-    struct seccomp_notif call = {0};
+    struct seccomp_notif call = {};
     if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call) != 0) continue;
-    int is_read = call.data.nr == SYS_pread64;
-    int is_slow = conditions->read_ms > 0 || (conditions->cold_read_ms > 0 && call.pid != getpid());
+    bool is_read = call.data.nr == SYS_pread64;
+    bool is_slow = conditions->read_ms > 0 || (conditions->cold_read_ms > 0 && call.pid != getpid());
     if (is_read && is_slow) start_thread(delay_read, (void *)call.id);
     else resume_call(call.id, !is_read && conditions->free_bytes == 0 && is_append(&call.data) ? ENOSPC : 0);
   }
 }
 
 // Bun reads and writes files without the C library, so a seccomp filter passes those calls to a thread of this process.
-__attribute__((constructor)) static void intercept_file_calls(void) {
+[[gnu::constructor]] static void intercept_file_calls() {
   // The filter would outlive its thread when `taskset` executes the broker.
   if (!INTERCEPTS_FILE_CALLS || strcmp(program_invocation_short_name, "taskset") == 0) return;
   struct sock_filter filter[] = {
@@ -110,7 +110,7 @@ __attribute__((constructor)) static void intercept_file_calls(void) {
   prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
   listener = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_NEW_LISTENER, &program);
   if (listener < 0) err(1, "could not install the seccomp filter");
-  start_thread(handle_calls, NULL);
+  start_thread(handle_calls, nullptr);
 }
 
 int statfs(const char *path, struct statfs *volume) {

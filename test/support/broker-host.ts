@@ -94,7 +94,7 @@ function affectsFileCalls({ readMs, coldReadMs, freeBytes }: HostConditions): bo
 function compileLibrary(path: string, interceptsFileCalls: boolean): void {
   const source = join(import.meta.dir, 'broker-host.c')
   const macros = [`-DPEER_ADDRESS="${PEER_ADDRESS}"`, `-DINTERCEPTS_FILE_CALLS=${Number(interceptsFileCalls)}`]
-  const command = ['cc', '-shared', '-fPIC', '-pthread', ...macros, source, '-o', path, '-ldl']
+  const command = ['cc', '-std=gnu23', '-shared', '-fPIC', '-pthread', ...macros, source, '-o', path]
   const { success, stderr } = Bun.spawnSync(command)
   if (!success) throw new Error(`could not compile ${source}:\n${stderr.toString()}`)
 }

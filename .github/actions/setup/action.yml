@@ -15,6 +15,12 @@ runs:
         micromamba create -y -q -p "$RUNNER_TEMP/python" -c conda-forge python=3.15 pip
         echo "$RUNNER_TEMP/python/bin" >> "$GITHUB_PATH"
       shell: bash
+    - name: Install a compiler for C23, which the container's GCC lacks
+      if: runner.os == 'Linux'
+      run: |
+        micromamba create -y -q -p /opt/gcc -c conda-forge gcc=16 sysroot_linux-64=2.34
+        ln -s /opt/gcc/bin/cc /usr/local/bin/cc
+      shell: bash
     - run: git config --global --add safe.directory "$PWD"
       shell: bash
     - uses: actions/cache@v4
