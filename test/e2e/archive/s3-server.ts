@@ -23,7 +23,7 @@ interface S3ServerProgram {
 }
 
 const MOTO_DIR = join(TOOLS_DIR, 'moto-5.2.7')
-const VERSITYGW_DIR = join(TOOLS_DIR, 'versitygw-1.8.0')
+const VERSITYGW_DIR = join(TOOLS_DIR, 'versitygw-1.12.0')
 const PROGRAMS: Readonly<Record<string, S3ServerProgram>> = {
   moto: {
     path: join(MOTO_DIR, 'bin/moto_server'),
@@ -38,14 +38,14 @@ const PROGRAMS: Readonly<Record<string, S3ServerProgram>> = {
         '--no-compile',
         'moto[s3]==5.2.7',
         'flask==3.1.3',
-        'flask-cors==6.0.5',
+        'flask-cors==6.1.0',
       ],
     ],
     arguments: (port) => ['-p', String(port)],
   },
   versitygw: {
     path: join(VERSITYGW_DIR, 'versitygw'),
-    installs: [['env', `GOBIN=${VERSITYGW_DIR}`, 'go', 'install', 'github.com/versity/versitygw/cmd/versitygw@v1.8.0']],
+    installs: [['env', `GOBIN=${VERSITYGW_DIR}`, 'go', 'install', 'github.com/versity/versitygw/cmd/versitygw@v1.12.0']],
     arguments: (port, folder) => [
       '--quiet',
       '--port',
