@@ -2,13 +2,16 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"example/naru"
 	"fmt"
 	"log"
+	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -16,7 +19,7 @@ import (
 const sessionSeconds = 45
 const group = "/v1/groups/billing"
 
-var name = naru.RandomName()
+var name = rand.Text()
 var member = group + "/members/" + name
 
 // The context ends if the group has removed this member.
@@ -47,11 +50,7 @@ func process(stopping context.Context, client *naru.Client, records []naru.Recor
 	if count == 0 {
 		return 0, err
 	}
-	var offsets []naru.Object
-	for _, offset := range latest {
-		offsets = append(offsets, offset)
-	}
-	commit := naru.Object{"member": name, "offsets": offsets}
+	commit := naru.Object{"member": name, "offsets": slices.Collect(maps.Values(latest))}
 	return count, errors.Join(err, client.Call(stopping, "PUT", group+"/offsets", commit, nil))
 }
 

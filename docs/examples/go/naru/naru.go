@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,8 +35,8 @@ func (e *Error) Error() string { return e.Code + ": " + e.Detail }
 
 // HasCode reports whether err is an Error with the given code.
 func HasCode(err error, code string) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Code == code
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Code == code
 }
 
 type Client struct {
@@ -97,7 +96,7 @@ func (c *Client) retry(ctx context.Context, method, path string, body Object, re
 		header.Set("Authorization", "Bearer "+c.key)
 	}
 	if strings.HasSuffix(path, "/records") {
-		header.Set("Idempotency-Key", RandomName()) // A retry does not store the records again.
+		header.Set("Idempotency-Key", rand.Text()) // A retry does not store the records again.
 	}
 	if strings.Contains(path, "/receive?") {
 		host, _ := os.Hostname()
@@ -105,8 +104,7 @@ func (c *Client) retry(ctx context.Context, method, path string, body Object, re
 	}
 	for delay := 100 * time.Millisecond; ; delay = min(2*delay, 2*time.Second) {
 		err := c.send(ctx, method, path, header, body, result)
-		var e *Error
-		if !errors.As(err, &e) || !e.Retryable || ctx.Err() != nil {
+		if e, ok := errors.AsType[*Error](err); !ok || !e.Retryable || ctx.Err() != nil {
 			return err
 		}
 		log.Printf("retrying %s %s: %v", method, path, err)
@@ -132,8 +130,8 @@ func (c *Client) send(ctx context.Context, method, path string, header http.Head
 	request.Header = header
 	response, err := c.http.Do(request)
 	if err != nil {
-		var untrusted *tls.CertificateVerificationError
-		return &Error{"unreachable", err.Error(), !errors.As(err, &untrusted)}
+		_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+		return &Error{"unreachable", err.Error(), !untrusted}
 	}
 	defer response.Body.Close()
 	content, err := io.ReadAll(response.Body)
@@ -167,20 +165,11 @@ func (c *Client) KeepAlive(every time.Duration, path string, body Object) (ctx c
 			attempt, cancel := context.WithTimeout(ctx, every)
 			err := c.retry(attempt, "POST", path, body, nil)
 			cancel()
-			var e *Error
-			if errors.As(err, &e) && !e.Retryable {
+			if e, ok := errors.AsType[*Error](err); ok && !e.Retryable {
 				log.Printf("POST %s failed: %v", path, err)
 				stop()
 			}
 		}
 	}()
 	return ctx, stop
-}
-
-func RandomName() string {
-	name := make([]byte, 16)
-	if _, err := rand.Read(name); err != nil {
-		panic(err)
-	}
-	return hex.EncodeToString(name)
 }
