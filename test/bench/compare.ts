@@ -239,7 +239,7 @@ function parseExistingFile(path: string): string {
 const program = new Command('scripts/compare')
   .description(
     'Measure dist/naru (or NARU_BINARY) beside Kafka, NATS JetStream, Redis and BullMQ. Run it on an idle Linux ' +
-      'machine that has Go, Java 17, Maven, strace, HAProxy, micromamba and npm. Relative paths start at the repository root.',
+      'machine that has Go, Java 25, Maven, strace, HAProxy, micromamba and npm. Relative paths start at the repository root.',
   )
   .option(
     '--only <names>',

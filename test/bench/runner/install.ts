@@ -6,7 +6,7 @@ import { runCommand } from './processes.ts'
 
 export const VERSIONS = {
   kafka: '4.4.0',
-  nats: '2.15.3',
+  nats: '2.15.4',
   natsClient: '3.4.0',
   redis: '8.8.0',
   bullmq: '6.9.14',

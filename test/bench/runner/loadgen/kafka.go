@@ -137,7 +137,7 @@ func (kafkaDriver) createTopic() ([]int, error) {
 
 	topic := kmsg.CreateTopicsRequestTopic{Topic: spec.Topic, NumPartitions: int32(spec.Partitions), ReplicationFactor: int16(spec.Replicas)}
 	if spec.IsSynced {
-		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: kmsg.StringPtr("1")}}
+		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: new("1")}}
 	}
 	create := kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}
 	created, err := create.RequestWith(ctx, client)
