@@ -16,7 +16,7 @@ async fn main() {
     let produced = records_api::produce(
         &client, NAME, body,
         None, None, None, None, None, None, None, None, None, None, None, None, None, None, None, None,
-        None, None, None, None, None, None, None, None,
+        None, None, None, None, None, None, None, None, None, None, None, None, None,
     );
     assert_eq!(produced.await.unwrap().count, 3);
 
