@@ -41,4 +41,10 @@ jobs:
         run: |
           micromamba create -y -q -p /opt/compilers -c conda-forge go-nocgo maven openjdk rust
           echo /opt/compilers/bin >> "$GITHUB_PATH"
+      - name: Install the Python of Quix Streams
+        if: matrix.suite == 'kafka'
+        run: |
+          version=$(cat test/nightly/kafka/.python-version)
+          micromamba create -y -q -p /opt/quix-python -c conda-forge "python=$version"
+          ln -s "/opt/quix-python/bin/python$version" /usr/local/bin
       - run: ./scripts/nightly ${{ matrix.suite }}

@@ -1,8 +1,6 @@
 // The Java client behind the line protocol of client-process.ts.
 
-import java.io.*;
-import java.time.Duration;
-import java.util.*;
+import module java.base;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.serialization.*;
@@ -21,26 +19,25 @@ public class JavaClient {
     return settings;
   }
 
-  public static void main(String[] args) throws Exception {
+  void main(String[] args) {
     var settings = connectionSettings();
     if (args[0].equals("produce")) produce(settings, args[1], args[2]);
     else consume(settings, args[1], args[2], args[0].equals("follow"));
   }
 
-  static void produce(Map<String, Object> settings, String topic, String codec) throws IOException {
+  static void produce(Map<String, Object> settings, String topic, String codec) {
     settings.put("compression.type", codec);
-    var input = new BufferedReader(new InputStreamReader(System.in));
     try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
-      for (String line; (line = input.readLine()) != null; ) {
+      for (String line; (line = IO.readln()) != null; ) {
         if (line.isEmpty()) {
           producer.flush();
-          System.out.println("flushed");
+          IO.println("flushed");
           continue;
         }
         var fields = line.split(" ");
         var record = new ProducerRecord<>(topic, decode(fields[0]), decode(fields[1]));
         record.headers().add("h", decode(fields[2]));
-        producer.send(record, (metadata, error) -> {
+        producer.send(record, (_, error) -> {
           if (error == null) return;
           error.printStackTrace();
           Runtime.getRuntime().halt(1);
@@ -56,11 +53,11 @@ public class JavaClient {
       consumer.subscribe(List.of(topic));
       while (true) {
         for (var record : consumer.poll(Duration.ofSeconds(1))) {
-          System.out.println(record.partition() + " " + record.offset() + " " + encode(record.key()) + " "
+          IO.println(record.partition() + " " + record.offset() + " " + encode(record.key()) + " "
               + encode(record.value()) + " " + encode(record.headers().lastHeader("h").value()));
           if (Arrays.equals(record.value(), "end".getBytes())) return;
         }
-        if (follows) for (var partition : consumer.assignment()) System.out.println("position " + consumer.position(partition));
+        if (follows) for (var partition : consumer.assignment()) IO.println("position " + consumer.position(partition));
       }
     }
   }
