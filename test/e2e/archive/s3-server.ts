@@ -45,7 +45,9 @@ const PROGRAMS: Readonly<Record<string, S3ServerProgram>> = {
   },
   versitygw: {
     path: join(VERSITYGW_DIR, 'versitygw'),
-    installs: [['env', `GOBIN=${VERSITYGW_DIR}`, 'go', 'install', 'github.com/versity/versitygw/cmd/versitygw@v1.12.0']],
+    installs: [
+      ['env', `GOBIN=${VERSITYGW_DIR}`, 'go', 'install', 'github.com/versity/versitygw/cmd/versitygw@v1.12.0'],
+    ],
     arguments: (port, folder) => [
       '--quiet',
       '--port',
