@@ -105,6 +105,8 @@ test('topics keep their partitions, order, settings and JSON types, and a moved 
   }
   await mirror.until(async () => (await standby.readAll('outbound')).length > 0)
   await catchUp()
+  // The test chose the partitions of the Kafka records, so no partitioner of Kafka describes them.
+  expect(await brokers.broker.cli('topic', 'alter', 'outbound', '--partitioner', 'naru')).toMatchObject({ code: 0 })
   const valueOf = (i: number): unknown => [{ i }, [i], i, String(i), `{"text":${i}}`, i % 4 === 1][i % 6]
   const feeder = cleanup.use(
     new Feeder(brokers.cluster, 'outbound', (i) => ({ key: String(i % 17), value: valueOf(i) })),
