@@ -246,3 +246,37 @@ test('names the call that lists delayed jobs, and the one that adds several jobs
   const bulk = await fetch(`${jobs}/bulk`, { method: 'POST', body: '[1]' })
   expect(await bulk.text()).toContain('POST /v1/queues/hinted/jobs?split=array')
 })
+
+test('requests that race to create a queue all succeed', async () => {
+  const statuses = new Set<number>()
+  for (let round = 0; round < 20; round++) {
+    const add = async (_: unknown, index: number): Promise<void> => {
+      await Bun.sleep(index)
+      statuses.add((await fetch(`${broker.url}/v1/queues/raced-${round}/jobs`, { method: 'POST', body: 'a' })).status)
+    }
+    await Promise.all(Array.from({ length: 16 }, add))
+  }
+  expect([...statuses]).toEqual([201])
+})
+
+test('a worker waits for a broker that is not ready to declare its queue', async () => {
+  const refusals = ['loading', 'no-leader']
+  using proxy = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    fetch(request) {
+      const code = request.method === 'PUT' ? refusals.shift() : undefined
+      const { pathname, search } = new URL(request.url)
+      if (code === undefined) return fetch(new Request(broker.url + pathname + search, request), { decompress: false })
+      const headers = { 'content-type': 'application/problem+json' }
+      return Response.json({ code, detail: 'Not yet', outcome: 'none', retryable: true }, { status: 503, headers })
+    },
+  })
+  await naru('job add patient a --id a')
+  await using worker = Bun.spawn([binaryPath(), 'work', 'patient', '--server', proxy.url.origin, '--', 'cat'], {
+    stdout: 'ignore',
+    stderr: 'ignore',
+  })
+  await waitUntil(async () => worker.exitCode !== null || (await naru('job result patient a')).code === 0)
+  expect([worker.exitCode, refusals]).toEqual([null, []])
+})

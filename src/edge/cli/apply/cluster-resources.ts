@@ -3,7 +3,7 @@
 import type { Queue, ScheduleList, Topic, TopicList, WebhookList } from '../../../../openapi/client/types.gen.ts'
 import { CronPutOpenApiSchema } from '../../frontends/api/schedules/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
-import { parseJsonPreservingNumbers } from '../exact-json.ts'
+import { callWithRetries } from '../retried-call.ts'
 import { CommandError, EXIT_CODES } from '../output.ts'
 import {
   defaultsOf,
@@ -16,27 +16,7 @@ import {
   withDefaults,
 } from './resources.ts'
 
-const RETRY_TIMEOUT_MS = 30_000
-const RETRY_DELAY_MS = 200
 const CONCURRENT_TOPICS = 16
-
-/** Sends an idempotent request, and repeats it while the broker reports a temporary error such as an election. */
-export async function callWithRetries<Result>(
-  api: ApiClient,
-  method: string,
-  path: string,
-  body?: Settings,
-): Promise<Result> {
-  const deadline = performance.now() + RETRY_TIMEOUT_MS
-  for (;;) {
-    try {
-      return await api.call<Result>(method, path, body, parseJsonPreservingNumbers)
-    } catch (error) {
-      if (!(error instanceof BrokerResponseError && error.isRetryable) || performance.now() > deadline) throw error
-      await Bun.sleep(RETRY_DELAY_MS)
-    }
-  }
-}
 
 export async function listTopicNames(api: ApiClient): Promise<string[]> {
   const names: string[] = []

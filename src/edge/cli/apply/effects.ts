@@ -20,7 +20,7 @@ import {
 import { DEFAULT_QUEUE_SETTINGS, type QueueSettings } from '../../../core/services/queues/index.ts'
 import type { PlanView } from '../../wire/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
-import { callWithRetries } from './cluster-resources.ts'
+import { callWithRetries } from '../retried-call.ts'
 import { beginsToPush, requireStatedTagsOfOthers } from './guards.ts'
 import { targetsOf } from './job-queues.ts'
 import type { Step } from './plan.ts'

@@ -4,7 +4,7 @@
 import { jobQueueTopicsOf } from '../../../core/foundation/base/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { CommandError } from '../output.ts'
-import { callWithRetries } from './cluster-resources.ts'
+import { callWithRetries } from '../retried-call.ts'
 import { filterSettings, groupOf, labelOf, type Resource, type Settings } from './resources.ts'
 
 /** The settings whose defaults the broker chooses when it creates the queue. They stay as they are if omitted. */

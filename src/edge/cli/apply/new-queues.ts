@@ -2,7 +2,7 @@
 
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
 import { CommandError, formatRecordCount } from '../output.ts'
-import { callWithRetries } from './cluster-resources.ts'
+import { callWithRetries } from '../retried-call.ts'
 import type { Step } from './plan.ts'
 import { apiPathOf, groupOf, labelOf, type Resource } from './resources.ts'
 

@@ -4,7 +4,7 @@
 
 import { adoptDefaults, resolveTopicConfig, TOPIC_SETTINGS } from '../../../core/cluster/metadata/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
-import { callWithRetries } from './cluster-resources.ts'
+import { callWithRetries } from '../retried-call.ts'
 import {
   apiPathOf,
   differingSettings,
