@@ -64,11 +64,11 @@ export async function sendHedged<Result>(hedge: Hedge<Result>): Promise<Result[]
 /** Looks for a live connection for up to `timeoutMs`, and closes the dead ones that it has tried. */
 export async function checkConnection(url: string, stopping: StopSignal, timeoutMs: number): Promise<void> {
   const ended = new StopController()
-  await sleep(
-    Math.min(timeoutMs, HEDGE_AFTER_MS),
-    stopping,
-    (wake) => void findLiveConnection(url, ended, wake).then(wake),
-  )
+  await sleep(Math.min(timeoutMs, HEDGE_AFTER_MS), stopping, (wake) => {
+    // The calls of a burst need a connection each, and would otherwise wait for each other's turns.
+    if (searchedUrls.has(url)) isPrompt(url, ended).then(wake, wake)
+    void findLiveConnection(url, ended, wake).then(wake)
+  })
   ended.abort(null)
 }
 

@@ -245,3 +245,32 @@ for (const group of [undefined, 'g'])
       if (event === 'a change of network') expect(interruptions).toBe(0)
     },
   )
+
+test('the calls of a burst after a pause check their connections at the same time', async () => {
+  const CALLS = 32
+  const allProbed = Promise.withResolvers<void>()
+  const probesAtCalls: number[] = []
+  let probes = 0
+  using server = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    async fetch(request) {
+      const { pathname } = new URL(request.url)
+      if (pathname !== '/healthz') probesAtCalls.push(probes)
+      else if (++probes < CALLS) await allProbed.promise
+      else allProbed.resolve()
+      return fetch(new Request(fixture.url + pathname, request), { decompress: false })
+    },
+  })
+  await broker.setUp('PUT', '/v1/queues/burst', {})
+  await using admin = new Admin({ brokers: server.url.origin })
+  await admin.pauseQueue('burst', 'burst')
+  setSystemTime(Date.now() + HOUR_MS)
+  try {
+    await Promise.all(Array.from({ length: CALLS }, () => admin.pauseQueue('burst', 'burst')))
+  } finally {
+    setSystemTime()
+    allProbed.resolve()
+  }
+  expect(probesAtCalls[1]).toBeGreaterThanOrEqual(CALLS)
+})
