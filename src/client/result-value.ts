@@ -5,22 +5,23 @@ import { decodeBase64, encodeBase64 } from './base64.ts'
 import { NaruError } from './naru-error.ts'
 import { bytesOf, jsonOf } from './value-encoder.ts'
 
-const { bytes: BYTES, notStored: NOT_STORED, literal: LITERAL } = RESULT_WRAPPERS
 const WRAPPER_START = /^\{"naru:(bytes|not-stored|value)":/
 const REASON_CHARS_MAX = 300
 
 /** Returns the JSON to store, or undefined if there is no value. Throws if JSON cannot hold the value. */
 export function encodeResultValue(value: unknown): string | undefined {
   const bytes = bytesOf(value)
-  if (bytes !== null) return `{"${BYTES}":"${encodeBase64(bytes)}"}`
+  if (bytes !== null) return `{"${RESULT_WRAPPERS.bytes}":"${encodeBase64(bytes)}"}`
   const json = jsonOf(value)
   if (json === undefined && value !== undefined) throw new TypeError(`a ${typeof value} cannot be serialized as JSON`)
   const isLookalike = json !== undefined && WRAPPER_START.test(json) && unwrapResult(JSON.parse(json)) !== null
-  return isLookalike ? `{"${LITERAL}":${json}}` : json
+  return isLookalike ? `{"${RESULT_WRAPPERS.literal}":${json}}` : json
 }
 
 export function encodeMissingResult(reason: string): string {
-  return JSON.stringify({ [NOT_STORED]: reason.slice(0, REASON_CHARS_MAX).replace(/\p{Surrogate}/gu, '') })
+  return JSON.stringify({
+    [RESULT_WRAPPERS.notStored]: reason.slice(0, REASON_CHARS_MAX).replace(/\p{Surrogate}/gu, ''),
+  })
 }
 
 /** Returns the value, or the reason why it was not stored. */
@@ -46,7 +47,9 @@ export function requireResultValue(stored: unknown): unknown {
 export function parserOfResults(parse: (json: string) => unknown): (json: string) => unknown {
   return (json) => {
     const kind = WRAPPER_START.test(json) ? unwrapResult(JSON.parse(json))?.[0] : undefined
-    if (kind === undefined) return { [LITERAL]: parse(json) ?? null }
-    return kind === 'literal' ? { [LITERAL]: parse(json.slice(json.indexOf('":') + 2, -1)) } : JSON.parse(json)
+    if (kind === undefined) return { [RESULT_WRAPPERS.literal]: parse(json) ?? null }
+    return kind === 'literal'
+      ? { [RESULT_WRAPPERS.literal]: parse(json.slice(json.indexOf('":') + 2, -1)) }
+      : JSON.parse(json)
   }
 }
