@@ -1,6 +1,6 @@
 // The reference pages for the settings of the server, of topics and of queues.
 
-import { TOPIC_SETTINGS } from '../../../src/core/cluster/metadata/index.ts'
+import { resolveTopicConfig, TOPIC_SETTINGS, type TopicConfigKey } from '../../../src/core/cluster/metadata/index.ts'
 import { GUARDS } from '../../../src/edge/cli/apply/guards.ts'
 import { settingFlagName, SETTINGS, settingEnvVarName } from '../../../src/edge/config.ts'
 import { routes } from '../../../src/edge/server/index.ts'
@@ -41,11 +41,13 @@ function nameOf(kind: 'topic' | 'queue', name: string): string {
 }
 
 export function renderTopicAndQueueSettingsPage(): string {
+  // A new topic derives some defaults, such as that of `keep`, so they can differ from the declared ones.
+  const defaults = resolveTopicConfig({ inherited: {} }).config
   const topicRows = Object.entries(TOPIC_SETTINGS).map(([name, setting]) => {
     if (setting.kind === 'choice') {
       return [
         nameOf('topic', name),
-        inlineCode(setting.default),
+        inlineCode(String(defaults[name as TopicConfigKey])),
         setting.choices.map(inlineCode).join(', '),
         toMarkdownSentence(setting.about),
       ]
