@@ -17,17 +17,23 @@ export const EXPIRIES = {
   sessionMs: { effect: 'A silent member leaves its group. The offsets stay.', countsDowntime: false },
   unusedGroupRetentionMs: { effect: 'A group without members and offsets is deleted.', countsDowntime: true },
   groupIdleMs: {
-    effect: 'The group keeps its offsets, but gives way to a new group at `groupsMax`.',
+    effect: 'A group without members and commits is idle. It keeps its offsets, but gives way at `groupsMax`.',
     countsDowntime: true,
   },
   groupIdleGraceMs: {
     effect: 'Records that only an idle group has not read count as finished.',
     countsDowntime: false,
   },
-  queueHandoverMs: { effect: 'A deleted queue stops holding its jobs.', countsDowntime: false },
-  firstQueueWaitMs: { effect: 'Records that only groups have read count as finished.', countsDowntime: true },
+  queueHandoverMs: {
+    effect: '`keep` stops holding the jobs of a deleted or changed queue, and the records that a first reader skips.',
+    countsDowntime: false,
+  },
+  firstQueueWaitMs: {
+    effect: 'In a new topic, records that only groups have read count as finished.',
+    countsDowntime: true,
+  },
   restoredQueueWaitMs: {
-    effect: 'Restored records that only groups have read count as finished.',
+    effect: 'After a restore from the archive, records that only groups have read count as finished.',
     countsDowntime: true,
   },
   attemptHistoryMsMax: { effect: 'An entry leaves the attempt history. The job stays.', countsDowntime: true },
@@ -35,7 +41,10 @@ export const EXPIRIES = {
     effect: 'The id of a delivered or cancelled record is forgotten.',
     countsDowntime: true,
   },
-  unnamedTransactionRetentionMs: { effect: 'The outcome of the transaction is forgotten.', countsDowntime: false },
+  unnamedTransactionRetentionMs: {
+    effect: 'The outcome of the transaction is forgotten. Later transactions can displace it sooner.',
+    countsDowntime: false,
+  },
   namedTransactionRetentionMs: {
     effect: 'The name and the outcome of the transaction are forgotten.',
     countsDowntime: false,
