@@ -83,7 +83,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
   wholeSuite('roles', 2, 'test/nightly/cloud/roles.test.ts'),
   wholeSuite('single_sign_on', 3, 'test/nightly/cloud/single-sign-on.test.ts', 'docs'),
 
-  simulation('raft', 'sim', 1, '--world raft'),
+  simulation('raft', 'sim', 1, '--world raft', [52703600]),
   simulation('quorum', 'sim', 1, '--world quorum', [1019583995]),
   simulation('group', 'sim', 1, '--world group'),
   simulation('queue', 'sim', 1, '--world queue'),

@@ -107,6 +107,8 @@ export class Raft {
   #randomizedElectionTimeout = 0
   /** The number of terms that this replica has entered since it last knew a leader. */
   #leaderlessTerms = 0
+  /** The tick at which this replica entered the first of those terms. */
+  #leaderlessSince = 0
   #voteSaveStart = 0
   /**
    * The last index known to match the current leader's log. `#ackDue` is true until this replica has acknowledged that
@@ -368,6 +370,7 @@ export class Raft {
     const saved = this.#savingVote
     assert(saved !== null, 'no vote was being saved')
     this.#savingVote = null
+    if (this.#leaderlessTerms === 0) this.#leaderlessSince = this.#now
     if (this.#leader === null && saved.term > this.#savedVote.term) this.#leaderlessTerms++
     this.#savedVote = saved
     if (this.#leader === null) this.#awaitElectionResult()
@@ -516,12 +519,15 @@ export class Raft {
 
   /**
    * Restarts the election timer after a vote was saved. Other voters must save theirs too, so the timeout allows for
-   * disks as slow as the local one, and doubles with each term that has produced no leader.
+   * disks as slow as the local one, and doubles with each term that has produced no leader. Other candidates can start
+   * terms in quick succession, so it grows by no more than the time that those terms have taken.
    */
   #awaitElectionResult(): void {
     const { electionTicks } = this.#options
     const saveTicks = this.#now - this.#voteSaveStart
-    const ticks = Math.max(electionTicks * 2 ** Math.max(this.#leaderlessTerms - 1, 0), Math.ceil(1.5 * saveTicks))
+    const doubled = electionTicks * 2 ** Math.max(this.#leaderlessTerms - 1, 0)
+    const backoff = Math.min(doubled, electionTicks + this.#now - this.#leaderlessSince)
+    const ticks = Math.max(backoff, Math.ceil(1.5 * saveTicks))
     this.#electionTimerStart = this.#now
     if (ticks > electionTicks) this.#resetElectionTimeout(Math.min(ticks, electionTicks * ELECTION_TIMEOUT_FACTOR_MAX))
   }

@@ -7,6 +7,18 @@ const roles = (bench: RaftClusterRig) => [...bench.replicas.values()].map(({ raf
 const commits = (bench: RaftClusterRig) => [...bench.replicas.values()].map(({ raft }) => raft.commitIndex)
 
 describe('Raft elections', () => {
+  test('a voter campaigns soon after other candidates have started many terms in a short time', () => {
+    const bench = new RaftClusterRig(3)
+    for (let term = 2; term < 12; term++) {
+      const [from, to] = [testReplicaIdOf(2), testReplicaIdOf(1)]
+      bench.raft(1).step({ from, to, term, kind: 'vote', lastIndex: 1, lastTerm: 1, transfer: false })
+      bench.work(1)
+      bench.tick(1)
+    }
+    bench.tick(1, 4 * bench.options.electionTicks)
+    expect(bench.raft(1).role).toBe('pre-candidate')
+  })
+
   test('a candidate that has stepped down stays a follower when the write of its own vote completes late', () => {
     const bench = new RaftClusterRig(3)
     bench.raft(1).campaign()
