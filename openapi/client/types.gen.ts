@@ -3659,7 +3659,7 @@ export type Settled = {
      */
     operation?: string;
     /**
-     * With `watchMs`, whether one of your jobs may have been cancelled.
+     * With `wait`, whether one of your jobs may have been cancelled.
      */
     hasCancellation?: boolean;
 };
@@ -3722,10 +3722,6 @@ export type QueueExtend = {
      * The progress of each job, in the order of `receipts`: null for none, or up to 1024 bytes of JSON. Requires the queue setting `progress`. A value that cannot be stored only causes a warning.
      */
     progress?: Array<unknown>;
-    /**
-     * Extends nothing, and waits up to this long for the cancellation of a running job. If the response has `hasCancellation`, an ordinary extension tells which of your jobs are cancelled.
-     */
-    watchMs?: number;
 };
 
 export type QueueVisibility = {
@@ -11970,7 +11966,12 @@ export type ExtendLeasesData = {
          */
         queue: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * Extends nothing, and waits up to this long for the cancellation of a running job. If the response has `hasCancellation`, an ordinary extension tells which of your jobs are cancelled.
+         */
+        wait?: string;
+    };
     url: '/v1/topics/{topic}/queues/{queue}/extend';
 };
 

@@ -316,11 +316,10 @@ class QueueSession:
             running = [lease for lease in self.leases if lease.is_held and not lease.signal.aborted][:RECEIPTS_MAX]
             if earlier.isdisjoint(running):
                 continue
-            body = {"receipts": [lease.receipt for lease in running], "watchMs": WATCH_MS}
+            body = {"receipts": [lease.receipt for lease in running]}
+            request = Request("POST", f"{self._path}/extend", body, {"wait": f"{WATCH_MS}ms"})
             try:
-                response = await self._brokers.send(
-                    Request("POST", f"{self._path}/extend", body), WATCH_TIMEOUT_S, lambda: False
-                )
+                response = await self._brokers.send(request, WATCH_TIMEOUT_S, lambda: False)
             except NaruError:
                 pause_s = WATCH_RETRY_S
                 continue

@@ -3,6 +3,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { JobQueue } from '../../../src/client/index.ts'
 import { waitUntil } from '../../support/broker-process.ts'
+import { ClusterProcesses } from '../../support/cluster.ts'
 import { PYTHON } from '../../support/python.ts'
 import { BrokerFixture } from '../broker-fixture.ts'
 
@@ -58,3 +59,19 @@ test('a cancellation aborts a Python handler', async () => {
   await queue.cancel('a')
   expect(await worker.exited).toBe(0)
 })
+
+test('a cancellation aborts a job whichever broker of a cluster its worker uses', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    for (const nodeId of cluster.up) {
+      await using queue = new JobQueue<string>('mail', { brokers: cluster.broker(nodeId).url, followLeader: 'none' })
+      await queue.configure({ leaseMs: LEASE_MS })
+      const { id } = await queue.add('a')
+      const started = Promise.withResolvers<AbortSignal>()
+      await queue.work(
+        (_, signal) => new Promise((resolve) => (started.resolve(signal), signal.addEventListener('abort', resolve))),
+      )
+      const signal = await started.promise
+      await queue.cancel(id)
+      await waitUntil(async () => signal.aborted)
+    }
+  }))

@@ -229,10 +229,10 @@ describe('answers', () => {
     add(rig)
     const records = receive(rig)
     const startedAt = rig.clock.now()
-    expect(settle(rig, 'extend', { watchMs: 3_000 }, records).hasCancellation).toBe(false)
+    expect(settle(rig, 'extend?wait=3s', {}, records).hasCancellation).toBe(false)
     expect(rig.clock.now() - startedAt).toBeGreaterThanOrEqual(3_000)
     rig.http('POST', 'queues/mail/cancel', { id: 'a' })
-    expect(settle(rig, 'extend', { watchMs: 3_000 }, records).hasCancellation).toBe(true)
+    expect(settle(rig, 'extend?wait=3s', {}, records).hasCancellation).toBe(true)
   })
 })
 
