@@ -3,7 +3,7 @@
 //   F1  A job ends without a run only if a job with the same key bytes was first delivered after it was committed, and was
 //       then acknowledged, or else if it was filtered, cancelled, purged, expired or dead. The lookup says which.
 //   F2  The result of a merged job names such a job. No job of an aborted transaction or with other tags is delivered.
-//   F3  Between redrives, a job runs at most as often as the lower of its own limit and the queue's. It dies no earlier.
+//   F3  Between redrives, a job runs at most as often as its own limit allows, or else the queue's. It dies no earlier.
 //   F4  Two jobs of a key are never leased at the same time, whatever their levels.
 //   F5  Each stored report was sent under a valid lease, and no report replaces a later one of its job.
 //   F6  A confirmed report is stored, and a lookup never shows the report of an earlier delivery.
