@@ -11304,7 +11304,7 @@ export type PurgeQueueData = {
     body?: never;
     headers?: {
         /**
-         * Makes the request safe to retry. A repeat of the last purge drops no further jobs. Needs feature level 16.
+         * Makes the request safe to retry. A repeat of a recent purge drops no further jobs. Needs feature level 16.
          */
         'Idempotency-Key'?: string;
     };

@@ -6,7 +6,7 @@ import { KeepingRig } from './keeping-rig.ts'
 const QUEUE = 'topics/t/queues/q'
 const keyed = (key: string): Record<string, string> => ({ 'idempotency-key': key })
 
-test('a repeated purge leaves later jobs, also after a change of settings and a restart', () => {
+test('a repeated purge leaves later jobs, also after a change of settings, a restart and another purge', () => {
   const rig = new KeepingRig().start()
   rig.call('PUT', QUEUE, {})
   const purge = (key: string): number => rig.call('POST', `${QUEUE}/purge`, undefined, keyed(key)).jobs.waiting
@@ -16,6 +16,8 @@ test('a repeated purge leaves later jobs, also after a change of settings and a 
   expect(purge('first')).toBe(1)
   rig.restart()
   expect([purge('first'), purge('second')]).toEqual([1, 0])
+  rig.add('t', 'c1')
+  expect([purge('first'), purge('second')]).toEqual([1, 1])
 })
 
 test('a purge stores no mark while the brokers can still be downgraded', () => {

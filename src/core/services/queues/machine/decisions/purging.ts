@@ -17,14 +17,16 @@ const BLOCKS_PER_DECISION = 1_000
 const ENDING_BYTES_PER_DECISION = 400 * 1024
 /** The delay after which a purge continues by itself, in case its request has ended. */
 const CONTINUE_AFTER_MS = 100
+/** The number of purges whose retries a queue recognizes. */
+const PURGE_MARKS_MAX = 16
 
 export function decidePurge(
   queue: QueueState,
   { ends, epochs, gaps, mark }: PurgeQueueCommand,
 ): QueueDecision<'purge'> {
   const { uncopied } = queue
-  const { purgeMark, isPurging = false } = queue.record!
-  if (mark !== undefined && mark === purgeMark)
+  const { purgeMarks = [], isPurging = false } = queue.record!
+  if (mark !== undefined && purgeMarks.includes(mark))
     return { records: [], departures: [], reply: { kind: 'purged', isMore: isPurging, isRepeat: true } }
   if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: queue.name.queue, uncopied, count: 0 })
   const positions: QueueRecord[] = []
@@ -46,7 +48,8 @@ export function decidePurge(
     const epoch = nextOffset === ends.get(partition) ? epochs?.get(partition) : queue.partitions.get(partition)?.epoch
     positions.push(queuePositionRecord(queue.name, partition, nextOffset, [], epoch))
   }
-  const decision = removeBlocks(queue, positions, mark)
+  const marks = mark === undefined ? undefined : [...purgeMarks, mark].slice(-PURGE_MARKS_MAX)
+  const decision = removeBlocks(queue, positions, marks)
   return { ...decision, departures: [...decision.departures, ...departures] }
 }
 
@@ -60,15 +63,15 @@ export function continuePurgeTimer(queue: QueueState): TimerChange<QueueCommand>
   return { timer: queue.timerName('~purge'), afterMs: CONTINUE_AFTER_MS, command }
 }
 
-/** Builds a decision that consists of `records` and the removal of the next blocks. It stores `mark`, if given. */
-function removeBlocks(queue: QueueState, records: QueueRecord[], mark?: string): QueueDecision<'continue-purge'> {
-  const { isPurging = false, ...settled } = { ...queue.record!, ...(mark !== undefined && { purgeMark: mark }) }
+/** Builds a decision that consists of `records` and the removal of the next blocks. It stores `purgeMarks`, if given. */
+function removeBlocks(queue: QueueState, records: QueueRecord[], purgeMarks?: string[]): QueueDecision<'continue-purge'> {
+  const { isPurging = false, ...settled } = { ...queue.record!, ...(purgeMarks && { purgeMarks }) }
   const departures = new DepartureList(queue)
   let left = BLOCKS_PER_DECISION
   for (const known of queue.partitions.values()) {
     for (const tombstone of queue.recordTombstones(known)) {
       if (left-- === 0 || departures.bytes > ENDING_BYTES_PER_DECISION) {
-        if (!isPurging || mark !== undefined) records.unshift({ ...settled, isPurging: true })
+        if (!isPurging || purgeMarks !== undefined) records.unshift({ ...settled, isPurging: true })
         return {
           records,
           departures: departures.all,
@@ -81,7 +84,7 @@ function removeBlocks(queue: QueueState, records: QueueRecord[], mark?: string):
         departures.add(departure)
     }
   }
-  if (isPurging || mark !== undefined) records.push(settled)
+  if (isPurging || purgeMarks !== undefined) records.push(settled)
   return { records, departures: departures.all, reply: { kind: 'purged', isMore: false } }
 }
 

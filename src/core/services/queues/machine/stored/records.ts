@@ -62,7 +62,7 @@ const QUEUE_SCHEMA = {
   settings: strictObject({ ...storedSettingsSchema(QUEUE_SETTINGS), push: optional(strictObject(PUSH_SCHEMA)) }),
   createdAt: isCount,
   isPurging: optional(oneOf(true)),
-  purgeMark: optional(isString),
+  purgeMarks: optional(listOf(isString)),
   isReordering: optional(oneOf(true)),
   compactedEnds: optional(isOffsetList),
   unknownStarts: optional(listOf(isCount)),
@@ -84,8 +84,8 @@ export interface QueueSettingsRecord extends QueueId {
   readonly createdAt: number
   /** Present while a purge has not removed all tracked records. Stored from feature level 7. */
   readonly isPurging?: true
-  /** The mark of the last purge that had one. Stored from feature level 16. */
-  readonly purgeMark?: string
+  /** The marks of the latest purges that had one, oldest first. Stored from feature level 16. */
+  readonly purgeMarks?: readonly string[]
   /** Present after a change to key order, until every tracked record has its key. Stored from feature level 9. */
   readonly isReordering?: true
   /** How far the topic was compacted when the queue was created. Those gaps are no losses. Stored from feature level 9. */
@@ -273,7 +273,7 @@ export const queueRecordCodec = {
         settings,
         createdAt,
         isPurging,
-        purgeMark,
+        purgeMarks,
         isReordering,
         compactedEnds,
         unknownStarts,
@@ -301,7 +301,7 @@ export const queueRecordCodec = {
         settings: complete,
         createdAt,
         ...(isPurging && { isPurging }),
-        ...(purgeMark !== undefined && { purgeMark }),
+        ...(purgeMarks && { purgeMarks }),
         ...(isReordering && { isReordering }),
         ...(compactedEnds && { compactedEnds }),
         ...(unknownStarts && { unknownStarts }),
@@ -434,7 +434,7 @@ function valueOf(record: QueueRecord): Uint8Array | null {
         settings,
         createdAt,
         isPurging,
-        purgeMark,
+        purgeMarks,
         isReordering,
         compactedEnds,
         unknownStarts,
@@ -449,7 +449,7 @@ function valueOf(record: QueueRecord): Uint8Array | null {
           settings: storedQueueSettings(settings),
           createdAt,
           isPurging,
-          purgeMark,
+          purgeMarks,
           isReordering,
           compactedEnds,
           unknownStarts,
