@@ -64,7 +64,11 @@ export function continuePurgeTimer(queue: QueueState): TimerChange<QueueCommand>
 }
 
 /** Builds a decision that consists of `records` and the removal of the next blocks. It stores `purgeMarks`, if given. */
-function removeBlocks(queue: QueueState, records: QueueRecord[], purgeMarks?: string[]): QueueDecision<'continue-purge'> {
+function removeBlocks(
+  queue: QueueState,
+  records: QueueRecord[],
+  purgeMarks?: string[],
+): QueueDecision<'continue-purge'> {
   const { isPurging = false, ...settled } = { ...queue.record!, ...(purgeMarks && { purgeMarks }) }
   const departures = new DepartureList(queue)
   let left = BLOCKS_PER_DECISION
