@@ -1,6 +1,6 @@
 // Sends the requests of a plan, and saves the secrets that the broker generates.
 
-import { accessSync, constants, rmSync, writeFileSync } from 'node:fs'
+import { accessSync, constants, lstatSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createFolderForOwner } from '../../host/index.ts'
 import { type ApiClient, BrokerResponseError } from '../api-client.ts'
@@ -183,6 +183,11 @@ function saveSecret({ resource }: Step, secret: string | undefined, { secretsDir
       `${labelOf(resource)}: its ${noun} was not saved. To get one, run naru ${command} ${topic} ${name}`,
     )
   const file = join(secretsDir, topic, `${name}.${extension}`)
-  rmSync(file, { force: true })
+  // The file may have the only copy of another cluster's secret.
+  if (lstatSync(file, { throwIfNoEntry: false }) !== undefined) {
+    const earlier = `${file}.${Date.now()}`
+    renameSync(file, earlier)
+    onWarning(`${labelOf(resource)}: the ${noun} that was saved earlier is now in ${earlier}`)
+  }
   writeFileSync(file, `${secret}\n`, { mode: 0o600, flag: 'wx', flush: true })
 }
