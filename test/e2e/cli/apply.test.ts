@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { createHmac } from 'node:crypto'
-import { readFileSync, statSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Admin } from '../../../src/client/index.ts'
 import { binaryPath, BrokerProcess, createScratchFolder, runCli } from '../../support/broker-process.ts'
@@ -221,6 +221,28 @@ test('applies a changed secret and keeps the URL of the webhook', async () => {
   const headers = { 'x-hub-signature-256': `sha256=${createHmac('sha256', 'new').update('{}').digest('hex')}` }
   const url = broker.url + readFileSync(join(folder, 'events/w.url'), 'utf8').trim()
   expect((await fetch(url, { method: 'POST', headers, body: '{}' })).ok).toBe(true)
+})
+
+test('keeps the secret that an earlier run has saved under the same name', async () => {
+  const [manifest, secrets] = ['topics: {pay: {webhooks: {w: {}}}}', join(folder, 'shared')]
+  const readAll = () =>
+    readdirSync(join(secrets, 'pay')).map((name) => readFileSync(join(secrets, 'pay', name), 'utf8'))
+  await apply(manifest, ['--secrets-dir', secrets])
+  const [first] = readAll()
+  await broker.call('DELETE', '/v1/topics/pay/webhooks/w')
+  expect((await apply(manifest, ['--secrets-dir', secrets])).err).toContain('w.url.')
+  expect(readAll()).toEqual(expect.arrayContaining([first, expect.not.stringContaining(first)]))
+  expect(readFileSync(join(secrets, 'pay/w.url'), 'utf8')).not.toBe(first)
+})
+
+test.each([false, true])('moves a schedule between two topics of the file (paused: %p)', async (isPaused) => {
+  const name = `moving-${isPaused}`
+  const entry = `{schedules: {${name}: {every: 1d, record: {value: 1}}}}`
+  await apply(`topics: {here: ${entry}, there: {}}`)
+  if (isPaused) await broker.call('POST', `/v1/schedules/${name}/pause`)
+  expect(await apply(`topics: {here: {}, there: ${entry}}`)).toMatchObject({ code: 0 })
+  const { topic, state } = await broker.call('GET', `/v1/schedules/${name}`)
+  expect([topic, state === 'paused']).toEqual(['there', isPaused])
 })
 
 test('exports an SQS queue only by name, and warns that a manifest cannot create it', async () => {

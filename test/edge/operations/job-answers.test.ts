@@ -441,6 +441,13 @@ describe('a job runs as it was asked to', () => {
     expect(rig.http('DELETE', 'schedules/mail.eu.daily?topic=mail').ok).toBe(true)
   })
 
+  test("a schedule does not replace another topic's schedule of the same name", () => {
+    const rig = start()
+    putSchedule(rig, 'nightly')
+    expect(putSchedule(rig, 'nightly', { topic: 'reports' }).code).toBe('invalid')
+    expect(rig.http('GET', 'schedules/nightly').topic).toBe('mail')
+  })
+
   test('deleting a queue keeps a key store that is older than it', () => {
     const rig = new FrontEndRig().start().create('mail.results', 1, { keyIndex: 'on' })
     rig.pass(10)
