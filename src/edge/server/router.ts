@@ -5,6 +5,7 @@ import { RegExpRouter } from 'hono/router/reg-exp-router'
 import { Problem } from '../wire/index.ts'
 import type { RouteParams, HttpMethod } from '../http/index.ts'
 import type { RouteMatch, Route } from './route.ts'
+import { expandQueuePath } from './short-queue-path.ts'
 
 const METHODS: readonly HttpMethod[] = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE']
 const INTEGER = /^(?:0|[1-9][0-9]{0,15})$/
@@ -73,7 +74,7 @@ export class Router {
   }
 
   methodsAt(path: string): HttpMethod[] {
-    return METHODS.filter((method) => this.find(method, path) !== null)
+    return METHODS.filter((method) => this.find(method, expandQueuePath(method, path)) !== null)
   }
 }
 

@@ -114,11 +114,17 @@ test.each([
   ['POST', '/v1/topics/a/queues/q/jobs', 405, 'POST /v1/topics/a/records'],
   ['POST', '/v1/topics/a/queues/q/messages', 404, 'POST /v1/topics/a/records'],
   ['DELETE', '/v1/topics/a/queues/q/jobs/7', 404, 'POST /v1/topics/a/queues/q/cancel'],
+  ['DELETE', '/v1/queues/q/jobs?id=7', 405, 'POST /v1/queues/q/cancel'],
   ['DELETE', '/v1/topics', 405, undefined],
 ])('%s %s returns %d and suggests %s', async (method, path, status, meaning) => {
   const response = await fetch(broker.url + path, { method })
   const { detail } = await response.json()
   expect([response.status, /Did you mean (.+)\?/.exec(detail)?.[1]]).toEqual([status, meaning])
+})
+
+test("a refused method lists those of both of a queue's paths", async () => {
+  const { headers } = await fetch(`${broker.url}/v1/queues/q/jobs`, { method: 'PUT' })
+  expect(headers.get('allow')).toBe('GET, HEAD, POST, OPTIONS')
 })
 
 test.each([
