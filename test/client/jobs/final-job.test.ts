@@ -108,7 +108,7 @@ test('the deadline of a redriven final job counts from its redrive', async () =>
 
 test.each([
   [{ status: 'failed', reason: 'why', attempts: 1 } as const, 'has failed'],
-  [null, 'had no result at the deadline'],
+  [null, 'had no result at the deadline, or its result has expired'],
 ])('a batch that needs success lets its final job die after the result %j', async (result, fate) => {
   const job = finalJob(2)
   const after = JSON.stringify({ ...JSON.parse(job.headers!['naru-job-after']), needsSuccess: true })

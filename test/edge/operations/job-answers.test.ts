@@ -295,7 +295,7 @@ describe('a job runs as it was asked to', () => {
 
   test.each([
     [{ dead: true }, 'has failed'],
-    [{ delayMs: DAY_MS }, 'had no result at the deadline'],
+    [{ delayMs: DAY_MS }, 'had no result at the deadline, or its result has expired'],
   ])('a final job dies after the nack %j, and runs once its batch has completed', (nack, fate) => {
     const [rig, lenient] = [true, false].map((needsSuccess) => {
       const rig = start()

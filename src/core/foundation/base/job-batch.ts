@@ -42,7 +42,7 @@ export function parseBatchJobId(jobId: string): { id: string; index: number } | 
 
 /** Returns the reason with which a final job dies. */
 export function batchFailureOf(jobId: string, status: 'failed' | 'missing'): string {
-  return `the job ${jobId} of its batch ${status === 'failed' ? 'has failed' : 'had no result at the deadline'}`
+  return `the job ${jobId} of its batch ${status === 'failed' ? 'has failed' : 'had no result at the deadline, or its result has expired'}`
 }
 
 /** Returns null if the header is invalid. Unknown fields are ignored, so that later versions can add some. */
