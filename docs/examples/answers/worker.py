@@ -16,4 +16,4 @@ async def answer(job):
     return {"run": run, "count": count}
 
 
-asyncio.run(AsyncJobQueue("answers").work(answer, concurrency=10, extend_interval_ms=500, value_format="bytes"))
+asyncio.run(AsyncJobQueue("answers").work(answer, concurrency=10, value_format="bytes"))
