@@ -6173,7 +6173,7 @@ export type WhoAmI = {
  */
 export type Grant = {
     /**
-     * Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter`, `delete` and `push`. Group actions are `describe`, `consume`, `alter` and `delete`. Queue actions are `work`, to receive and settle jobs, and `consume`, which also allows creating and changing the queue. Cluster actions are `monitor`, `operate` and `access`.
+     * Actions that the grant allows. Topic actions are `describe`, `read`, `write`, `create`, `alter`, `delete` and `push`. Group actions are `describe`, `consume`, `alter` and `delete`. Queue actions are `work`, to receive and settle jobs, and `consume`, which also allows creating and changing the queue. Cluster actions are `monitor`, `operate`, `access` and `backup`.
      */
     actions: Array<'describe' | 'read' | 'write' | 'create' | 'alter' | 'delete' | 'consume' | 'monitor' | 'operate' | 'access' | 'push' | 'work' | 'backup'>;
     /**
@@ -17868,7 +17868,7 @@ export type ProduceData = {
          */
         scheduleId?: string;
         /**
-         * Debounce id for a single delayed record. The record replaces the pending record with this debounce id and restarts the delay. The id is free again after delivery. Requires `delay`.
+         * Debounce id for a single delayed record. The record replaces the pending record with this debounce id and restarts the delay. The id is free again after delivery. Requires `delay` or `at`.
          */
         debounce?: string;
         /**
@@ -18240,7 +18240,7 @@ export type ProduceToPartitionData = {
          */
         scheduleId?: string;
         /**
-         * Debounce id for a single delayed record. The record replaces the pending record with this debounce id and restarts the delay. The id is free again after delivery. Requires `delay`.
+         * Debounce id for a single delayed record. The record replaces the pending record with this debounce id and restarts the delay. The id is free again after delivery. Requires `delay` or `at`.
          */
         debounce?: string;
         /**

@@ -64,7 +64,7 @@ export const PRODUCE_QUERY = {
   ),
   debounce: textParameter(
     'Debounce id for a single delayed record. The record replaces the pending record with this debounce id and ' +
-      'restarts the delay. The id is free again after delivery. Requires `delay`.',
+      'restarts the delay. The id is free again after delivery. Requires `delay` or `at`.',
     z.string().regex(DEBOUNCE_ID_PATTERN),
   ),
   delayMax: optionalDurationParameter(
