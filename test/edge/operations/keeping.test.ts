@@ -337,7 +337,9 @@ describe('the upgrade', () => {
     rig.call('PUT', 'queues/single', { merge: true, mergeKeepsLast: false })
     rig.call('PUT', 'topics/store', { config: { keyIndex: 'on' } })
     for (const config of [{ keep: 'queues' }, { cleanup: 'keys' }])
-      expect(JSON.stringify(rig.http('PATCH', 'topics/store', { config }))).toContain('naru cluster upgrade')
+      expect(rig.http('PATCH', 'topics/store', { config }).detail).toMatch(
+        /Set \w+=\S+ meanwhile, or run naru cluster upgrade/,
+      )
     const { changes, warnings } = rig.call('POST', 'cluster/upgrade', { dryRun: true })
     expect(warnings).toEqual([expect.stringContaining('topic "lossy" keeps'), expect.stringContaining('tickets=any')])
     expect(changes).toEqual([

@@ -18,8 +18,8 @@ export function validateKeep(
   const { keep, cleanup, keyIndex } = resolveTopicConfig(patch, brokerDefaults).config
   const invalid = (message: string): InvalidField[] => [{ pointer: '/config/keep', code: 'bounds', message }]
   if (!hasFeature(image, 'keeping') && (keep === 'queues' || cleanup === 'keys')) {
-    const [key, value] = keep === 'queues' ? ['keep', keep] : ['cleanup', cleanup]
-    const message = `cannot be "${value}" until the cluster has been upgraded. Run naru cluster upgrade`
+    const [key, value, other] = keep === 'queues' ? ['keep', keep, 'keep=both'] : ['cleanup', cleanup, 'retentionMs=-1']
+    const message = `cannot be "${value}" until the cluster has been upgraded. Set ${other} meanwhile, or run naru cluster upgrade`
     return [{ pointer: `/config/${key}`, code: 'bounds', message }]
   }
   if (keep !== 'recent' && isSqs)
