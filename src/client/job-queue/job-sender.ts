@@ -1,7 +1,9 @@
 // Sends jobs to `POST /v1/queues/NAME/jobs`, which has the rules for ids and knows whether the queue exists. One request
 // is in flight at a time, and takes the jobs that have been added meanwhile, so they are stored in the order of the calls.
+// A key function can return another key for each call, so calls share a request only if their keys are equal.
 
 import { limits } from '../../core/foundation/base/index.ts'
+import type { ApiKeySource } from '../brokers.ts'
 import { isRequestScopedHost } from '../host.ts'
 import { NaruError } from '../naru-error.ts'
 import type { JobStatus } from './job-views.ts'
@@ -26,7 +28,14 @@ export interface JobOutcome extends AddedJob {
   readonly finished?: boolean
 }
 
+/** All calls have the same caller, unless the key is a function. */
+interface Caller {
+  /** What the key function has returned to this call. Unset if it has failed or is still running. */
+  key?: string
+}
+
 interface PendingJob extends EncodedJob {
+  readonly caller: Caller
   resolve(added: AddedJob): void
   reject(error: unknown): void
 }
@@ -37,13 +46,17 @@ type PostJobs = (records: readonly string[], idKind: IdKind) => Promise<readonly
 const REQUEST_CHARS_MAX = 256 * 1024
 /** The errors that a single job can cause for its whole request. */
 const JOB_FAULTS = ['invalid', 'malformed', 'unsupported', 'record-too-large', 'body-too-large', 'key-required']
+const ONLY_CALLER: Caller = {}
 
 export class JobSender {
+  readonly #key: ApiKeySource | undefined
   readonly #post: PostJobs
   readonly #pending: PendingJob[] = []
-  readonly #draining = new Set<Promise<void>>()
+  /** Ends after all earlier ones. */
+  #lastDrain: Promise<void> | undefined
 
-  constructor(post: PostJobs) {
+  constructor(key: ApiKeySource | undefined, post: PostJobs) {
+    this.#key = key
     this.#post = post
   }
 
@@ -51,25 +64,29 @@ export class JobSender {
     // In such a host, a call must not wait for the request of another.
     const isShared = !isRequestScopedHost()
     const pending = isShared ? this.#pending : []
-    const isIdle = pending.length === 0
+    const caller = isShared && typeof this.#key === 'function' ? identifyCaller(this.#key) : ONLY_CALLER
+    const hasDrain = pending.at(-1)?.caller === caller
     const added = jobs.map(
-      (job) => new Promise<AddedJob>((resolve, reject) => pending.push({ ...job, resolve, reject })),
+      (job) => new Promise<AddedJob>((resolve, reject) => pending.push({ ...job, caller, resolve, reject })),
     )
-    if (!isIdle) return added
-    const draining = this.#drain(pending).finally(() => this.#draining.delete(draining))
-    if (isShared) this.#draining.add(draining)
+    if (hasDrain) return added
+    if (isShared) this.#lastDrain = this.#drain(pending, caller, this.#lastDrain)
+    else void this.#drain(pending, caller)
     return added
   }
 
   async whenIdle(): Promise<void> {
-    while (this.#draining.size > 0) await Promise.all(this.#draining)
+    while (this.#pending.length > 0) await this.#lastDrain
   }
 
-  /** A job stays in `pending` until its request has ended. */
-  async #drain(pending: PendingJob[]): Promise<void> {
-    // The other calls of this tick join the first request.
-    await Promise.resolve()
-    while (pending.length > 0) {
+  /**
+   * Sends the requests that begin with a job of `caller`. It runs in that caller's async context, on which the key
+   * function may depend. A job stays in `pending` until its request has ended.
+   */
+  async #drain(pending: PendingJob[], caller: Caller, earlier?: Promise<void>): Promise<void> {
+    // Even without an earlier drain, this lets the other calls of this tick join the first request.
+    await earlier
+    while (pending[0]?.caller === caller) {
       const count = countSendable(pending)
       const outage = await this.#store(pending.slice(0, count))
       pending.splice(0, count)
@@ -110,12 +127,25 @@ export class JobSender {
   }
 }
 
+function identifyCaller(readKey: () => string | Promise<string>): Caller {
+  const caller: Caller = {}
+  const identify = async (): Promise<unknown> => (caller.key = await readKey())
+  // The call's own request calls the function again, and retries or reports its failure.
+  identify().catch(() => {})
+  return caller
+}
+
+function haveEqualKeys(one: Caller, other: Caller): boolean {
+  return one === other || (one.key !== undefined && one.key === other.key)
+}
+
 /** Returns how many of the first jobs fit in one request. */
-function countSendable(jobs: readonly EncodedJob[]): number {
+function countSendable(jobs: readonly PendingJob[]): number {
   let [count, chars] = [1, jobs[0].text.length]
   for (; count < Math.min(jobs.length, limits.JOBS_PER_ADD_MAX); count++) {
     chars += jobs[count].text.length
     if (chars > REQUEST_CHARS_MAX || jobs[count].idKind !== jobs[0].idKind) break
+    if (!haveEqualKeys(jobs[0].caller, jobs[count].caller)) break
   }
   return count
 }

@@ -1,0 +1,70 @@
+// A call is sent with its caller's key, also if a key function returns another one for a concurrent call.
+
+import { afterAll, beforeAll, expect, spyOn, test } from 'bun:test'
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { JobQueue, type NaruError } from '../../src/client/index.ts'
+import { BrokerProcess, createScratchFolder, runCli } from '../support/broker-process.ts'
+
+const { folder, remove } = createScratchFolder('caller-keys')
+const callerKey = new AsyncLocalStorage<string>()
+const KEY_FUNCTIONS = [
+  ['sync', () => callerKey.getStore()!],
+  ['async', () => Promise.resolve().then(() => callerKey.getStore()!)],
+] as const
+let broker: BrokerProcess
+let allowed: string
+let refused: string
+
+beforeAll(async () => {
+  allowed = (await runCli(['key', 'new'])).out.trim()
+  writeFileSync(join(folder, 'admin.key'), allowed, { mode: 0o600 })
+  const flags = ['--admin-key-file', join(folder, 'admin.key')]
+  broker = await BrokerProcess.start({ data: join(folder, 'data'), flags })
+  const grants = [{ actions: ['read'], topics: ['other'] }]
+  refused = (await callAsAdmin('POST', '/v1/keys', { name: 'other', grants })).key
+})
+afterAll(async () => {
+  await broker.kill()
+  remove()
+})
+
+async function callAsAdmin(method: string, path: string, body: object): Promise<{ key: string }> {
+  const headers = { authorization: `Bearer ${allowed}`, 'content-type': 'application/json' }
+  const response = await fetch(broker.url + path, { method, headers, body: JSON.stringify(body) })
+  if (!response.ok) throw new Error(await response.text())
+  return response.json() as never
+}
+
+function callWith(key: string, call: () => Promise<unknown>): Promise<string> {
+  return callerKey.run(key, call).then(
+    () => 'done',
+    ({ code }: NaruError) => code,
+  )
+}
+
+test.each(KEY_FUNCTIONS)("concurrent adds keep their order and their callers' keys (%s)", async (name, key) => {
+  await using queue = new JobQueue<number>(`mixed-${name}`, { brokers: broker.url, key })
+  const keys = [allowed, refused, refused, allowed, allowed, refused, allowed]
+  const outcomes = await Promise.all(keys.map((one, n) => callWith(one, () => queue.add(n))))
+  expect(outcomes).toEqual(keys.map((one) => (one === allowed ? 'done' : 'not-allowed')))
+  const stored = await callerKey.run(allowed, () => queue.list({ state: 'waiting' }))
+  expect(stored.map(({ value }) => value)).toEqual([0, 3, 4, 6])
+})
+
+test.each(KEY_FUNCTIONS)('adds with equal keys share requests, and close waits for them (%s)', async (name, key) => {
+  const queue = new JobQueue<number>(`equal-${name}`, { brokers: broker.url, key })
+  using requests = spyOn(globalThis, 'fetch')
+  const adds = Array.from({ length: 100 }, (_, n) => callWith(allowed, () => queue.add(n)))
+  await queue.close()
+  expect(new Set(await Promise.all(adds))).toEqual(new Set(['done']))
+  expect(requests.mock.calls.length).toBeLessThan(10)
+})
+
+test('an add whose key function fails joins no request of another caller', async () => {
+  const key = (): string => callerKey.getStore() ?? JSON.parse('no caller')
+  await using queue = new JobQueue<number>('failing', { brokers: broker.url, key, timeoutMs: 2_000, onWarning() {} })
+  const [, anonymous] = await Promise.allSettled([callerKey.run(allowed, () => queue.add(1)), queue.add(2)])
+  expect(anonymous).toMatchObject({ reason: { code: 'unreachable' } })
+})
