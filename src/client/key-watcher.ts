@@ -1,5 +1,6 @@
 // Waits for many keys of an indexed topic over few connections. Each group of keys shares a subscription to their state.
-// The filter of a subscription is fixed, so a group subscribes again when it gains a key.
+// The filter of a subscription is fixed, so a group subscribes again when it gains a key. The waits of a group have
+// the same API key.
 
 import { limits } from '../core/foundation/base/index.ts'
 import { sleep } from './backoff.ts'
@@ -12,7 +13,7 @@ const SUBSCRIBE_DELAY_MS = 20
 /** Without WebSockets, the keys are in a URL, which common proxies limit to 8 KiB. */
 const QUERY_CHARS_MAX = 6_000
 
-type WatchOptions = Pick<ConsumerOptions, 'brokers' | 'key' | 'followLeader' | 'topics' | 'onWarning'>
+type WatchOptions = Pick<ConsumerOptions, 'brokers' | 'followLeader' | 'topics' | 'onWarning'>
 
 interface Wait {
   readonly key: string
@@ -30,9 +31,11 @@ export class KeyWatcher {
   }
 
   /** Resolves to the value of a key once it exists, or to null when `stopping` aborts. */
-  wait(key: string, stopping: StopSignal): Promise<{ value: unknown } | null> {
+  wait(key: string, apiKey: string | null, stopping: StopSignal): Promise<{ value: unknown } | null> {
     const queryChars = new URLSearchParams({ key }).toString().length
-    const group = [...this.#groups].find((one) => one.hasRoom(queryChars)) ?? new WaitGroup(this.#options)
+    const group =
+      [...this.#groups].find((one) => one.apiKey === apiKey && one.hasRoom(queryChars)) ??
+      new WaitGroup(this.#options, apiKey)
     this.#groups.add(group)
     let wait: Wait
     const stop = (): void => wait.resolve(null)
@@ -49,6 +52,7 @@ export class KeyWatcher {
 }
 
 class WaitGroup {
+  readonly apiKey: string | null
   readonly #options: WatchOptions
   readonly #waits = new Set<Wait>()
   readonly #emptied = new AbortController()
@@ -58,7 +62,8 @@ class WaitGroup {
   #hasState = false
   #hasNewWaits = false
 
-  constructor(options: WatchOptions) {
+  constructor(options: WatchOptions, apiKey: string | null) {
+    this.apiKey = apiKey
     this.#options = options
     void this.#run()
   }
@@ -104,6 +109,7 @@ class WaitGroup {
     this.#hasState = this.#hasNewWaits = false
     this.#consumer = new Consumer({
       ...this.#options,
+      key: this.apiKey ?? undefined,
       from: 'state',
       recordKeys: [...new Set(waits.map(({ key }) => key))],
       onReset: () => this.#unsubscribe(),

@@ -4,8 +4,8 @@ import { afterAll, beforeAll, expect, spyOn, test } from 'bun:test'
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { JobQueue, type NaruError } from '../../src/client/index.ts'
-import { BrokerProcess, createScratchFolder, runCli } from '../support/broker-process.ts'
+import { JobQueue, KeyStore, type NaruError } from '../../src/client/index.ts'
+import { BrokerProcess, createScratchFolder, runCli, waitUntil } from '../support/broker-process.ts'
 
 const { folder, remove } = createScratchFolder('caller-keys')
 const callerKey = new AsyncLocalStorage<string>()
@@ -67,4 +67,37 @@ test('an add whose key function fails joins no request of another caller', async
   await using queue = new JobQueue<number>('failing', { brokers: broker.url, key, timeoutMs: 2_000, onWarning() {} })
   const [, anonymous] = await Promise.allSettled([callerKey.run(allowed, () => queue.add(1)), queue.add(2)])
   expect(anonymous).toMatchObject({ reason: { code: 'unreachable' } })
+})
+
+test.each(KEY_FUNCTIONS)('a wait for a result shares a subscription only with equal keys (%s)', async (name, key) => {
+  const topic = `results-${name}`
+  await callAsAdmin('PUT', `/v1/topics/${topic}`, { config: { keyIndex: 'on' } })
+  using cleanup = new DisposableStack()
+  const store = cleanup.adopt(new KeyStore({ brokers: broker.url, key, topic }), (one) => one.close())
+  using frames = spyOn(WebSocket.prototype, 'send')
+  const wait = () => store.waitForResult({ topic: 'jobs', queue: 'jobs', id: 'a' }, { waitMs: Infinity })
+  // The first waits use up the long polls.
+  const keys = [...Array.from({ length: 50 }, () => allowed), refused, allowed]
+  const outcomes = Promise.all(keys.map((one) => callWith(one, wait)))
+  await waitUntil(() => frames.mock.calls.length > 0)
+  await callerKey.run(allowed, () => store.put('jobs:jobs:a', { status: 'completed', value: 1 }))
+  expect(await outcomes).toEqual(keys.map((one) => (one === allowed ? 'done' : 'not-allowed')))
+  expect(new Set(frames.mock.contexts).size).toBeLessThan(10)
+})
+
+test('a wait whose subscription has an expired key subscribes again with the renewed one', async () => {
+  await callAsAdmin('PUT', '/v1/topics/renewed', { config: { keyIndex: 'on' } })
+  const [grants, expiresAt] = [[{ actions: ['read'], topics: ['renewed'] }], Date.now() + 3_000]
+  const stale = [(await callAsAdmin('POST', '/v1/keys', { name: 'expiring', grants, expiresAt })).key]
+  await waitUntil(() => Date.now() > expiresAt)
+  const key = (): string => callerKey.getStore() ?? stale.pop() ?? allowed
+  using cleanup = new DisposableStack()
+  const store = cleanup.adopt(new KeyStore({ brokers: broker.url, key, topic: 'renewed' }), (one) => one.close())
+  using frames = spyOn(WebSocket.prototype, 'send')
+  const wait = (id: string) => store.waitForResult({ topic: 'jobs', queue: 'jobs', id }, { waitMs: Infinity })
+  for (let polls = 0; polls < 32; polls++) void callWith(allowed, () => wait('other'))
+  const result = wait('a')
+  await waitUntil(() => frames.mock.calls.some(([frame]) => typeof frame === 'string' && frame.includes('jobs:jobs:a')))
+  await callerKey.run(allowed, () => store.put('jobs:jobs:a', { status: 'completed', value: 1 }))
+  expect(await result).toMatchObject({ value: 1 })
 })
