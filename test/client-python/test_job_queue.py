@@ -76,6 +76,15 @@ def test_a_wait_ends_with_the_fate_of_its_job(queue):
     assert queue.add(5, id="broken").duplicate
 
 
+def test_concurrent_writes_to_a_schedule_apply_in_call_order(stage):
+    async def main():
+        async with AsyncJobQueue(stage.topic) as queue:
+            _, existed = await asyncio.gather(queue.schedule("a", every="1h", value=1), queue.unschedule("a"))
+            assert (existed, await queue.schedules()) == (True, [])
+
+    asyncio.run(main())
+
+
 def test_concurrent_adds_keep_their_order_and_fail_one_by_one(stage):
     async def main():
         async with AsyncJobQueue(stage.topic) as queue:
