@@ -6,6 +6,7 @@ import json
 import signal
 import threading
 from collections import OrderedDict
+from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -74,6 +75,29 @@ def test_a_wait_ends_with_the_fate_of_its_job(queue):
     assert queue.retry("broken")
     assert queue.result("broken", wait_ms=WAIT_MS) == 4
     assert queue.add(5, id="broken").duplicate
+
+
+def test_concurrent_adds_keep_their_order_and_the_keys_of_their_callers(stage, queue, proxy):
+    queue.configure()
+    caller_key, allowed, refused = ContextVar("key"), stage.key("write"), stage.key("read")
+
+    async def add(shared, value, key):
+        caller_key.set(key)
+        try:
+            await shared.add(value)
+        except NaruError as error:
+            return error.code
+
+    async def main():
+        async with AsyncJobQueue(stage.topic, brokers=proxy.url, key=caller_key.get) as shared:
+            # Equal keys need not be the same object.
+            keys = [allowed, refused, refused, *(f"{allowed} " for _ in range(50)), refused, allowed]
+            outcomes = await asyncio.gather(*(add(shared, n, key) for n, key in enumerate(keys)))
+            assert outcomes == ["not-allowed" if key == refused else None for key in keys]
+
+    asyncio.run(main())
+    assert stage.stored() == [0, *range(3, 53), 54]
+    assert proxy.count("/jobs") < 30
 
 
 def test_concurrent_writes_to_a_schedule_apply_in_call_order(stage):

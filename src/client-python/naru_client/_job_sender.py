@@ -1,14 +1,18 @@
 """Sends jobs to `POST /v1/queues/NAME/jobs`, which has the rules for ids and knows whether the queue exists.
 
 One request is in flight at a time, and takes the jobs that were added meanwhile, so they keep the order of the calls.
+A key function can depend on the context of its caller, so calls share a request only if their keys are equal.
 """
 
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
+from ._brokers import KEY_TIMEOUT_S
+from ._credentials import KeySource, read_key
 from ._errors import NaruError, is_content_rejected
 from ._job_status import JobState
 from ._runtime import Operation, spawn
@@ -56,6 +60,9 @@ class _Call:
     """Collects the outcomes of a call's jobs, which arrive in order. A future for each job would cost far more."""
 
     def __init__(self, job_count: int) -> None:
+        self.context = copy_context()
+        # What the key function has returned in that context, if it was needed.
+        self.key: str | None = None
         self.future: asyncio.Future[list[AddedJob | NaruError]] = asyncio.Future()
         self._job_count = job_count
         self._outcomes: list[AddedJob | NaruError] = []
@@ -71,8 +78,9 @@ PostJobs = Callable[[Sequence[bytes], IdKind], Operation[dict[str, Any]]]
 
 
 class JobSender:
-    def __init__(self, post: PostJobs) -> None:
+    def __init__(self, post: PostJobs, key: KeySource) -> None:
         self._post = post
+        self._key_function = key if callable(key) else None
         self._pending: deque[Pending] = deque()
         self.draining: asyncio.Task[None] | None = None
 
@@ -85,27 +93,30 @@ class JobSender:
         return call.future
 
     async def _drain(self) -> None:
-        leave_trace()
         while self._pending:
-            if (outage := await self._store(self._take())) is None:
+            taken = await self._take()
+            if (outage := await taken[0][1].context.run(spawn, self._store(taken))) is None:
                 continue
             # Otherwise, each further request would wait for its own timeout.
             while self._pending:
                 self._pending.popleft()[1].settle(NaruError(outage.code, outage.message, "none", True))
 
-    def _take(self) -> list[Pending]:
+    async def _take(self) -> list[Pending]:
         taken = [self._pending.popleft()]
         size = len(taken[0][0].record)
         while self._pending and len(taken) < JOBS_PER_REQUEST_MAX:
-            job = self._pending[0][0]
+            job, call = self._pending[0]
             size += len(job.record)
             if size > REQUEST_BYTES_MAX or job.id_kind != taken[0][0].id_kind:
+                break
+            if self._key_function and not await _have_equal_keys(self._key_function, taken[-1][1], call):
                 break
             taken.append(self._pending.popleft())
         return taken
 
     async def _store(self, taken: list[Pending]) -> NaruError | None:
         """Settles the jobs. Returns the error if the brokers have been unavailable until the timeout."""
+        leave_trace()
         try:
             listed = (await self._post([job.record for job, _ in taken], taken[0][0].id_kind))["jobs"]
         except NaruError as error:
@@ -130,3 +141,20 @@ class JobSender:
                 state, attempts = added.get("state", "waiting"), added.get("attempts", 0)
                 call.settle(AddedJob(added["id"], duplicate, state, attempts, added.get("deliverAt")))
         return None
+
+
+async def _have_equal_keys(key_function: Callable[[], str], one: _Call, other: _Call) -> bool:
+    """The function runs on a thread of the client, so only the context tells it who is calling."""
+    if one is other or _identify_values(one.context) == _identify_values(other.context):
+        return True
+    for call in (one, other):
+        try:
+            call.key = call.key or await call.context.run(spawn, read_key(key_function, KEY_TIMEOUT_S))
+        except NaruError:
+            return False  # The call's own request retries the function, and reports its failure.
+    return one.key == other.key
+
+
+def _identify_values(context: Context) -> dict[object, int]:
+    """Comparing the values themselves would run the application's code."""
+    return {variable: id(value) for variable, value in context.items()}
