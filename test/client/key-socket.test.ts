@@ -235,6 +235,26 @@ test.each(HOSTS)('a program on %s exits although its broker hangs', async (_, co
   }
 })
 
+test('a program on Node.js does not wait for the timeout of a TLS handshake that hangs', async () => {
+  await ensureClientBuilt()
+  let hasHello = false
+  using silent = Bun.listen({ hostname: '127.0.0.1', port: 0, socket: { data: () => void (hasHello = true) } })
+  const script = `import { subscribe } from 'node:diagnostics_channel'
+    import { KeyStore } from ${JSON.stringify(join(import.meta.dir, '../../dist/client/index.js'))}
+    const store = new KeyStore({ brokers: 'https://127.0.0.1:${silent.port}', topic: 'kv' })
+    const headers = { 'content-type': 'application/json', etag: '"0-0"', 'naru-offset': '0' }
+    globalThis.fetch = async () => new Response('1', { headers })
+    let isConnecting = false
+    subscribe('undici:client:beforeConnect', () => (isConnecting = true))
+    subscribe('undici:client:connectError', ({ error }) => console.log(error.code))
+    while (!isConnecting) await store.get('k')
+    process.stdin.resume()`
+  await using child = Bun.spawn(['node', '--input-type=module', '-e', script], { stdin: 'pipe', timeout: 60_000 })
+  await waitUntil(() => hasHello)
+  await child.stdin.end()
+  expect([await child.stdout.text(), await child.exited]).toEqual(['', 0])
+})
+
 test('reads use the socket over TLS, with their key', async () => {
   const caFile = join(import.meta.dir, '../e2e/http/localhost-cert.pem')
   const tls = ['--tls-cert', caFile, '--tls-key', caFile.replace('cert.pem', 'key.pem')]
