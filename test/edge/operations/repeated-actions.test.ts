@@ -28,6 +28,70 @@ test('a purge stores no mark while the brokers can still be downgraded', () => {
   expect(rig.call('POST', `${QUEUE}/purge`, undefined, keyed('first')).jobs.waiting).toBe(0)
 })
 
+function startQueue(rig = new KeepingRig(), settings = {}): KeepingRig {
+  rig.start().call('PUT', QUEUE, settings)
+  return rig
+}
+
+function fail(rig: KeepingRig, names: string[], fate: 'dead' | 'retry' = 'dead'): void {
+  for (const name of names) rig.add('t', name)
+  rig.serveQueue(QUEUE, () => fate)
+}
+
+const BULK_REQUESTS = [
+  ['POST', 'discard', { reason: '' }, 'dead'],
+  ['DELETE', 'dead', undefined, 'dead'],
+  ['POST', 'redrive', {}, 'dead'],
+  ['POST', 'retry', {}, 'retry'],
+] as const
+
+test.each(BULK_REQUESTS)('a repeated %s %s returns its count and leaves later jobs', (method, action, body, fate) => {
+  const rig = startQueue()
+  const send = (key: string): number => rig.call(method, `${QUEUE}/${action}`, body, keyed(key)).count
+  expect(send('empty')).toBe(0)
+  fail(rig, ['a1'], fate)
+  expect([send('empty'), send('first')]).toEqual([0, 1])
+  rig.serveQueue(QUEUE)
+  expect(send('first')).toBe(1)
+  fail(rig, ['b1', 'b2'], fate)
+  expect(send('first')).toBe(1)
+  rig.restart()
+  expect([send('first'), send('second')]).toEqual([1, 2])
+})
+
+test('a redrive with a limit continues with another key or another body', () => {
+  const rig = startQueue()
+  const redrive = (key: string, limit: number) => rig.call('POST', `${QUEUE}/redrive`, { limit }, keyed(key)).count
+  fail(rig, ['a1', 'a2', 'a3', 'a4', 'a5'])
+  expect([redrive('first', 1), redrive('first', 1), redrive('second', 1), redrive('first', 2)]).toEqual([1, 1, 1, 2])
+  expect(rig.call('GET', QUEUE).jobs.dead).toBe(1)
+})
+
+test('a repeated discard of several steps returns the whole count', () => {
+  const rig = startQueue()
+  const discard = (): number => rig.call('DELETE', `${QUEUE}/dead`, undefined, keyed('first')).count
+  for (let i = 0; i < 3; i++) fail(rig, Array<string>(100).fill('a1'))
+  expect(discard()).toBe(300)
+  fail(rig, ['b1'])
+  expect([discard(), rig.call('GET', QUEUE).jobs.dead]).toEqual([300, 1])
+})
+
+test('bulk operations do not evict the mark of a purge', () => {
+  const rig = startQueue()
+  rig.call('POST', `${QUEUE}/purge`, undefined, keyed('first'))
+  for (let i = 0; i < 20; i++) rig.call('POST', `${QUEUE}/redrive`, {}, keyed(`redrive-${i}`))
+  expect(rig.add('t', 'a1').call('POST', `${QUEUE}/purge`, undefined, keyed('first')).jobs.waiting).toBe(1)
+})
+
+test('a discard stores no mark while the brokers can still be downgraded', () => {
+  const rig = startQueue(new KeepingRig({ raisePolicy: 'hold' }))
+  const discard = (): number => rig.call('DELETE', `${QUEUE}/dead`, undefined, keyed('first')).count
+  expect(discard()).toBe(0)
+  fail(rig, ['a1'])
+  rig.call('POST', 'cluster/upgrade', {})
+  expect(discard()).toBe(1)
+})
+
 test('a repeated key creation names the key that exists', () => {
   const rig = new KeepingRig().start()
   const create = (key: string) => rig.http('POST', 'keys', { name: 'app', grants: [] }, keyed(key))

@@ -316,6 +316,31 @@ describe('dead-lettering of queue records', () => {
     },
   )
 
+  test.each([1, 300])('completes a refused discard of %d records on its retry, which then acts once', (count) => {
+    const rig = startRigWithJobs().put()
+    const discard = () => rig.broker.queues.settleDead(JOBS_QUEUE, 'discard-dead', Infinity, {}, 'mark')
+    const kill = (left: number): void => {
+      for (; left > 0; left -= 50) {
+        rig.produce('jobs', Array<string>(Math.min(left, 50)).fill('a'))
+        rig.settle(rig.receive(50), DEAD)
+      }
+    }
+    kill(count - 1)
+    rig.pass(5_000)
+    {
+      using _ = spyOn(RecordCopier.prototype, 'copy').mockImplementation(async () => ({ kind: 'later' }))
+      kill(1)
+      expect(rig.run(discard())).toMatchObject({ kind: 'uncopied', uncopied: 1, count: count - 1 })
+    }
+    expect(rig.run(Promise.all([discard(), discard()]))).toEqual([
+      { count: 1, isMore: false },
+      { count: 1, isMore: false, isRepeat: true },
+    ])
+    kill(2)
+    expect(rig.run(discard())).toEqual({ count: 1, isMore: false, isRepeat: true })
+    expect(rig.states()[0]).toEndWith('dead 2')
+  })
+
   test('rejects redrive and delete with the number of uncopied records while dead-letter copying fails', () => {
     const rig = startRigWithJobs().put()
     rig.produce('jobs', ['a', 'b'])

@@ -57,6 +57,7 @@ type RunOutcome = BulkResult | QueueServiceRefusal
 interface BulkRun {
   readonly queue: QueueState
   readonly first: BulkOperation
+  readonly mark: string | undefined
   /** The monotonic time at which the request ends. Only a stored operation waits beyond it. */
   readonly deadlineMs: number
   /** A redrive waits for memory, unless its request lists the records, which bounds their number. */
@@ -78,6 +79,8 @@ export class BulkOperationRunner {
   readonly #context: BulkOperationContext
   readonly #staleFailures: StaleFailureDeleter
   readonly #runningIds = new Set<string>()
+  /** The requests in flight that have a mark, by queue and mark. */
+  readonly #markedRequests = new Map<string, Promise<RunOutcome>>()
   /** The final jobs that each redrive holds back until it ends, because it may reach the jobs of their batches later. */
   readonly #heldFinals = new Map<BulkRun, Set<string>>()
 
@@ -87,13 +90,32 @@ export class BulkOperationRunner {
     this.#context = context
   }
 
-  /** Starts an operation, limited to `only` if that is given. A stored operation can outlast this call. */
+  /**
+   * Starts an operation, limited to `only` if that is given. A stored operation can outlast this call. A call with the
+   * `mark` of one in flight shares its outcome, because that mark may not be stored yet.
+   */
   async start(
     queue: QueueState,
     operation: BulkOperation,
     only?: OffsetsByPartition,
-  ): Promise<BulkResult | QueueServiceRefusal> {
-    const running = this.#run(queue, operation, only)
+    mark?: string,
+  ): Promise<RunOutcome> {
+    if (mark === undefined) return this.#start(queue, operation, only)
+    const key = `${queue.name.topicId}/${queue.name.queue}/${mark}`
+    const shared = this.#markedRequests.get(key)
+    if (shared !== undefined) return shared.then((done) => ('kind' in done ? done : { ...done, isRepeat: true }))
+    const started = this.#start(queue, operation, only, mark).finally(() => this.#markedRequests.delete(key))
+    this.#markedRequests.set(key, started)
+    return started
+  }
+
+  async #start(
+    queue: QueueState,
+    operation: BulkOperation,
+    only?: OffsetsByPartition,
+    mark?: string,
+  ): Promise<RunOutcome> {
+    const running = this.#run(queue, operation, only, mark)
     const result = await this.#context.timers.within(BULK_WAIT_MS, running)
     const stored = queue.totals?.operations?.find(({ id, ranges }) => id === operation.id && ranges.length > 0)
     return result ?? (stored === undefined ? running : { count: stored.count, isMore: true, operation: operation.id })
@@ -119,10 +141,11 @@ export class BulkOperationRunner {
     queue: QueueState,
     operation: BulkOperation,
     only?: OffsetsByPartition,
+    mark?: string,
   ): Promise<BulkResult | QueueServiceRefusal> {
     this.#runningIds.add(operation.id)
     let result: RunState | RunOutcome = 'stepping'
-    const run = createRun(queue, operation, only, this.#context.timers.nowMs() + BULK_WAIT_MS)
+    const run = createRun(queue, operation, only, mark, this.#context.timers.nowMs() + BULK_WAIT_MS)
     try {
       while (typeof result === 'string') result = await this.#advance(run, result)
     } catch (error) {
@@ -185,10 +208,15 @@ export class BulkOperationRunner {
     if (fullAt >= 0) step = endStepAt(step, fullAt, 'memory')
     for (const offset of step.finals ?? [])
       this.#heldFinals.getOrInsertComputed(run, () => new Set()).add(`${partition}/${offset}`)
+    step = { ...step, mark: run.mark, hasSkipped: run.skipped.size > 0 }
     const isLoaded = this.#coordinator.queue(queue.name) === queue
     const reply = isLoaded ? await this.#coordinator.submit(step) : ({ kind: 'coordinator-loading' } as const)
     // Other errors would tell the caller that nothing was changed.
     if (reply.kind !== 'bulk-stepped') return operation === run.first ? reply : UNKNOWN_OUTCOME
+    if (reply.isRepeat) {
+      const { id, count, ranges } = reply.operation
+      return { count, isMore: ranges.length > 0, isRepeat: true, ...(ranges.length > 0 && { operation: id }) }
+    }
     run.operation = reply.operation
     const next = reply.operation.ranges.find((range) => range.partition === partition)?.from ?? Infinity
     for (const offset of expired) if (offset < next) run.expiredCount++
@@ -324,6 +352,7 @@ function createRun(
   queue: QueueState,
   first: BulkOperation,
   only: OffsetsByPartition | undefined,
+  mark: string | undefined,
   deadlineMs: number,
 ): BulkRun {
   const needsMemory = first.action === 'redrive' && only === undefined
@@ -335,6 +364,7 @@ function createRun(
   return {
     queue,
     first,
+    mark,
     deadlineMs,
     needsMemory,
     waitsForCopies,

@@ -5,10 +5,16 @@ import type { TimerChange } from '../../../../foundation/machine/index.ts'
 import type { PurgeQueueCommand, QueueCommand } from '../commands.ts'
 import { type QueueDecision, rejectQueueCommand } from './decision.ts'
 import type { QueueState } from '../state/queue.ts'
-import { queuePositionRecord, type QueueRecord, type UnacknowledgedOffsetRange } from '../stored/records.ts'
+import {
+  queuePositionRecord,
+  type QueueRecord,
+  type RequestMark,
+  type UnacknowledgedOffsetRange,
+} from '../stored/records.ts'
 import { assert } from '../../../../foundation/base/index.ts'
 import type { QueuePartition } from '../state/queue-partition.ts'
 import { type Departure, type DepartureCause, DepartureList, departureOfUnread } from './departures.ts'
+import { addRequestMark, findRequestMark } from './repeats.ts'
 
 type Run = Pick<UnacknowledgedOffsetRange, 'offset' | 'count' | 'state'>
 
@@ -17,16 +23,14 @@ const BLOCKS_PER_DECISION = 1_000
 const ENDING_BYTES_PER_DECISION = 400 * 1024
 /** The delay after which a purge continues by itself, in case its request has ended. */
 const CONTINUE_AFTER_MS = 100
-/** The number of purges whose retries a queue recognizes. */
-const PURGE_MARKS_MAX = 16
 
 export function decidePurge(
   queue: QueueState,
   { ends, epochs, gaps, mark }: PurgeQueueCommand,
 ): QueueDecision<'purge'> {
   const { uncopied } = queue
-  const { purgeMarks = [], isPurging = false } = queue.record!
-  if (mark !== undefined && purgeMarks.includes(mark))
+  const { isPurging = false } = queue.record!
+  if (findRequestMark(queue, mark) !== undefined)
     return { records: [], departures: [], reply: { kind: 'purged', isMore: isPurging, isRepeat: true } }
   if (uncopied > 0) return rejectQueueCommand({ kind: 'uncopied', queue: queue.name.queue, uncopied, count: 0 })
   const positions: QueueRecord[] = []
@@ -48,7 +52,7 @@ export function decidePurge(
     const epoch = nextOffset === ends.get(partition) ? epochs?.get(partition) : queue.partitions.get(partition)?.epoch
     positions.push(queuePositionRecord(queue.name, partition, nextOffset, [], epoch))
   }
-  const marks = mark === undefined ? undefined : [...purgeMarks, mark].slice(-PURGE_MARKS_MAX)
+  const marks = mark === undefined ? undefined : addRequestMark(queue, { mark })
   const decision = removeBlocks(queue, positions, marks)
   return { ...decision, departures: [...decision.departures, ...departures] }
 }
@@ -63,19 +67,19 @@ export function continuePurgeTimer(queue: QueueState): TimerChange<QueueCommand>
   return { timer: queue.timerName('~purge'), afterMs: CONTINUE_AFTER_MS, command }
 }
 
-/** Builds a decision that consists of `records` and the removal of the next blocks. It stores `purgeMarks`, if given. */
+/** Builds a decision that consists of `records` and the removal of the next blocks. It stores `requestMarks`, if given. */
 function removeBlocks(
   queue: QueueState,
   records: QueueRecord[],
-  purgeMarks?: string[],
+  requestMarks?: RequestMark[],
 ): QueueDecision<'continue-purge'> {
-  const { isPurging = false, ...settled } = { ...queue.record!, ...(purgeMarks && { purgeMarks }) }
+  const { isPurging = false, ...settled } = { ...queue.record!, ...(requestMarks && { requestMarks }) }
   const departures = new DepartureList(queue)
   let left = BLOCKS_PER_DECISION
   for (const known of queue.partitions.values()) {
     for (const tombstone of queue.recordTombstones(known)) {
       if (left-- === 0 || departures.bytes > ENDING_BYTES_PER_DECISION) {
-        if (!isPurging || purgeMarks !== undefined) records.unshift({ ...settled, isPurging: true })
+        if (!isPurging || requestMarks !== undefined) records.unshift({ ...settled, isPurging: true })
         return {
           records,
           departures: departures.all,
@@ -88,7 +92,7 @@ function removeBlocks(
         departures.add(departure)
     }
   }
-  if (isPurging || purgeMarks !== undefined) records.push(settled)
+  if (isPurging || requestMarks !== undefined) records.push(settled)
   return { records, departures: departures.all, reply: { kind: 'purged', isMore: false } }
 }
 

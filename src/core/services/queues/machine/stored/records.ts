@@ -58,11 +58,20 @@ const PUSH_CREDENTIALS_SCHEMA = {
 
 const isOffsetList = listOf(strictObject({ partition: isCount, offset: isCount }))
 
+const REQUEST_MARK_SCHEMA = {
+  mark: isString,
+  /** The id of the request's bulk operation, and the number of records that it has changed. A purge has none. */
+  operation: optional(strictObject({ id: isString, count: isCount })),
+}
+
+/** Identifies a purge or a bulk operation whose retry must change nothing. */
+export type RequestMark = Infer<typeof REQUEST_MARK_SCHEMA>
+
 const QUEUE_SCHEMA = {
   settings: strictObject({ ...storedSettingsSchema(QUEUE_SETTINGS), push: optional(strictObject(PUSH_SCHEMA)) }),
   createdAt: isCount,
   isPurging: optional(oneOf(true)),
-  purgeMarks: optional(listOf(isString)),
+  requestMarks: optional(listOf(strictObject(REQUEST_MARK_SCHEMA))),
   isReordering: optional(oneOf(true)),
   compactedEnds: optional(isOffsetList),
   unknownStarts: optional(listOf(isCount)),
@@ -84,8 +93,8 @@ export interface QueueSettingsRecord extends QueueId {
   readonly createdAt: number
   /** Present while a purge has not removed all tracked records. Stored from feature level 7. */
   readonly isPurging?: true
-  /** The marks of the latest purges that had one, oldest first. Stored from feature level 16. */
-  readonly purgeMarks?: readonly string[]
+  /** The marks of the latest purges and bulk operations, each oldest first. Stored from feature level 16. */
+  readonly requestMarks?: readonly RequestMark[]
   /** Present after a change to key order, until every tracked record has its key. Stored from feature level 9. */
   readonly isReordering?: true
   /** How far the topic was compacted when the queue was created. Those gaps are no losses. Stored from feature level 9. */
@@ -273,7 +282,7 @@ export const queueRecordCodec = {
         settings,
         createdAt,
         isPurging,
-        purgeMarks,
+        requestMarks,
         isReordering,
         compactedEnds,
         unknownStarts,
@@ -301,7 +310,7 @@ export const queueRecordCodec = {
         settings: complete,
         createdAt,
         ...(isPurging && { isPurging }),
-        ...(purgeMarks && { purgeMarks }),
+        ...(requestMarks && { requestMarks }),
         ...(isReordering && { isReordering }),
         ...(compactedEnds && { compactedEnds }),
         ...(unknownStarts && { unknownStarts }),
@@ -434,7 +443,7 @@ function valueOf(record: QueueRecord): Uint8Array | null {
         settings,
         createdAt,
         isPurging,
-        purgeMarks,
+        requestMarks,
         isReordering,
         compactedEnds,
         unknownStarts,
@@ -449,7 +458,7 @@ function valueOf(record: QueueRecord): Uint8Array | null {
           settings: storedQueueSettings(settings),
           createdAt,
           isPurging,
-          purgeMarks,
+          requestMarks,
           isReordering,
           compactedEnds,
           unknownStarts,
