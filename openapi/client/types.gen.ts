@@ -12125,6 +12125,12 @@ export type SetVisibilityResponse = SetVisibilityResponses[keyof SetVisibilityRe
 
 export type RetryNowData = {
     body?: QueueRetry;
+    headers?: {
+        /**
+         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same `count`. If the first request has failed before its end, the repeat selects the jobs again. Needs feature level 16.
+         */
+        'Idempotency-Key'?: string;
+    };
     path: {
         /**
          * Name of the topic.
@@ -12203,6 +12209,12 @@ export type RetryNowResponse = RetryNowResponses[keyof RetryNowResponses];
 
 export type RedriveData = {
     body?: QueueRedrive;
+    headers?: {
+        /**
+         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same `count`. If the first request has failed before its end, the repeat selects the jobs again. Needs feature level 16.
+         */
+        'Idempotency-Key'?: string;
+    };
     path: {
         /**
          * Name of the topic.
@@ -12281,6 +12293,12 @@ export type RedriveResponse = RedriveResponses[keyof RedriveResponses];
 
 export type DiscardRecordsData = {
     body: QueueDiscard;
+    headers?: {
+        /**
+         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same `count`. If the first request has failed before its end, the repeat selects the jobs again. Needs feature level 16.
+         */
+        'Idempotency-Key'?: string;
+    };
     path: {
         /**
          * Name of the topic.
@@ -12363,6 +12381,12 @@ export type DiscardRecordsResponse = DiscardRecordsResponses[keyof DiscardRecord
 
 export type DiscardDeadData = {
     body?: never;
+    headers?: {
+        /**
+         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same `count`. If the first request has failed before its end, the repeat selects the jobs again. Needs feature level 16.
+         */
+        'Idempotency-Key'?: string;
+    };
     path: {
         /**
          * Name of the topic.
