@@ -34,7 +34,7 @@ export interface HistoryPage<T = unknown> {
   readonly cursor: string
 }
 
-const RULES: OptionRules<HistoryOptions> = {
+const RULES: OptionRules<HistoryOptions> = /* @__PURE__ */ (() => ({
   ...CONNECTION_RULES,
   ticket: READER_RULES.ticket,
   recordKeys: READER_RULES.recordKeys,
@@ -43,7 +43,7 @@ const RULES: OptionRules<HistoryOptions> = {
   limit: rule.integer(1, 9_999),
   before: READER_RULES.cursor,
   timeoutMs: rule.duration(),
-}
+}))()
 
 /**
  * Returns the last records before a position that match `recordKeys` and `tags`.

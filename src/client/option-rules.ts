@@ -18,7 +18,10 @@ export interface OptionRule {
   readonly isMethod?: true
 }
 
-/** A rule for each option. An option without a rule is a compile error. */
+/**
+ * A rule for each option. An option without a rule is a compile error. A large table is built in a pure call, so that a
+ * bundler can drop it together with its class.
+ */
 export type OptionRules<Options> = { readonly [Name in keyof Options]-?: OptionRule }
 
 /**

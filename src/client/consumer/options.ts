@@ -99,7 +99,7 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptio
   onConnected?: (() => void | Promise<void>) | undefined
 }
 
-const GROUP_RULES: OptionRules<GroupOptions> = {
+const GROUP_RULES: OptionRules<GroupOptions> = /* @__PURE__ */ (() => ({
   group: rule.groupName,
   member: rule.name,
   delivery: rule.oneOf(['at-least-once', 'at-most-once']),
@@ -111,9 +111,9 @@ const GROUP_RULES: OptionRules<GroupOptions> = {
   onAssigned: rule.callback,
   onRevoked: rule.callback,
   onLost: rule.callback,
-}
+}))()
 
-export const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = {
+export const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>> = /* @__PURE__ */ (() => ({
   ...CONNECTION_RULES,
   ...VALUE_RULES,
   followLeader: rule.oneOf(['listed', 'any', 'none']),
@@ -142,7 +142,7 @@ export const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>
   onInterrupted: rule.callback,
   onConnected: rule.callback,
   tracing: rule.boolean,
-}
+}))()
 
 /** The pairs of options that cannot be used together. */
 const CONFLICTS = [
