@@ -14,7 +14,7 @@ const OPTIONS_INDEX: Readonly<Record<string, number | undefined>> = {
   deleteQueue: 2,
 }
 /** The correct spelling comes first, because argument parsers such as yargs set `dry-run` as well. */
-const SPELLINGS = ['dryRun', 'dryrun', 'dry_run', 'dry-run', 'DryRun']
+export const SPELLINGS = ['dryRun', 'dryrun', 'dry_run', 'dry-run', 'DryRun']
 const CHANGES_NOTHING = /^(?:(?:get|list|find|count|plan)[A-Z].*|close|constructor)$/
 
 type Method = (this: unknown, ...args: unknown[]) => Promise<unknown>

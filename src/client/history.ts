@@ -4,7 +4,7 @@ import type { Fetched } from '../../openapi/client/index.ts'
 import { Backoff, sleep } from './backoff.ts'
 import { BrokerSelector } from './brokers.ts'
 import { type ConsumedRecord, toConsumedRecord } from './consumer/consumed-record.ts'
-import { type ConsumerOptions, READER_RULES } from './consumer/options.ts'
+import { type ConsumerOptions, READER_RULES, warnOfRecordKey } from './consumer/options.ts'
 import { NaruError } from './naru-error.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
 import { requestWithRetries } from './request-retries.ts'
@@ -55,8 +55,9 @@ const RULES: OptionRules<HistoryOptions> = /* @__PURE__ */ (() => ({
 export async function history<T = unknown>(given: HistoryOptions): Promise<HistoryPage<T>> {
   const warnings = new ClientWarnings(given)
   const options = checkOptions(given, RULES, warnings)
+  warnOfRecordKey(options, warnings)
   if (given.before === null) throw new TypeError('"before" is null, so the previous page was the oldest one')
-  const { topic, limit = 50, before = 'latest', timeoutMs = 60_000, recordKeys, tags = [] } = options
+  const { topic, limit = 50, before = 'latest', timeoutMs = 60_000, recordKeys, tags } = options
   const ticket = typeof options.ticket === 'function' ? await options.ticket() : options.ticket
   const brokers = new BrokerSelector(options.brokers, options.key, warnings, null, options.followLeader)
   const { headers, query: ticketQuery } = brokers.placeTicket(ticket)
@@ -69,7 +70,7 @@ export async function history<T = unknown>(given: HistoryOptions): Promise<Histo
     isReadOnly: true,
   }
   const fetchRecords = (position: object): Promise<Fetched> => {
-    const query = { ...position, limit, ...ticketQuery, key: recordKeys, ...(tags.length > 0 && { tag: tags }) }
+    const query = { ...position, limit, ...ticketQuery, key: recordKeys, tag: tags }
     return requestWithRetries(brokers, policy, ({ client, signal, fetch }) =>
       client.get<{ 200: Fetched }>({ url: `/v1/topics/${topic}/records`, query, headers, signal, fetch }),
     )

@@ -1,6 +1,7 @@
 // Validates the options of a client class against a table that has one rule for each option.
 
 import { isValidGroupName } from '../core/foundation/base/index.ts'
+import { type FieldOptions, refuseUnknownOptions } from './unknown-fields.ts'
 import type { ClientWarnings } from './warnings.ts'
 
 /** The longest delay that `setTimeout` supports. If the delay is longer, `setTimeout` runs the callback immediately. */
@@ -25,15 +26,32 @@ export interface OptionRule {
 export type OptionRules<Options> = { readonly [Name in keyof Options]-?: OptionRule }
 
 /**
- * Returns a copy of the options with normalized values. An option that is null or undefined is left out. An unknown
- * option causes a warning instead of an error, because applications share one configuration object between classes.
+ * The options that a class ignores if they belong to another one, because applications share one configuration object
+ * between classes. An option that selects records is not among them.
+ */
+const SHARED_OPTIONS = (
+  'ticket tracing timeoutMs schema parse valueFormat topic topics queue queues ' +
+  'lingerMs batchBytes recordBytesMax bufferBytes compression idempotence inFlightMax acks deliveryTimeoutMs ' +
+  'requestTimeoutMs metadataMs createTopics onError ' +
+  'group member delivery assignor sessionMs pollMs rebalanceMs static onAssigned onRevoked onLost isolation onInvalid ' +
+  'transports prefetchRecords prefetchBytes pageBytes onReset onStateComplete onInterrupted onConnected ' +
+  'name concurrency leaseMs provisionalAcks onCompleted onFailed onDead'
+).split(' ')
+
+/** A class that delivers no records can also ignore the options that select them, unless a record has such a field. */
+export const WRITER_FIELDS: FieldOptions = { tolerated: [...SHARED_OPTIONS, 'from', 'cursor', 'recordKeys'] }
+
+/**
+ * Returns a copy of the options with normalized values. An option that is null or undefined is left out. A tolerated
+ * option, which by default is one of another class, causes a warning.
  *
- * @throws {TypeError} If an option is invalid and its rule is not lenient. The message names the option.
+ * @throws {TypeError} If an option is unknown, or is invalid and its rule is not lenient. The message names the option.
  */
 export function checkOptions<Options extends object>(
   given: Options,
   rules: Readonly<Record<string, OptionRule>>,
   warnings: ClientWarnings,
+  { advice, tolerated = SHARED_OPTIONS }: FieldOptions = {},
 ): Options {
   if (typeof given !== 'object' || given === null)
     throw new TypeError('The options must be an object, such as { brokers: "http://localhost:7070" }')
@@ -50,8 +68,9 @@ export function checkOptions<Options extends object>(
     if (isLenient !== true) throw new TypeError(`The "${name}" option ${reason}`)
     warnings.ignoredOption(name, reason)
   }
+  refuseUnknownOptions(given, Object.keys(rules), { advice, tolerated })
   for (const [name, value] of Object.entries(given))
-    if (!Object.hasOwn(rules, name) && value !== undefined) warnings.ignoredOption(name, 'is unknown')
+    if (!Object.hasOwn(rules, name) && value !== undefined) warnings.ignoredOption(name, 'belongs to another class')
   return checked as Options
 }
 

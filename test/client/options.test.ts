@@ -92,8 +92,8 @@ const READER = {
   ],
   cursor: [['0.1'], [5, {}]],
   tags: [
-    [['a,b'], [], [5]],
-    ['vip', ['']],
+    [['a,b'], [5]],
+    ['vip', [''], []],
   ],
   recordKeys: [[['ann']], [[], 'ann', [{}]]],
   isolation: [['committed', 'uncommitted'], [], ['read_uncommitted']],
@@ -184,10 +184,11 @@ describe.each<[string, new (options: never) => object, object, Record<string, Ca
     expect(warnings).toEqual(ignored.map(() => expect.stringContaining(`"${name}"`)))
   })
 
-  test('warns about an unknown option', () => {
+  test('warns about an option of another class', () => {
     const warnings: NaruError[] = []
-    new Class({ ...required, groupId: 'g', onWarning: (warning: NaruError) => warnings.push(warning) } as never)
-    expect(warnings).toMatchObject([{ code: 'ignored-option', message: expect.stringContaining('"groupId"') }])
+    const name = Class === Producer ? 'concurrency' : 'lingerMs'
+    new Class({ ...required, [name]: 1, onWarning: (warning: NaruError) => warnings.push(warning) } as never)
+    expect(warnings).toMatchObject([{ code: 'ignored-option', message: expect.stringContaining(`"${name}"`) }])
   })
 })
 
@@ -215,7 +216,7 @@ test('a callback is called with the options object as this', () => {
   class Options {
     readonly brokers = brokers
     readonly #codes: string[] = []
-    readonly unknown = () => this.#codes
+    readonly lingerMs = 1
     onWarning({ code }: NaruError) {
       this.#codes.push(code)
     }
@@ -224,7 +225,7 @@ test('a callback is called with the options object as this', () => {
     }
   }
   const given = new Options()
-  const rules = { brokers: CONNECTION_RULES.brokers, onError: rule.callback }
+  const rules = { ...CONNECTION_RULES, onError: rule.callback }
   expect(checkOptions(given, rules, new ClientWarnings(given)).onError()).toEqual(['ignored-option'])
 })
 

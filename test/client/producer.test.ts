@@ -512,18 +512,6 @@ describe('records with idempotency keys', () => {
   })
 })
 
-test('warns once about each kind of input that has no effect', async () => {
-  const topic = await newTopic()
-  const warnings: string[] = []
-  await withProducer({ onWarning: ({ message }) => warnings.push(message) }, async (producer) => {
-    for (const orderId of [1, 2]) await producer.send(topic, { orderId, value: 25 }, { delay: 5 })
-    await producer.transaction((transaction) => transaction.add(topic, { value: 1, idempotencyKey: 'k' }))
-  })
-  expect(warnings).toEqual(
-    ['third argument', '"orderId"', '"idempotencyKey"'].map((text) => expect.stringContaining(text)),
-  )
-})
-
 describe('flushing and closing a producer', () => {
   test('close does not repeat the error that a concurrent flush reports', async () => {
     await fixture.broker.setUp('PUT', '/v1/topics/flushed', { config: { recordBytesMax: 1_024 } })

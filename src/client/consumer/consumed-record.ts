@@ -3,6 +3,7 @@
 import type { Record as WireRecord } from '../../../openapi/client/index.ts'
 import { decodeBase64 } from '../base64.ts'
 import { takeBytesMark } from '../bytes-mark.ts'
+import { CONSUMED_FIELDS } from '../consumed-fields.ts'
 
 /** A record delivered to a consumer. `T` is the type of its value. */
 export interface ConsumedRecord<T = unknown> {
@@ -31,7 +32,10 @@ export interface ConsumedRecord<T = unknown> {
   readonly tags?: readonly string[]
 }
 
-/** Converts a wire record to a `ConsumedRecord` in place, to avoid allocating a second object per record. */
+/**
+ * Converts a wire record to a `ConsumedRecord` in place, to avoid allocating a second object per record. It drops the
+ * fields that a later broker has added, for which a producer would refuse the record.
+ */
 export function toConsumedRecord(wire: WireRecord, topic: string): ConsumedRecord {
   const record = wire as { topic?: string; key?: unknown; value?: unknown }
   record.topic = topic
@@ -43,6 +47,7 @@ export function toConsumedRecord(wire: WireRecord, topic: string): ConsumedRecor
     record.value = decodeBase64(wire.valueBase64)
     delete wire.valueBase64
   }
+  for (const field in wire) if (!CONSUMED_FIELDS.has(field)) delete wire[field as 'topic']
   const { value } = record
   const isBytes = typeof value === 'string' || value instanceof Uint8Array
   if (isBytes && takeBytesMark(wire) && typeof value === 'string') record.value = new TextEncoder().encode(value)

@@ -54,7 +54,7 @@ export interface ConsumerOptions<T = unknown> extends GroupOptions, TracingOptio
   from?: string | undefined
   /** Resumes from a saved `consumer.cursor`. Cannot be used with `group`, or with a `from` other than `state`. */
   cursor?: string | undefined
-  /** Receives only records that have at least one of these tags. The broker applies the filter. */
+  /** Receives only records that have at least one of these tags. An empty list is refused. The broker applies the filter. */
   tags?: readonly string[] | undefined
   /**
    * Receives only records that have one of these record keys. The broker applies the filter. Cannot be used with
@@ -127,7 +127,7 @@ export const READER_RULES: OptionRules<Omit<ConsumerOptions, keyof GroupOptions>
   cursor: rule.where('a string', (cursor) => typeof cursor === 'string'),
   tags: rule.listOf(
     { expected: 'a non-empty string', read: (tag) => readText(tag) || undefined },
-    { min: 0, max: limits.BATCH_TAGS_MAX },
+    { max: limits.BATCH_TAGS_MAX },
   ),
   recordKeys: rule.listOf({ expected: 'a string', read: readText }, { max: limits.FILTER_KEYS_MAX }),
   isolation: rule.lenient(rule.oneOf(['committed', 'uncommitted'], { read_committed: 'committed' })),
@@ -188,7 +188,7 @@ export function checkConsumerOptions(given: ConsumerOptions, warnings: ClientWar
 const CREDENTIAL = /^\s*(?:naru_|eyJ[\w-]*\.[\w-]+\.)/
 
 /** A broker without authentication ignores `key`, so a consumer that takes it for a filter reads every record. */
-function warnOfRecordKey({ key }: ConsumerOptions, warnings: ClientWarnings): void {
+export function warnOfRecordKey({ key }: Pick<ConsumerOptions, 'key'>, warnings: ClientWarnings): void {
   if (typeof key !== 'string' || key === '' || CREDENTIAL.test(key)) return
   const message =
     'The "key" option is the credential, but its value is not an API key or a JWT. It does not filter records. ' +

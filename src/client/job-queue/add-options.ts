@@ -2,6 +2,7 @@
 // the wrong time, or more often than its sender intended.
 
 import { isValidJobId, type JobOptions, limits } from '../../core/foundation/base/index.ts'
+import { type Advice, describeUnknownField } from '../unknown-fields.ts'
 
 /** The options of {@link JobQueue.add}. */
 export interface AddOptions extends JobOptions {
@@ -25,7 +26,7 @@ export interface AddOptions extends JobOptions {
 
 const NAMES = ['id', 'reuseId', 'delayMs', 'deliverAt', 'key', 'priority', 'attemptsMax', 'backoffMs', 'tags', 'ttlMs']
 /** What to do instead of using the options of other libraries. */
-const ADVICE: Readonly<Record<string, string>> = {
+const ADVICE: Advice = {
   jobId: 'Use "id"',
   idempotencyKey: 'Use "id"',
   deduplication: 'Use "id" with "reuseId", or use "key" and configure({ merge: true })',
@@ -49,8 +50,7 @@ export function checkAddOptions(options: AddOptions, isValueText = false): void 
     throw new TypeError(`The options of a job must be an object. ${ARGUMENT_ORDER}`)
   for (const [name, value] of Object.entries(options)) {
     if (NAMES.includes(name) || value === undefined) continue
-    const advice = Object.hasOwn(ADVICE, name) ? ADVICE[name] : `The options are ${NAMES.join(', ')}`
-    throw new TypeError(`Unknown option "${name}". ${advice}.${isValueText ? ` ${ARGUMENT_ORDER}` : ''}`)
+    throw new TypeError(describeUnknownField('option', name, NAMES, ADVICE) + (isValueText ? ` ${ARGUMENT_ORDER}` : ''))
   }
   const { id, key, delayMs, deliverAt, priority } = options
   if (id !== undefined) checkJobId(id, isValueText ? ` ${ARGUMENT_ORDER}` : '')

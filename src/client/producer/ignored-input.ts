@@ -1,23 +1,23 @@
-// Warns about input to `send`, `add` and `schedule` that has no effect.
+// Refuses the input to `send`, `add` and `schedule` that would not be stored, and warns of a priority that has no effect.
 
+import { JOB_OPTION_NAMES, validateJobOption } from '../../core/foundation/base/index.ts'
+import { CONSUMED_FIELDS } from '../consumed-fields.ts'
 import { NaruError } from '../naru-error.ts'
+import { type Advice, describeUnknownField } from '../unknown-fields.ts'
+import { invalidRecordError } from '../value-encoder.ts'
 import type { ClientWarnings } from '../warnings.ts'
 import { jobOptionsOf, RECORD_FIELDS } from './record-encoder.ts'
-import { JOB_OPTION_NAMES, validateJobOption } from '../../core/foundation/base/index.ts'
 
-/** Limits the warnings, because the field names may come from the application's data. */
+/** Limits the warnings, because a producer can write to any number of topics. */
 const WARNINGS_MAX = 20
 const KNOWN_FIELDS: ReadonlySet<string> = /* @__PURE__ */ new Set(RECORD_FIELDS)
 
-const BULLMQ_EQUIVALENTS: ReadonlyMap<string, string> = /* @__PURE__ */ new Map([
-  ['delay', 'Use schedule() with "delayMs".'],
-  ['attempts', 'Use "attemptsMax".'],
-  ['backoff', 'Use "backoffMs".'],
-  [
-    'jobId',
-    'Name the job in the header "job-id". To run duplicates once, give them a "key" and set "merge" on the queue.',
-  ],
-])
+const BULLMQ_EQUIVALENTS: Advice = {
+  delay: 'Use schedule() with "delayMs"',
+  attempts: 'Use "attemptsMax"',
+  backoff: 'Use "backoffMs"',
+  jobId: 'Name the job in the header "job-id". To run duplicates once, give them a "key" and set "merge" on the queue',
+}
 
 export class IgnoredInputCheck {
   readonly #warnings: ClientWarnings
@@ -27,21 +27,24 @@ export class IgnoredInputCheck {
     this.#warnings = warnings
   }
 
-  /** Checks the fields of a record, and the argument that follows it. */
+  /**
+   * Checks the fields of a record, and the argument that follows it.
+   *
+   * @throws {NaruError} `invalid-record`.
+   */
   check(record: unknown, extraArgument?: unknown): void {
     if (typeof extraArgument === 'object' && extraArgument !== null)
-      this.#warn('The third argument is ignored. Set options on the record, and use schedule() for a delay.')
+      for (const [name, value] of Object.entries(extraArgument))
+        if (value !== undefined)
+          throw invalidRecordError(
+            `"${name}" is in a third argument. Set options on the record, and use schedule() for a delay.`,
+          )
     if (typeof record !== 'object' || record === null || ArrayBuffer.isView(record)) return
     for (const field in record) {
-      // A consumed record can be sent on as it is.
-      if (field === 'value' || field === 'key' || 'appendedAt' in record) continue
-      const option = JOB_OPTION_NAMES.find((name) => name === field)
-      const value = option && jobOptionsOf(record)[option]
-      const fault = value === undefined ? null : validateJobOption(option!, value)
-      if (fault !== null) this.#warn(`The record field "${field}" is ignored, because it ${fault}.`)
-      if (KNOWN_FIELDS.has(field)) continue
-      const advice = BULLMQ_EQUIVALENTS.get(field) ?? 'Put your data in the "value" field.'
-      this.#warn(`The record field "${field}" is unknown, so it is not stored. ${advice}`)
+      if (field === 'value' || field === 'key') continue
+      if (KNOWN_FIELDS.has(field)) checkJobOption(record, field)
+      else if (!(isConsumed(record) && CONSUMED_FIELDS.has(field)) && record[field as never] !== undefined)
+        throw invalidRecordError(describeUnknownField('field', field, RECORD_FIELDS, BULLMQ_EQUIVALENTS))
     }
   }
 
@@ -49,20 +52,38 @@ export class IgnoredInputCheck {
   checkWithoutKey(record: unknown, extraArgument?: unknown): void {
     this.check(record, extraArgument)
     if ((record as { idempotencyKey?: unknown } | null)?.idempotencyKey)
-      this.#warn('"idempotencyKey" is ignored in a transaction and by schedule(). Use send(), or set "scheduleId".')
+      throw invalidRecordError(
+        'a transaction, a batch and schedule() do not support "idempotencyKey". ' +
+          'Use send(), the "id" of the batch, or "scheduleId".',
+      )
+  }
+
+  /** Like `check`, for a delayed record. */
+  checkDelayed(record: unknown, extraArgument?: unknown): void {
+    this.checkWithoutKey(record, extraArgument)
+    if ((record as { partition?: unknown } | null)?.partition !== undefined && !isConsumed(record as object))
+      throw invalidRecordError('schedule() does not support "partition". Use "key" to keep records together.')
   }
 
   warnOfMissingLevels(topic: string, levels: number): void {
-    this.#warn(
+    const message =
       levels === 1
         ? `"priority" has no effect, because topic "${topic}" has no levels. Set its "priorities".`
-        : `A "priority" above ${levels} counts as ${levels}, which is the last level of topic "${topic}".`,
-    )
-  }
-
-  #warn(message: string): void {
+        : `A "priority" above ${levels} counts as ${levels}, which is the last level of topic "${topic}".`
     if (this.#reported.size >= WARNINGS_MAX || this.#reported.has(message)) return
     this.#reported.add(message)
     this.#warnings.warn(new NaruError('ignored-option', message, { outcome: 'none', retryable: false }))
   }
+}
+
+/** A consumed record or a job can be sent on as it is. */
+function isConsumed(record: object): boolean {
+  return 'appendedAt' in record || 'offset' in record
+}
+
+function checkJobOption(record: object, field: string): void {
+  const option = JOB_OPTION_NAMES.find((name) => name === field)
+  const value = option && jobOptionsOf(record)[option]
+  const fault = value === undefined || value === null ? null : validateJobOption(option!, value)
+  if (fault !== null) throw invalidRecordError(`"${field}" ${fault}`)
 }
