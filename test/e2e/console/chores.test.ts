@@ -131,6 +131,21 @@ test('a shorter retention names both periods and the records that go, and Enter 
   await page.getByText('Those that a queue has not finished stay').waitFor()
 })
 
+test.each([0, 1])('a shorter retention warns that keys expire and jobs are deleted, with %d records', async (count) => {
+  const topic = `expiring-${count}`
+  await rig.broker.call('PUT', `/v1/topics/${topic}`, { config: { keyIndex: 'on' } })
+  if (count > 0) await rig.broker.produce(topic, [{ key: 'a', value: 1 }])
+  await using page = await rig.open(`topics/${topic}/settings`)
+  await button(page, 'Edit retentionMs').click()
+  await field(page, 'retentionMs').fill('1 day')
+  await button(page, 'Save').click()
+  await page.locator('dialog .notice', { hasText: 'To keep every key, set cleanup=keys' }).waitFor()
+  await rig.broker.call('PUT', `/v1/topics/${topic}/queues/billing`, { from: 'earliest' })
+  await field(page, 'retentionMs').fill('2 days')
+  await button(page, 'Save').click()
+  await page.locator('dialog .notice', { hasText: /billing.*unfinished records.*keep=queues/ }).waitFor()
+})
+
 test('deleting several topics and erasing a key show their effects first', async () => {
   for (const topic of ['gone-1', 'gone-2'])
     await rig.broker.call('POST', `/v1/topics/${topic}/records`, { key: 'ann', value: 1 })

@@ -8,10 +8,11 @@ import { useIsDialogOpen } from './dialog.tsx'
 
 export type ChangeRequest = Parameters<typeof queryJson>
 
-/** Resolves to the effects that the user must accept first. */
-export async function findHarmfulEffects([method, path, body]: ChangeRequest): Promise<Effect[]> {
+/** Resolves to nothing if a change is harmless, and otherwise to all of its effects, because notes explain the harm. */
+export async function findEffectsToAccept([method, path, body]: ChangeRequest): Promise<Effect[]> {
   const { effects } = await queryJson<{ effects: Effect[] }>(method, `${path}?dryRun=true`, body)
-  return effects.filter(({ kind }) => kind !== 'note')
+  // Expiring keys are only a note, because job results are meant to expire. Other keys are lost.
+  return effects.some(({ kind, code }) => kind !== 'note' || code === 'keys-expire') ? effects : []
 }
 
 export function EffectList({ effects }: { effects: readonly Effect[] }) {
@@ -47,8 +48,8 @@ export function useDeletionEffects(paths: readonly string[]): readonly Effect[] 
       const found: Effect[] = []
       // The deletion itself reports an error.
       for (const path of paths)
-        if (isOpen()) found.push(...(await findHarmfulEffects(['DELETE', path]).catch(() => [])))
-      setEffects(found.filter(({ isImplied, subject }) => !isImplied || subject.name !== undefined))
+        if (isOpen()) found.push(...(await findEffectsToAccept(['DELETE', path]).catch(() => [])))
+      setEffects(found.filter(({ kind, isImplied, subject }) => kind !== 'note' && (!isImplied || subject.name !== undefined)))
     }
     void plan()
   }, [paths.join()])

@@ -9,7 +9,7 @@ import { useAsyncAction, ActionButton, ignoreRepeats } from './action.tsx'
 import { CodeSnippet } from './code-line.tsx'
 import { Dialog, useIsDialogOpen } from './dialog.tsx'
 import { ErrorNotice } from './notice.tsx'
-import { type ChangeRequest, EffectList, findHarmfulEffects } from './effects.tsx'
+import { type ChangeRequest, EffectList, findEffectsToAccept } from './effects.tsx'
 import { FieldError, FormFields } from './form-field.tsx'
 import { fieldErrorsOf } from '../api/problem-text.ts'
 import { ApiError } from '../api/request.ts'
@@ -59,7 +59,7 @@ export function FormDialog({
   const request = JSON.stringify(change)
   const shown = plan !== null && plan.request === request ? plan.effects : null
   const action = useAsyncAction(async () => {
-    const effects = change === undefined || shown !== null ? [] : await findHarmfulEffects(change)
+    const effects = change === undefined || shown !== null ? [] : await findEffectsToAccept(change)
     if (effects.length > 0 || (consequence !== undefined && shown === null)) {
       setPlan({ request, effects: (await explainEffects?.(effects)) ?? effects })
       ignoreRepeats()
