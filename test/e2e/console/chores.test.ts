@@ -246,6 +246,17 @@ test.each([
   expect(await readRecords(`copy-${name}`)).toMatchObject([record, record])
 })
 
+test('a copy of a job is a new job with the other headers of the original', async () => {
+  const headers = { 'job-id': 'first', 'naru-added-by': 'mark', 'sqs-id': 'message', city: 'Seoul' }
+  await rig.broker.call('POST', '/v1/topics/copied/records', { records: [{ value: 2, headers }] })
+  await using page = await rig.open('topics/copied?at=0.0')
+  await page.getByRole('link', { name: 'Publish a copy…' }).click()
+  await page.getByText('The copy is a new job').waitFor()
+  await button(page, 'Publish').click()
+  await page.getByText('Published to partition').waitFor()
+  expect((await readRecords('copied')).at(-1)!['headers']).toEqual({ city: 'Seoul' })
+})
+
 test('a header may be written with an equals sign or in any script, and a line that is none is an error', async () => {
   await rig.broker.call('PUT', '/v1/topics/headers')
   await using page = await rig.open('topics/headers?publish=1', {}, loadAxe)

@@ -3,6 +3,12 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import type { Produced, Topic } from '../../../../../openapi/client/types.gen.ts'
+import {
+  ADDED_BY_HEADER,
+  JOB_ID_HEADER,
+  SQS_DEDUPLICATION_HEADER,
+  SQS_ID_HEADER,
+} from '../../../../core/foundation/base/index.ts'
 import { recordsPath, withQueryParams } from '../api/urls.ts'
 import { JSON_TYPE, type ApiRequestOptions, sendWrite } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
@@ -19,6 +25,9 @@ import { ActionButton, useAsyncAction } from '../parts/action.tsx'
 import { FormField } from '../parts/form-field.tsx'
 
 const FORMATS = { text: 'Text', json: 'JSON', binary: 'Base64', tombstone: 'Tombstone' }
+
+/** The headers that identify a job. A copy that kept them would share the id of the original, and lose its result. */
+const IDENTITY_HEADERS = [JOB_ID_HEADER, ADDED_BY_HEADER, SQS_ID_HEADER, SQS_DEDUPLICATION_HEADER]
 
 interface Draft {
   readonly value: string
@@ -67,6 +76,7 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
   const [to, sent] = buildPublishRequest(topic.topic, draft)
   const syntaxError = format === 'json' && draft.value !== '' ? findJsonError(draft.value) : null
   const headers = parseHeaderLines(draft.headers)
+  const omitted = IDENTITY_HEADERS.filter((name) => copied?.headers?.[name] !== undefined)
   const publish = useAsyncAction(async () => {
     if (format === 'json' && findJsonError(draft.value) !== null) return
     setProduced(null)
@@ -126,6 +136,7 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
           value={draft.tags}
           onChange={(tags) => change({ tags })}
         />
+        {omitted.length > 0 && <p class="hint">The copy is a new job, without the original’s {omitted.join(', ')}.</p>}
         <details>
           <summary>Headers, partition, delay</summary>
           <div class="stack">
@@ -237,7 +248,8 @@ function buildPublishRequest(topic: string, draft: Draft): [to: string, sent: Ap
 }
 
 function draftOf(record: ConsoleRecord): Draft {
-  const { tombstone, valueBase64, json = '', keyBase64, tags = [], headers = {} } = record
+  const { tombstone, valueBase64, json = '', keyBase64, tags = [] } = record
+  const headers = Object.entries(record.headers ?? {}).filter(([name]) => !IDENTITY_HEADERS.includes(name))
   return {
     ...EMPTY,
     value: valueBase64 ?? recordValueText(record) ?? '',
@@ -246,9 +258,7 @@ function draftOf(record: ConsoleRecord): Draft {
     key: recordKeyText(record) ?? '',
     isKeyBinary: keyBase64 !== undefined,
     tags: tags.join(', '),
-    headers: Object.entries(headers)
-      .map(([name, text]) => `${name}: ${text}`)
-      .join('\n'),
-    original: record,
+    headers: headers.map(([name, text]) => `${name}: ${text}`).join('\n'),
+    original: { ...record, headers: Object.fromEntries(headers) },
   }
 }
