@@ -257,6 +257,18 @@ test('a copy of a job is a new job with the other headers of the original', asyn
   expect((await readRecords('copied')).at(-1)!['headers']).toEqual({ city: 'Seoul' })
 })
 
+test.each([
+  ['string', { value: '123' }, '"123"'],
+  ['text', { valueBase64: btoa('123') }, '123'],
+])('a copy stores the same bytes as the original: %s', async (name, record, stored) => {
+  await rig.broker.call('POST', `/v1/topics/copy-${name}/records`, { records: [record] })
+  await using page = await rig.open(`topics/copy-${name}?at=0.0`)
+  await page.getByRole('link', { name: 'Publish a copy…' }).click()
+  await button(page, 'Publish').click()
+  await page.getByText('Published to partition').waitFor()
+  expect(await (await fetch(`${rig.broker.url}/v1/topics/copy-${name}/partitions/0/records/1`)).text()).toBe(stored)
+})
+
 test('a header may be written with an equals sign or in any script, and a line that is none is an error', async () => {
   await rig.broker.call('PUT', '/v1/topics/headers')
   await using page = await rig.open('topics/headers?publish=1', {}, loadAxe)

@@ -9,13 +9,14 @@ import {
   SQS_DEDUPLICATION_HEADER,
   SQS_ID_HEADER,
 } from '../../../../core/foundation/base/index.ts'
-import { recordsPath, withQueryParams } from '../api/urls.ts'
-import { JSON_TYPE, type ApiRequestOptions, sendWrite } from '../api/request.ts'
+import { apiPath, recordsPath, withQueryParams } from '../api/urls.ts'
+import { JSON_TYPE, type ApiRequestOptions, fetchBytes, sendWrite } from '../api/request.ts'
 import { buildCurlCommand } from '../api/curl.ts'
 import { type ConsoleRecord, recordValueText, recordKeyText } from '../api/record.ts'
 import { CodeSnippet } from '../parts/code-line.tsx'
 import { formatDateTime, timeZoneLabel } from '../parts/format.ts'
 import { Icon } from '../parts/icon.tsx'
+import { ErrorNotice } from '../parts/notice.tsx'
 import { buildRouteLink, linkWithQuery } from '../router.ts'
 import { linkToRecord } from './record-table.tsx'
 import { parseTagList } from './record-toolbar.tsx'
@@ -73,12 +74,14 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
   }, [copied])
   const change = (changed: Partial<Draft>): void => setDraft({ ...draft, ...changed })
   const format = formatOf(draft)
-  const [to, sent] = buildPublishRequest(topic.topic, draft)
+  const isJsonString = useIsJsonString(topic.topic, copied)
+  const isReady = format !== 'text' || isJsonString !== null
+  const [to, sent] = buildPublishRequest(topic.topic, draft, isJsonString === true)
   const syntaxError = format === 'json' && draft.value !== '' ? findJsonError(draft.value) : null
   const headers = parseHeaderLines(draft.headers)
   const omitted = IDENTITY_HEADERS.filter((name) => copied?.headers?.[name] !== undefined)
   const publish = useAsyncAction(async () => {
-    if (format === 'json' && findJsonError(draft.value) !== null) return
+    if (!isReady || (format === 'json' && findJsonError(draft.value) !== null)) return
     setProduced(null)
     setProduced(await sendWrite<Produced>(to, sent))
     onPublished()
@@ -171,12 +174,15 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
             />
           </div>
         </details>
+        {format === 'text' && isJsonString instanceof Error && (
+          <ErrorNotice error={isJsonString} failed="The copy is sent as plain text, because reading the original" />
+        )}
         <ActionButton
           class="primary"
           title="Ctrl+Enter"
           action={publish}
           submits
-          disabled={format === 'json' && draft.value === ''}
+          disabled={!isReady || (format === 'json' && draft.value === '')}
         >
           Publish
         </ActionButton>
@@ -186,6 +192,27 @@ export function PublishPanel({ topic, draft: copied, onPublished }: PublishPanel
       <CodeSnippet text={buildCurlCommand(to, sent)} label="Equivalent curl command" />
     </aside>
   )
+}
+
+/**
+ * Whether a copied value is stored as a JSON string, or null until that is known. A list of records shows plain text
+ * in the same way, so only the stored bytes tell them apart.
+ */
+function useIsJsonString(topic: string, record: ConsoleRecord | null): boolean | Error | null {
+  const [read, setRead] = useState<{ record: ConsoleRecord; answer: boolean | Error } | null>(null)
+  const isQuoted = record?.json?.startsWith('"') === true
+  useEffect(() => {
+    if (!isQuoted) return
+    let isCurrent = true
+    void fetchBytes(apiPath`v1/topics/${topic}/partitions/${record.partition}/records/${record.offset}`)
+      .then(
+        (stored) => stored.length > new TextEncoder().encode(recordValueText(record)!).length,
+        (error: Error) => error,
+      )
+      .then((answer) => isCurrent && setRead({ record, answer }))
+    return () => (isCurrent = false)
+  }, [topic, record])
+  return isQuoted && (read?.record === record ? read.answer : null)
 }
 
 function PublishResult({ produced: { topic, partitions = [], scheduled = [] } }: { produced: Produced }) {
@@ -214,7 +241,11 @@ function isEdited(draft: Draft, field: 'key' | 'tags' | 'headers'): boolean {
 }
 
 /** Builds the publish request. Plain text is its body. Anything that a URL cannot carry is sent as a record object. */
-function buildPublishRequest(topic: string, draft: Draft): [to: string, sent: ApiRequestOptions] {
+function buildPublishRequest(
+  topic: string,
+  draft: Draft,
+  isJsonString: boolean,
+): [to: string, sent: ApiRequestOptions] {
   const { value, partition, original } = draft
   const format = formatOf(draft)
   const to = recordsPath(topic, partition === '' ? null : Number(partition))
@@ -238,7 +269,9 @@ function buildPublishRequest(topic: string, draft: Draft): [to: string, sent: Ap
   const content = {
     // Bytes keep text as it is, where a JSON string would add its quotes.
     text: () =>
-      `"valueBase64":"${btoa(Array.from(new TextEncoder().encode(value), (byte) => String.fromCharCode(byte)).join(''))}"`,
+      isJsonString
+        ? `"value":${JSON.stringify(value)}`
+        : `"valueBase64":"${btoa(Array.from(new TextEncoder().encode(value), (byte) => String.fromCharCode(byte)).join(''))}"`,
     json: () => `"value":${value.trim()}`,
     binary: () => `"valueBase64":${JSON.stringify(value.trim())}`,
     tombstone: () => '"tombstone":true',
