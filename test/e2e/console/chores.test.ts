@@ -213,6 +213,31 @@ test('a search finds JSON that is text, in any case, quoted, from an offset and 
   await page.getByText('3 results').waitFor()
 })
 
+test('deleting several topics asks again after one has gained records, and again after it has gained a queue', async () => {
+  for (const topic of ['grown-1', 'grown-2']) await rig.broker.call('PUT', `/v1/topics/${topic}`)
+  await using page = await rig.open('topics?q=grown-')
+  await button(page, 'Delete 2 topics…').click()
+  await field(page, /to confirm/).fill('2')
+  await button(page, 'Delete topics').click({ trial: true })
+  // A poll must not show the records before the user confirms.
+  await page.route(
+    (url) => url.searchParams.has('q'),
+    () => {},
+  )
+  await rig.broker.produce('grown-1', [{ value: 1 }, { value: 2 }])
+  await button(page, 'Delete topics').click()
+  await page.getByText('now affects more than this dialog showed').waitFor()
+  await page.getByRole('dialog').getByText('2 records', { exact: true }).waitFor()
+  await rig.broker.call('PUT', '/v1/topics/grown-1/queues/billing', { from: 'earliest' })
+  await button(page, 'Delete topics').click()
+  await page.locator('dialog .notice', { hasText: 'billing' }).waitFor()
+  expect(await rig.broker.call('GET', '/v1/topics?prefix=grown-')).toMatchObject({ topics: [{}, {}] })
+  await rig.broker.produce('grown-1', [{ value: 3 }])
+  await button(page, 'Delete topics').click()
+  await page.getByRole('dialog').waitFor({ state: 'detached' })
+  expect(await rig.broker.call('GET', '/v1/topics?prefix=grown-')).toMatchObject({ topics: [] })
+})
+
 test('a continued search lists no match twice, and an export of an unfinished one says so', async () => {
   await rig.broker.produce('resumed', [{ value: 'hit' }, { value: 'hit' }])
   await using page = await rig.open('topics/resumed?find=hit', {}, (opened) =>

@@ -3,6 +3,7 @@
 
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
+import { useIsDialogOpen } from './dialog.tsx'
 import { FormDialog } from './form-dialog.tsx'
 import { useDeletionEffects, EffectList } from './effects.tsx'
 import { LoadingIndicator } from './notice.tsx'
@@ -17,6 +18,8 @@ interface ConfirmDialogProps {
   readonly deletes?: readonly string[]
   /** False while the dialog has yet to learn what the action applies to. */
   readonly isReady?: boolean
+  /** Updates the amount that the dialog shows, and resolves to true if the user must confirm it again. */
+  readonly recount?: () => Promise<boolean>
   readonly act: () => Promise<void>
   readonly onClose: () => void
   readonly children: ComponentChildren
@@ -29,13 +32,21 @@ export function ConfirmDialog({
   curl,
   deletes = [],
   isReady = true,
+  recount,
   act,
   onClose,
   children,
 }: ConfirmDialogProps) {
   const [typed, setTyped] = useState('')
-  const effects = useDeletionEffects(deletes)
+  const { effects, recheck } = useDeletionEffects(deletes)
   const isPlanning = effects === null && deletes.length > 0
+  const isOpen = useIsDialogOpen()
+  const submit = async (): Promise<void> => {
+    if (deletes.length === 0) return act()
+    if ((await Promise.all([recheck(), recount?.()])).includes(true))
+      throw new Error('The deletion now affects more than this dialog showed. Check it, and confirm again.')
+    if (isOpen()) await act()
+  }
   return (
     <FormDialog
       title={title}
@@ -43,7 +54,7 @@ export function ConfirmDialog({
       isDestructive
       canSubmit={typed.trim() === name.trim() && isReady && !isPlanning}
       curl={curl}
-      onSubmit={act}
+      onSubmit={submit}
       onClose={onClose}
     >
       {children}

@@ -39,19 +39,37 @@ export function PurgeEffects({ path }: { path: string }) {
   return <EffectList effects={effects.filter(({ isImplied }) => !isImplied)} />
 }
 
-/** Lists who is affected by deletions, for a dialog that asks anyway. Returns null until every dry run has ended. */
-export function useDeletionEffects(paths: readonly string[]): readonly Effect[] | null {
-  const [effects, setEffects] = useState<readonly Effect[] | null>(null)
+interface DeletionEffects {
+  /** Null until every dry run has ended. */
+  readonly effects: readonly Effect[] | null
+  /** Repeats the dry runs, and resolves to true if they find an effect that was not shown. */
+  readonly recheck: () => Promise<boolean>
+}
+
+/** Lists who is affected by deletions, for a dialog that asks anyway. */
+export function useDeletionEffects(paths: readonly string[]): DeletionEffects {
+  const [found, setFound] = useState<ReadonlyMap<string, Effect> | null>(null)
   const isOpen = useIsDialogOpen()
-  useEffect(() => {
-    const plan = async (): Promise<void> => {
-      const found: Effect[] = []
+  const plan = async (): Promise<Map<string, Effect>> => {
+    const planned = new Map<string, Effect>()
+    for (const path of paths) {
+      if (!isOpen()) break
       // The deletion itself reports an error.
-      for (const path of paths)
-        if (isOpen()) found.push(...(await findEffectsToAccept(['DELETE', path]).catch(() => [])))
-      setEffects(found.filter(({ kind, isImplied, subject }) => kind !== 'note' && (!isImplied || subject.name !== undefined)))
+      for (const effect of await findEffectsToAccept(['DELETE', path]).catch(() => [])) {
+        const { kind, code, isImplied, subject, message } = effect
+        // The counts in a message change all the time on a busy topic, so they do not make an effect new.
+        const id = JSON.stringify([path, code, subject, message.replaceAll(/\d[\d,]*/g, '')])
+        if (kind !== 'note' && (!isImplied || subject.name !== undefined)) planned.set(id, effect)
+      }
     }
-    void plan()
-  }, [paths.join()])
-  return effects
+    return planned
+  }
+  useEffect(() => void plan().then(setFound), [paths.join()])
+  const recheck = async (): Promise<boolean> => {
+    const latest = await plan()
+    const hasNew = [...latest.keys()].some((id) => found?.has(id) !== true)
+    if (hasNew) setFound(latest)
+    return hasNew
+  }
+  return { effects: found && [...found.values()], recheck }
 }

@@ -4,8 +4,8 @@
 import { useState } from 'preact/hooks'
 import type { TopicList } from '../../../../../openapi/client/types.gen.ts'
 import { isAllowedOnTopic } from '../api/access.ts'
-import { toAbsoluteUrl, apiPath } from '../api/urls.ts'
-import { ApiError, sendJson } from '../api/request.ts'
+import { toAbsoluteUrl, apiPath, withQueryParams } from '../api/urls.ts'
+import { ApiError, fetchJson, sendJson } from '../api/request.ts'
 import { ConfirmDialog } from '../parts/confirm.tsx'
 import { useIsDialogOpen } from '../parts/dialog.tsx'
 import { formatCount, formatCountWithNoun } from '../parts/format.ts'
@@ -26,16 +26,32 @@ export function DeleteTopicsButton({ found, onChange }: { found: Topics; onChang
           Delete {formatCountWithNoun(allowed.length, 'topic')}…
         </button>
       )}
-      {named !== null && <DeleteDialog topics={named} onClose={close} />}
+      {named !== null && <DeleteDialog topics={named} polled={found} onClose={close} />}
     </>
   )
 }
 
-function DeleteDialog({ topics, onClose }: { topics: Topics; onClose: () => void }) {
+function DeleteDialog({ topics, polled, onClose }: { topics: Topics; polled: Topics; onClose: () => void }) {
   const [done, setDone] = useState(0)
   const isOpen = useIsDialogOpen()
   const names = topics.map(({ topic }) => topic)
-  const records = topics.reduce((sum, { stats }) => sum + (stats?.records ?? 0), 0)
+  const [recounted, setRecounted] = useState<Topics | null>(null)
+  const known = new Map([...topics, ...(recounted ?? polled)].map(({ topic, stats }) => [topic, stats?.records ?? 0]))
+  const records = names.reduce((sum, name) => sum + known.get(name)!, 0)
+  const recount = async (): Promise<boolean> => {
+    const latest: Topics[number][] = []
+    for (const name of names.slice(done)) {
+      if (!isOpen()) return false
+      const list = await fetchJson<TopicList>(withQueryParams('v1/topics', { prefix: name, stats: 'true', limit: 1 }))
+      latest.push(...list.topics.filter(({ topic }) => topic === name))
+    }
+    // A busy topic always has a few more, so the user is asked again only about one that was shown as empty.
+    const hasGrown = latest.some(
+      ({ topic, stats }) => (stats?.records ?? 0) > known.get(topic)! && (recounted === null || known.get(topic) === 0),
+    )
+    if (hasGrown) setRecounted(latest)
+    return hasGrown
+  }
   const act = async (): Promise<void> => {
     // A retry skips the topics already deleted, because a producer may have recreated one of them.
     for (let at = done; at < names.length; setDone(++at)) {
@@ -53,6 +69,7 @@ function DeleteDialog({ topics, onClose }: { topics: Topics; onClose: () => void
       button="Delete topics"
       deletes={names.map((name) => apiPath`v1/topics/${name}`)}
       curl={`curl -X DELETE '${toAbsoluteUrl('v1/topics/')}{${names.join()}}'`}
+      recount={recount}
       act={act}
       onClose={onClose}
     >
