@@ -161,6 +161,15 @@ test('deleting several topics and erasing a key show their effects first', async
   expect(await field(page, 'Keys to erase').textContent()).toBe('"ann "')
 })
 
+test('a key for a producer has no topics until the user names them', async () => {
+  await using page = await rig.open('access')
+  await button(page, 'New API key').click()
+  await field(page, /^Role/).selectOption('producer')
+  const topics = page.getByRole('textbox', { name: /^Topics/ })
+  expect(await topics.inputValue()).toBe('')
+  expect(await topics.and(page.locator(':invalid')).count()).toBe(1)
+})
+
 test('typed input and a secret survive Escape and a click outside, and the focus returns afterwards', async () => {
   await using page = await rig.open('access', {}, loadAxe)
   const dismiss = async (): Promise<void> => {

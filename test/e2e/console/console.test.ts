@@ -352,6 +352,7 @@ test('the console aborts an open transaction once the user types its name, and c
   await page.getByRole('button', { name: 'New API key' }).click()
   await dialog.getByLabel('Name', { exact: true }).fill('the mailer')
   await dialog.getByRole('combobox').selectOption('handler')
+  await dialog.getByRole('textbox', { name: /^Topics/ }).fill('mail')
   await dialog.getByRole('textbox', { name: /^Queues or/ }).fill('send')
   await dialog.getByRole('button', { name: 'Create key' }).click()
   await page.getByLabel('The API key', { exact: true }).waitFor()

@@ -46,7 +46,9 @@ export function NewKeyDialog({ onClose, onCreated }: NewKeyDialogProps) {
   const [purpose, setPurpose] = useState<Role | KeyRoleName>('consume')
   const [lifetime, setLifetime] = useState('')
   const [queueText, setQueueText] = useState('')
-  const [texts, setTexts] = useState({ topics: '*', groups: '', outputTopics: '', resultsTopics: '' })
+  const [typed, setTyped] = useState<Partial<Record<keyof RoleResources, string>>>({})
+  // Only a role for broad access starts with all topics.
+  const texts = { topics: purpose in KEY_ROLES ? '' : '*', groups: '', outputTopics: '', resultsTopics: '', ...typed }
   const namesOf = (resource: keyof RoleResources): string[] => texts[resource].split(/[\s,]+/).filter(Boolean)
   const topics = namesOf('topics')
   const serviceRole = purpose in KEY_ROLES ? KEY_ROLES[purpose as KeyRoleName] : null
@@ -142,7 +144,7 @@ export function NewKeyDialog({ onClose, onCreated }: NewKeyDialogProps) {
             spellcheck={false}
             pattern={serviceRole?.needsExactNames ? '[^*]+' : '.+'}
             value={texts[resource]}
-            onInput={({ currentTarget }) => setTexts({ ...texts, [resource]: currentTarget.value })}
+            onInput={({ currentTarget }) => setTyped({ ...typed, [resource]: currentTarget.value })}
           />
           <small class="hint">
             Separate names with commas.{' '}
