@@ -170,6 +170,18 @@ test('a key for a producer has no topics until the user names them', async () =>
   expect(await topics.and(page.locator(':invalid')).count()).toBe(1)
 })
 
+test('a name filter ignores a pasted space, and a key lookup shows it', async () => {
+  await rig.broker.call('PUT', '/v1/topics/spaced', { config: { keyIndex: 'on' } })
+  await using page = await rig.open('topics?q=absent')
+  await page.getByText('No names contain').waitFor()
+  await field(page, 'Filter topics by name').fill('spaced ')
+  await page.getByRole('link', { name: 'spaced', exact: true }).waitFor()
+  await page.goto(`${rig.broker.url}/#/topics/spaced/keys`)
+  await page.getByLabel('Look up').fill('a ')
+  await page.keyboard.press('Enter')
+  await page.getByRole('heading', { name: '"a ", including the spaces' }).waitFor()
+})
+
 test('typed input and a secret survive Escape and a click outside, and the focus returns afterwards', async () => {
   await using page = await rig.open('access', {}, loadAxe)
   const dismiss = async (): Promise<void> => {

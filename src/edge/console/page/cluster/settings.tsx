@@ -61,7 +61,7 @@ export function BrokerSettingsView() {
       {answer === null ? (
         problem === null && <LoadingIndicator />
       ) : (
-        <SettingsDetails response={answer} wanted={wanted.toLowerCase()} />
+        <SettingsDetails response={answer} wanted={wanted.trim().toLowerCase()} />
       )}
     </>
   )

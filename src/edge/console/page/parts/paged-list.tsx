@@ -93,7 +93,7 @@ export function NameFilter({ title, q }: { title: string; q: string }) {
       placeholder="Filter by name"
       aria-label={`Filter ${title.toLowerCase()} by name`}
       value={q}
-      onInput={({ currentTarget }) => replaceRouteQuery({ q: currentTarget.value, after: null })}
+      onInput={({ currentTarget }) => replaceRouteQuery({ q: currentTarget.value.trim(), after: null })}
     />
   )
 }

@@ -14,6 +14,7 @@ import { ErrorNotice, LoadingIndicator } from '../parts/notice.tsx'
 import { DataTable, type TableColumn } from '../parts/table.tsx'
 import { TextField } from '../parts/text-field.tsx'
 import { RelativeTime } from '../parts/time.tsx'
+import { describeKey } from '../parts/typed-input.ts'
 import { fetchShownRecord } from '../records/merged-reader.ts'
 import { RecordMetadataList } from '../records/record-panel.tsx'
 import { RecordValueViewer } from '../records/record-value.tsx'
@@ -139,7 +140,7 @@ function KeyPanel(props: { topic: string; name: string; isEncoded: boolean; list
   return (
     <aside class="panel" aria-label="Key">
       <header>
-        <h2 class="wraps">{escapeBidiControls(name)}</h2>
+        <h2 class="wraps">{escapeBidiControls(describeKey(name) ?? name)}</h2>
         <a class="button quiet" href={linkWithQuery({ key: null, encoded: null })} aria-label="Close key details">
           <Icon name="close" />
         </a>
