@@ -13331,7 +13331,12 @@ export type PutScheduleData = {
          */
         schedule: string;
     };
-    query?: never;
+    query?: {
+        /**
+         * The other topic whose schedule of this name may be replaced.
+         */
+        movesFrom?: string;
+    };
     url: '/v1/schedules/{schedule}';
 };
 

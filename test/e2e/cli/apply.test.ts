@@ -240,6 +240,9 @@ test.each([false, true])('moves a schedule between two topics of the file (pause
   const entry = `{schedules: {${name}: {every: 1d, record: {value: 1}}}}`
   await apply(`topics: {here: ${entry}, there: {}}`)
   if (isPaused) await broker.call('POST', `/v1/schedules/${name}/pause`)
+  const refused = entry.replace('every:', 'ifWaiting: skip, every:')
+  expect((await apply(`topics: {here: {}, there: ${refused}}`)).err).toContain('has no queue')
+  expect((await broker.call('GET', `/v1/schedules/${name}`)).topic).toBe('here')
   expect(await apply(`topics: {here: {}, there: ${entry}}`)).toMatchObject({ code: 0 })
   const { topic, state } = await broker.call('GET', `/v1/schedules/${name}`)
   expect([topic, state === 'paused']).toEqual(['there', isPaused])

@@ -445,7 +445,9 @@ describe('a job runs as it was asked to', () => {
     const rig = start()
     putSchedule(rig, 'nightly')
     expect(putSchedule(rig, 'nightly', { topic: 'reports' }).code).toBe('invalid')
+    expect(putSchedule(rig, 'nightly?movesFrom=other', { topic: 'reports' }).code).toBe('invalid')
     expect(rig.http('GET', 'schedules/nightly').topic).toBe('mail')
+    expect(putSchedule(rig, 'nightly?movesFrom=mail', { topic: 'reports' }).topic).toBe('reports')
   })
 
   test('deleting a queue keeps a key store that is older than it', () => {

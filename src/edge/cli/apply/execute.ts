@@ -111,7 +111,7 @@ function statementsOfTags(steps: readonly Step[]): Map<string, Request[]> {
   return requests
 }
 
-function requestsOf({ action, resource, current, isPaused }: Step): Request[] {
+function requestsOf({ action, resource, current }: Step): Request[] {
   const { kind, settings } = resource
   const path = apiPathOf(resource)
   if (action === 'delete') return [['DELETE', path]]
@@ -119,9 +119,8 @@ function requestsOf({ action, resource, current, isPaused }: Step): Request[] {
   if (action === 'keep' && !hasSecrets(settings)) return []
   if (kind === 'topic' && current !== null) return topicUpdates(path, settings, current)
   if (kind === 'topic') return [['PUT', path, settings]]
-  // The broker lets no schedule replace that of another topic.
   if (kind === 'schedule' && current !== null && current['topic'] !== resource.topic)
-    return [['DELETE', path], ...scheduleRequests(path, { ...settings, paused: isPaused }, true)]
+    return scheduleRequests(`${path}?movesFrom=${current['topic'] as string}`, settings, false)
   if (kind === 'schedule') return scheduleRequests(path, settings, current === null)
   // Unchanged settings are omitted, because they may need further permissions or a newer broker.
   let changed = withoutUnchangedPush(differingSettings(settings, current ?? defaultsOf(resource)), current)

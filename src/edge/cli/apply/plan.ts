@@ -27,8 +27,6 @@ export interface Step {
   readonly resource: Resource
   /** The settings in the cluster, or null if the resource does not exist. */
   readonly current: Settings | null
-  /** Whether the resource is paused in the cluster. */
-  readonly isPaused?: boolean | undefined
   readonly differences: readonly Difference[]
   /** The risks that need a confirmation even without `--strict` (see losses.ts). */
   readonly losses: readonly string[]
@@ -62,7 +60,7 @@ export function planChanges(
       conflicts.length > 0 ? EXIT_CODES.settings : EXIT_CODES.failed,
     )
   const steps = declared.map((resource): Step => {
-    const { settings: current = null, isPaused } = existing.get(labelOf(resource)) ?? {}
+    const current = existing.get(labelOf(resource))?.settings ?? null
     const skipped = dryRun ? findUncompared({ resource, current }) : []
     const compared = findDifferences(resource, current).filter(({ setting }) => !skipped.includes(setting))
     const differences = compared.every((one) => restatesStoredDefault(one, existing.get(labelOf(resource))))
@@ -70,9 +68,9 @@ export function planChanges(
       : compared
     const action = current === null ? 'create' : differences.length > 0 ? 'update' : 'keep'
     const topic = existing.get(`topic ${resource.topic}`)
-    if (topic === undefined) return { action, resource, current, isPaused, differences, losses: [] }
+    if (topic === undefined) return { action, resource, current, differences, losses: [] }
     const losses = findLosses(resource, differences, flatten({ config: topic.inheritedConfig }), current === null)
-    return { action, resource, current, isPaused, differences, losses }
+    return { action, resource, current, differences, losses }
   })
   const oneNames = new Set(declared.flatMap(({ hasOneName, topic }) => (hasOneName === true ? topic : [])))
   const labels = new Set(declared.map(labelOf))
