@@ -100,6 +100,23 @@ def test_concurrent_adds_keep_their_order_and_the_keys_of_their_callers(stage, q
     assert proxy.count("/jobs") < 30
 
 
+def test_a_failing_key_function_fails_only_the_add_of_its_caller(stage, queue):
+    queue.configure()
+    caller_key, allowed = ContextVar("key"), stage.key("write")
+
+    async def add(shared, value):
+        if value != 1:
+            caller_key.set(allowed)
+        return await shared.add(value)
+
+    async def main():
+        async with AsyncJobQueue(stage.topic, key=caller_key.get, timeout_ms=2_000) as shared:
+            return await asyncio.gather(*(add(shared, n) for n in range(3)), return_exceptions=True)
+
+    assert [isinstance(outcome, NaruError) for outcome in asyncio.run(main())] == [False, True, False]
+    assert stage.stored() == [0, 2]
+
+
 def test_concurrent_writes_to_a_schedule_apply_in_call_order(stage):
     async def main():
         async with AsyncJobQueue(stage.topic) as queue:

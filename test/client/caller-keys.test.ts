@@ -62,11 +62,12 @@ test.each(KEY_FUNCTIONS)('adds with equal keys share requests, and close waits f
   expect(requests.mock.calls.length).toBeLessThan(10)
 })
 
-test('an add whose key function fails joins no request of another caller', async () => {
+test('an add whose key function fails neither joins nor fails the request of another caller', async () => {
   const key = (): string => callerKey.getStore() ?? JSON.parse('no caller')
   await using queue = new JobQueue<number>('failing', { brokers: broker.url, key, timeoutMs: 2_000, onWarning() {} })
-  const [, anonymous] = await Promise.allSettled([callerKey.run(allowed, () => queue.add(1)), queue.add(2)])
-  expect(anonymous).toMatchObject({ reason: { code: 'unreachable' } })
+  const add = (): Promise<string> => callWith(allowed, () => queue.add(1))
+  const outcomes = await Promise.all([add(), queue.add(2).catch(({ code }: NaruError) => code), add()])
+  expect(outcomes).toEqual(['done', 'unreachable', 'done'])
 })
 
 test.each(KEY_FUNCTIONS)('a wait for a result shares a subscription only with equal keys (%s)', async (name, key) => {

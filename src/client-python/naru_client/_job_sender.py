@@ -98,7 +98,10 @@ class JobSender:
             if (outage := await taken[0][1].context.run(spawn, self._store(taken))) is None:
                 continue
             # Otherwise, each further request would wait for its own timeout.
-            while self._pending:
+            # The failure of a key function concerns only the callers that have the same context.
+            failed = _identify_values(taken[0][1].context)
+            is_own = self._key_function is not None and not await _has_key(self._key_function, taken[0][1])
+            while self._pending and (not is_own or _identify_values(self._pending[0][1].context) == failed):
                 self._pending.popleft()[1].settle(NaruError(outage.code, outage.message, "none", True))
 
     async def _take(self) -> list[Pending]:
@@ -147,12 +150,15 @@ async def _have_equal_keys(key_function: Callable[[], str], one: _Call, other: _
     """The function runs on a thread of the client, so only the context tells it who is calling."""
     if one is other or _identify_values(one.context) == _identify_values(other.context):
         return True
-    for call in (one, other):
-        try:
-            call.key = call.key or await call.context.run(spawn, read_key(key_function, KEY_TIMEOUT_S))
-        except NaruError:
-            return False  # The call's own request retries the function, and reports its failure.
-    return one.key == other.key
+    return await _has_key(key_function, one) and await _has_key(key_function, other) and one.key == other.key
+
+
+async def _has_key(key_function: Callable[[], str], call: _Call) -> bool:
+    try:
+        call.key = call.key or await call.context.run(spawn, read_key(key_function, KEY_TIMEOUT_S))
+    except NaruError:
+        return False  # The call's own request retries the function, and reports its failure.
+    return True
 
 
 def _identify_values(context: Context) -> dict[object, int]:

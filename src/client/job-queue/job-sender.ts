@@ -93,7 +93,10 @@ export class JobSender {
       // Otherwise, each further request would wait for its own timeout.
       if (outage === null) continue
       const unsent = new NaruError(outage.code, outage.message, { outcome: 'none', retryable: true, cause: outage })
-      for (const job of pending.splice(0)) job.reject(unsent)
+      // The failure of a key function says nothing about the callers that have a key.
+      const isOwnFailure = caller !== ONLY_CALLER && caller.key === undefined
+      const keyed = isOwnFailure ? pending.findIndex((job) => job.caller.key !== undefined) : -1
+      for (const job of pending.splice(0, keyed < 0 ? Infinity : keyed)) job.reject(unsent)
     }
   }
 
