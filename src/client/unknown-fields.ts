@@ -21,19 +21,27 @@ export function describeUnknownField(
   return `Unknown ${noun} "${name}". ${Object.hasOwn(advice, name) ? advice[name] : choices}.`
 }
 
-/** @throws {TypeError} If `given` has an unknown field that is not undefined, or if it is a string or an array. */
+/** @throws {TypeError} If `given` has an unknown field that is not undefined, or if it is a string, a number, a date or an array. */
 export function refuseUnknownOptions(
   given: unknown,
   known: readonly string[] = [],
   { advice, tolerated }: FieldOptions = {},
 ): void {
-  if (typeof given === 'string' || Array.isArray(given))
-    throw new TypeError(
-      `The call does not take ${typeof given === 'string' ? 'a string' : 'an array'} in place of options`,
-    )
+  const kind = Array.isArray(given) ? 'an array' : given instanceof Date ? 'a date' : `a ${typeof given}`
+  if (/string|number|date|array/.test(kind)) throw new TypeError(`The call does not take ${kind} in place of options`)
   for (const [name, value] of Object.entries(given ?? {}))
     if (value !== undefined && !known.includes(name) && !tolerated?.includes(name))
       throw new TypeError(describeUnknownField('option', name, known, advice))
+}
+
+/** Removes the position and the collection that `map` and `forEach` pass to their callback after an item. */
+export function withoutCallbackArguments(args: ArrayLike<unknown>): unknown[] {
+  const all = Array.from(args)
+  const [item, position, collection] = all.slice(-3)
+  const isCallback = Array.isArray(collection)
+    ? typeof position === 'number' && Object.is(collection[position], item)
+    : collection instanceof Set && position === item
+  return isCallback ? all.slice(0, -2) : all
 }
 
 /** The known fields of each parameter of a method. Null stands for one that the method or the broker validates. */
@@ -59,12 +67,8 @@ export function guardArguments(
     const parameters = table[name] ?? Array<null>(method.length).fill(null)
     methods[name] = function (...args) {
       try {
-        for (const [index, argument] of args.entries()) {
-          if (parameters[index] === null) continue
-          // A callback of `map` also gets an index and the array.
-          if (typeof argument === 'number') break
-          refuseUnknownOptions(argument, parameters[index], options)
-        }
+        for (const [index, argument] of withoutCallbackArguments(args).entries())
+          if (parameters[index] !== null) refuseUnknownOptions(argument, parameters[index], options)
       } catch (error) {
         return Promise.reject(error)
       }

@@ -225,6 +225,10 @@ test.each<[string, () => unknown]>([
   ['"idempotencyKey"', () => producer.schedule('q', { value: 1, delayMs: 60_000, idempotencyKey: 'k' } as never)],
   ['"idempotencyKey"', () => producer.transaction((one) => one.add('q', { value: 1, idempotencyKey: 'k' }))],
   ['a string', () => admin.purgeQueue('q', 'q', 'dead' as never)],
+  ['a number', () => admin.purgeQueue('q', 'q', 1 as never)],
+  ['a date', () => admin.cancelAllDelayed('q', new Date(0) as never)],
+  ['a date', () => queue.pause(new Date() as never)],
+  ['"60000"', () => callWith(producer, 'send', 'q', { value: 1 }, 60_000)],
   ['an array', () => admin.purgeQueue('q', 'q', [POSITION] as never)],
 ])('refuses input that would be ignored, and names %s (%#)', (text, call) => expectRefusal(call, text))
 
@@ -266,4 +270,21 @@ test('a consumed record or a job can be sent on as it is, also if a later broker
 
 test('a method of Admin can be the callback of map', async () => {
   expect(await Promise.all(['q'].map(admin.getTopic.bind(admin)))).toMatchObject([{ topic: 'q' }])
+})
+
+test('a method can be the callback of map, with a bound topic or with further parameters', async () => {
+  await admin.createTopic('mapped', { config: { keyIndex: 'on' } })
+  const keys = new KeyStore({ brokers, topic: 'mapped' })
+  await Promise.all([{ key: 'a', value: 1 }].map(producer.send.bind(producer, 'mapped')))
+  await producer.send('mapped', { ...(await keys.get('a'))!, key: 'b' })
+  await Promise.all(['a'].map(keys.delete as never, keys))
+  expect([await keys.get('a'), await keys.get('b')]).toMatchObject([null, { value: 1 }])
+  keys.close()
+})
+
+test('a listed job can be sent on as it is', async () => {
+  await using jobs = new JobQueue('listed', { brokers })
+  await jobs.add(1)
+  const [job] = (await admin.listJobs('listed', 'listed', { state: 'waiting' })).jobs
+  expect(await producer.send('listed', job as never)).toMatchObject({ offset: 1 })
 })

@@ -3,7 +3,7 @@
 import { JOB_OPTION_NAMES, validateJobOption } from '../../core/foundation/base/index.ts'
 import { CONSUMED_FIELDS } from '../consumed-fields.ts'
 import { NaruError } from '../naru-error.ts'
-import { type Advice, describeUnknownField } from '../unknown-fields.ts'
+import { type Advice, describeUnknownField, withoutCallbackArguments } from '../unknown-fields.ts'
 import { invalidRecordError } from '../value-encoder.ts'
 import type { ClientWarnings } from '../warnings.ts'
 import { jobOptionsOf, RECORD_FIELDS } from './record-encoder.ts'
@@ -11,6 +11,8 @@ import { jobOptionsOf, RECORD_FIELDS } from './record-encoder.ts'
 /** Limits the warnings, because a producer can write to any number of topics. */
 const WARNINGS_MAX = 20
 const KNOWN_FIELDS: ReadonlySet<string> = /* @__PURE__ */ new Set(RECORD_FIELDS)
+/** The further fields of a listed job, and of the entry of a key. */
+const LISTED_FIELDS = ['state', 'attempts', 'reason', 'until', 'failedAt', 'leasedAt', 'receiver', 'etag']
 
 const BULLMQ_EQUIVALENTS: Advice = {
   delay: 'Use schedule() with "delayMs"',
@@ -28,29 +30,27 @@ export class IgnoredInputCheck {
   }
 
   /**
-   * Checks the fields of a record, and the argument that follows it.
+   * Checks the fields of a record, and the argument that follows it in `args`.
    *
    * @throws {NaruError} `invalid-record`.
    */
-  check(record: unknown, extraArgument?: unknown): void {
-    if (typeof extraArgument === 'object' && extraArgument !== null)
-      for (const [name, value] of Object.entries(extraArgument))
-        if (value !== undefined)
-          throw invalidRecordError(
-            `"${name}" is in a third argument. Set options on the record, and use schedule() for a delay.`,
-          )
+  check(record: unknown, args?: IArguments): void {
+    if (args !== undefined && args.length > 2) refuseThirdArgument(withoutCallbackArguments(args)[2])
     if (typeof record !== 'object' || record === null || ArrayBuffer.isView(record)) return
     for (const field in record) {
       if (field === 'value' || field === 'key') continue
       if (KNOWN_FIELDS.has(field)) checkJobOption(record, field)
-      else if (!(isConsumed(record) && CONSUMED_FIELDS.has(field)) && record[field as never] !== undefined)
+      else if (
+        !(isConsumed(record) && (CONSUMED_FIELDS.has(field) || LISTED_FIELDS.includes(field))) &&
+        record[field as never] !== undefined
+      )
         throw invalidRecordError(describeUnknownField('field', field, RECORD_FIELDS, BULLMQ_EQUIVALENTS))
     }
   }
 
   /** Like `check`, for a delayed or transactional record. */
-  checkWithoutKey(record: unknown, extraArgument?: unknown): void {
-    this.check(record, extraArgument)
+  checkWithoutKey(record: unknown, args?: IArguments): void {
+    this.check(record, args)
     if ((record as { idempotencyKey?: unknown } | null)?.idempotencyKey)
       throw invalidRecordError(
         'a transaction, a batch and schedule() do not support "idempotencyKey". ' +
@@ -59,8 +59,8 @@ export class IgnoredInputCheck {
   }
 
   /** Like `check`, for a delayed record. */
-  checkDelayed(record: unknown, extraArgument?: unknown): void {
-    this.checkWithoutKey(record, extraArgument)
+  checkDelayed(record: unknown, args?: IArguments): void {
+    this.checkWithoutKey(record, args)
     if ((record as { partition?: unknown } | null)?.partition !== undefined && !isConsumed(record as object))
       throw invalidRecordError('schedule() does not support "partition". Use "key" to keep records together.')
   }
@@ -74,6 +74,17 @@ export class IgnoredInputCheck {
     this.#reported.add(message)
     this.#warnings.warn(new NaruError('ignored-option', message, { outcome: 'none', retryable: false }))
   }
+}
+
+function refuseThirdArgument(given: unknown): void {
+  const name =
+    typeof given === 'number' || typeof given === 'string' || given instanceof Date
+      ? String(given)
+      : Object.entries(given ?? {}).find(([, value]) => value !== undefined)?.[0]
+  if (name !== undefined)
+    throw invalidRecordError(
+      `"${name}" is in a third argument. Set options on the record, and use schedule() for a delay.`,
+    )
 }
 
 /** A consumed record or a job can be sent on as it is. */

@@ -59,7 +59,7 @@ export class Transaction<T = unknown> {
    */
   add(topic: string, record: ProducerRecord<T>): void {
     this.#checkOpen()
-    this.#context.input.checkWithoutKey(record, arguments[2])
+    this.#context.input.checkWithoutKey(record, arguments)
     this.#context.values.check(record)
     record = addCurrentTrace(record, this.#context)
     const text = formatTransactionRecord(topic, record, this.#context.encoder.encode(record))
