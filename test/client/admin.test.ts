@@ -161,3 +161,20 @@ test('the admin client fails over if a broker is unavailable, times out if no br
   expect(await failureOf(failingOver.listTopics())).toMatchObject({ code: 'closed', outcome: 'none' })
   await down.end()
 })
+
+test('a purge that a proxy repeats leaves the jobs that were added in between', async () => {
+  await fixture.broker.call('PUT', '/v1/queues/repeated', {})
+  using proxy = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    async fetch({ method, url, headers }) {
+      const forward = () => fetch(fixture.url + new URL(url).pathname, { method, headers })
+      if (!url.includes('/purge')) return forward()
+      await forward()
+      await fixture.broker.call('POST', '/v1/queues/repeated/jobs', { later: true })
+      return forward()
+    },
+  })
+  const behindProxy = new Admin({ brokers: proxy.url.origin })
+  expect((await behindProxy.purgeQueue('repeated', 'repeated')).jobs.waiting).toBe(1)
+})
