@@ -161,10 +161,10 @@ test('deleting several topics and erasing a key show their effects first', async
   expect(await field(page, 'Keys to erase').textContent()).toBe('"ann "')
 })
 
-test('a key for a producer has no topics until the user names them', async () => {
+test.each(['producer', 'consume'])('a key with the role %s has no topics until the user names them', async (role) => {
   await using page = await rig.open('access')
   await button(page, 'New API key').click()
-  await field(page, /^Role/).selectOption('producer')
+  await field(page, /^Role/).selectOption(role)
   const topics = page.getByRole('textbox', { name: /^Topics/ })
   expect(await topics.inputValue()).toBe('')
   expect(await topics.and(page.locator(':invalid')).count()).toBe(1)

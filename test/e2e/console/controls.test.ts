@@ -144,7 +144,7 @@ const CONTROLS: readonly Control[] = [
   ),
   control('groups/readers', ['Delete…', confirm('readers'), 'Delete group'], 'DELETE v1/groups/readers'),
   control('transactions', ['Abort…', confirm('stuck'), 'Abort transaction'], 'POST v1/transactions/ID/abort'),
-  control('access', ['New API key', ['Name', 'app'], 'Create key'], 'POST v1/keys'),
+  control('access', ['New API key', ['Name', 'app'], [/^Topics/, '*'], 'Create key'], 'POST v1/keys'),
   control('access', ['Rotate…', 'Rotate'], 'POST v1/keys/ID/rotate'),
   control('access', ['Set expiry…', ['Expires after', '30d'], 'Set expiry'], 'PATCH v1/keys/ID'),
   control('access', ['Revoke…', confirm('app'), 'Revoke key'], 'DELETE v1/keys/ID'),
@@ -271,7 +271,7 @@ test('purging again after a lost response leaves the jobs that were added since,
 })
 
 test('creating a key again after a lost response leaves one key, which has the last input and the shown secret', async () => {
-  const steps: Step[] = ['New API key', ['Name', 'lost'], ['Expires after', '30d'], 'Create key']
+  const steps: Step[] = ['New API key', ['Name', 'lost'], [/^Topics/, '*'], ['Expires after', '30d'], 'Create key']
   await using page = await loseResponse('access', '/v1/keys', steps)
   await perform(page, ['Name', 'lost again'])
   await perform(page, 'Create key')

@@ -125,6 +125,7 @@ test('the console renders HTML in key names and error messages as plain text', a
   await page.keyboard.press('Escape')
   await page.getByRole('button', { name: 'New API key' }).click()
   await page.getByLabel('Name', { exact: true }).fill(`${HTML_INJECTION}2`)
+  await page.getByRole('textbox', { name: /^Topics/ }).fill('*')
   await page.getByRole('button', { name: 'Create key' }).click()
   await page.getByRole('dialog').getByText(`This is the key “${HTML_INJECTION}2”`).waitFor()
   expect(await page.locator('img, b').count()).toBe(0)

@@ -47,8 +47,7 @@ export function NewKeyDialog({ onClose, onCreated }: NewKeyDialogProps) {
   const [lifetime, setLifetime] = useState('')
   const [queueText, setQueueText] = useState('')
   const [typed, setTyped] = useState<Partial<Record<keyof RoleResources, string>>>({})
-  // Only a role for broad access starts with all topics.
-  const texts = { topics: purpose in KEY_ROLES ? '' : '*', groups: '', outputTopics: '', resultsTopics: '', ...typed }
+  const texts = { topics: '', groups: '', outputTopics: '', resultsTopics: '', ...typed }
   const namesOf = (resource: keyof RoleResources): string[] => texts[resource].split(/[\s,]+/).filter(Boolean)
   const topics = namesOf('topics')
   const serviceRole = purpose in KEY_ROLES ? KEY_ROLES[purpose as KeyRoleName] : null
