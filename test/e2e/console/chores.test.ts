@@ -234,6 +234,40 @@ test('a search finds JSON that is text, in any case, quoted, from an offset and 
   await page.getByText('3 results').waitFor()
 })
 
+test.each([
+  ['topic', 'topics/swelling-topic/settings', 'swelling-topic'],
+  ['queue', 'queues/swelling-queue/q/settings', 'q'],
+])(
+  'deleting a %s asks again if its records have doubled, and stops if it cannot find out',
+  async (kind, route, name) => {
+    const topic = `swelling-${kind}`
+    const path = `/v1/topics/${topic}${kind === 'queue' ? '/queues/q' : ''}`
+    await rig.broker.produce(topic, [{ value: 1 }])
+    if (kind === 'queue') await rig.broker.call('PUT', path, { from: 'earliest' })
+    await using page = await rig.open(route)
+    await button(page, `Delete ${kind}…`).click()
+    await field(page, /to confirm/).fill(name)
+    await button(page, `Delete ${kind}`).click({ trial: true })
+    // A poll must not show the records before the user confirms.
+    const confirmed = Promise.withResolvers<void>()
+    await page.route(/v1\/topics/, (poll) => confirmed.promise.then(() => poll.continue()))
+    await rig.broker.produce(topic, [{ value: 2 }, { value: 3 }])
+    await button(page, `Delete ${kind}`).click()
+    confirmed.resolve()
+    await page.getByText('now affects more than this dialog showed').waitFor()
+    const json = { status: 500, code: 'internal', title: 'Failed', detail: 'Not known' }
+    await page.route(/dryRun/, (dryRun) =>
+      dryRun.fulfill({ status: 500, contentType: 'application/problem+json', json }),
+    )
+    await button(page, `Delete ${kind}`).click()
+    await page.getByText('Not known').waitFor()
+    expect(await rig.broker.call('GET', path)).toMatchObject({ topic })
+    await page.unroute(/dryRun/)
+    await button(page, `Delete ${kind}`).click()
+    await page.getByRole('dialog').waitFor({ state: 'detached' })
+  },
+)
+
 test('deleting several topics asks again after one has gained records, and again after it has gained a queue', async () => {
   for (const topic of ['grown-1', 'grown-2']) await rig.broker.call('PUT', `/v1/topics/${topic}`)
   await using page = await rig.open('topics?q=grown-')

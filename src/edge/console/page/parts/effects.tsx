@@ -2,7 +2,7 @@
 
 import { useEffect, useState } from 'preact/hooks'
 import type { Effect } from '../../../../../openapi/client/types.gen.ts'
-import { queryJson } from '../api/request.ts'
+import { ApiError, queryJson } from '../api/request.ts'
 import { MessageText } from './message-text.tsx'
 import { useIsDialogOpen } from './dialog.tsx'
 
@@ -39,10 +39,26 @@ export function PurgeEffects({ path }: { path: string }) {
   return <EffectList effects={effects.filter(({ isImplied }) => !isImplied)} />
 }
 
+const NUMBERS = /\d[\d,]*/g
+
+function hasDoubled(shown: Effect | undefined, latest: Effect): boolean {
+  if (shown === undefined) return true
+  const [before, after] = [shown, latest].map(({ message }) =>
+    Array.from(message.matchAll(NUMBERS), ([digits]) => Number(digits.replaceAll(',', ''))),
+  )
+  return after.some((count, index) => count > 2 * before[index])
+}
+
+/** The deletion itself reports a refusal. After any other error, its effects are unknown. */
+function ignoreRefusal(error: unknown): Effect[] {
+  if (error instanceof ApiError && error.problem.status >= 400 && error.problem.status < 500) return []
+  throw error
+}
+
 interface DeletionEffects {
   /** Null until every dry run has ended. */
   readonly effects: readonly Effect[] | null
-  /** Repeats the dry runs, and resolves to true if they find an effect that was not shown. */
+  /** Repeats the dry runs, and resolves to true if they find an effect that was not shown, or that has doubled. */
   readonly recheck: () => Promise<boolean>
 }
 
@@ -54,20 +70,19 @@ export function useDeletionEffects(paths: readonly string[]): DeletionEffects {
     const planned = new Map<string, Effect>()
     for (const path of paths) {
       if (!isOpen()) break
-      // The deletion itself reports an error.
-      for (const effect of await findEffectsToAccept(['DELETE', path]).catch(() => [])) {
+      for (const effect of await findEffectsToAccept(['DELETE', path]).catch(ignoreRefusal)) {
         const { kind, code, isImplied, subject, message } = effect
-        // The counts in a message change all the time on a busy topic, so they do not make an effect new.
-        const id = JSON.stringify([path, code, subject, message.replaceAll(/\d[\d,]*/g, '')])
+        // The counts in a message change all the time on a busy topic, so they do not identify an effect.
+        const id = JSON.stringify([path, code, subject, message.replaceAll(NUMBERS, '')])
         if (kind !== 'note' && (!isImplied || subject.name !== undefined)) planned.set(id, effect)
       }
     }
     return planned
   }
-  useEffect(() => void plan().then(setFound), [paths.join()])
+  useEffect(() => void plan().then(setFound, () => setFound(new Map())), [paths.join()])
   const recheck = async (): Promise<boolean> => {
     const latest = await plan()
-    const hasNew = [...latest.keys()].some((id) => found?.has(id) !== true)
+    const hasNew = [...latest].some(([id, effect]) => hasDoubled(found?.get(id), effect))
     if (hasNew) setFound(latest)
     return hasNew
   }

@@ -7,7 +7,7 @@ import { appliedConfigOf } from '../../../../core/foundation/base/index.ts'
 import { describeTopicSettings } from '../../setting-descriptions.ts' with { type: 'macro' }
 import { isAllowedOnTopic } from '../api/access.ts'
 import { apiPath } from '../api/urls.ts'
-import { sendJson } from '../api/request.ts'
+import { fetchJson, sendJson } from '../api/request.ts'
 import { buildCurlCommand, buildJsonCurlCommand } from '../api/curl.ts'
 import { ConfirmDialog } from '../parts/confirm.tsx'
 import { FormDialog } from '../parts/form-dialog.tsx'
@@ -143,18 +143,30 @@ function EditSettingDialog({ topic, setting, onClose, onChanged }: EditSettingDi
   )
 }
 
-function DeleteTopicDialog({ topic, onClose }: { topic: Topic; onClose: () => void }) {
-  const to = apiPath`v1/topics/${topic.topic}`
-  const records = topic.partitions.reduce(
+function countRecords({ partitions }: Topic): number {
+  return partitions.reduce(
     (sum, { logStartOffset, highWatermark }) => sum + (highWatermark ?? 0) - (logStartOffset ?? 0),
     0,
   )
+}
+
+function DeleteTopicDialog({ topic, onClose }: { topic: Topic; onClose: () => void }) {
+  const to = apiPath`v1/topics/${topic.topic}`
+  const [recounted, setRecounted] = useState(0)
+  const records = Math.max(countRecords(topic), recounted)
+  const recount = async (): Promise<boolean> => {
+    const latest = countRecords(await fetchJson<Topic>(to))
+    setRecounted(latest)
+    // A busy topic always has a few more.
+    return latest > 2 * records
+  }
   return (
     <ConfirmDialog
       title={`Delete topic ${topic.topic}`}
       name={topic.topic}
       button="Delete topic"
       deletes={[to]}
+      recount={recount}
       curl={buildCurlCommand(to, { method: 'DELETE' })}
       act={async () => {
         await sendJson('DELETE', to)
