@@ -51,7 +51,8 @@ function hasDoubled(shown: Effect | undefined, latest: Effect): boolean {
 
 /** The deletion itself reports a refusal. After any other error, its effects are unknown. */
 function ignoreRefusal(error: unknown): Effect[] {
-  if (error instanceof ApiError && error.problem.status >= 400 && error.problem.status < 500) return []
+  const { status = 0 } = error instanceof ApiError ? error.problem : {}
+  if (status >= 400 && status < 500) return []
   throw error
 }
 
