@@ -277,7 +277,7 @@ test('a method can be the callback of map, with a bound topic or with further pa
   const keys = new KeyStore({ brokers, topic: 'mapped' })
   await Promise.all([{ key: 'a', value: 1 }].map(producer.send.bind(producer, 'mapped')))
   await producer.send('mapped', { ...(await keys.get('a'))!, key: 'b' })
-  await Promise.all(['a'].map(keys.delete as never, keys))
+  await Promise.all(['a'].map(keys.delete.bind(keys) as never))
   expect([await keys.get('a'), await keys.get('b')]).toMatchObject([null, { value: 1 }])
   keys.close()
 })
