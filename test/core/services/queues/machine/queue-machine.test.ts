@@ -268,3 +268,44 @@ test('a redrive stops at an evicted record whose key could not be read', () => {
   const reply = rig.get({ kind: 'bulk-step', ...TEST_QUEUE_NAME, operation, isStored: true, ...read }, 'bulk-stepped')
   expect(reply.operation).toMatchObject({ count: 1, waitingFor: 'topic', ranges: [{ from: 1 }] })
 })
+
+describe('the retry of a discard of two dead records', () => {
+  function start(settings = {}) {
+    const rig = new QueueMachineRig().put(settings)
+    rig.nack(rig.take(2), { isDead: true })
+    return (id: string, more = {}) => {
+      const operation = { id, action: 'discard-dead', count: 0, ranges: [{ partition: 0, from: 0, until: 2 }] } as const
+      const step = { operation, isStored: false, offsets: [0, 1], end: 2, gone: new Set<number>(), mark: 'm', ...more }
+      return rig.get({ kind: 'bulk-step', ...TEST_QUEUE_NAME, ...step }, 'bulk-stepped')
+    }
+  }
+
+  test.each([
+    ['stopped before its end', {}, { offsets: [0], end: 1 }],
+    ['left records in an earlier step', {}, { hasSkipped: true }],
+    ['left records that await their copy', { deadLetter: 'dead' }, {}],
+  ])('runs again if the first request has %s', (_, settings, step) => {
+    const discard = start(settings)
+    discard('first', step)
+    expect(discard('retry').isRepeat).toBeUndefined()
+  })
+
+  test('runs again if a later step of a stored operation has left records', () => {
+    const discard = start()
+    discard('first', { isStored: true, offsets: [0], end: 1 })
+    discard('first', { isStored: true, hasSkipped: true })
+    expect(discard('retry').isRepeat).toBeUndefined()
+  })
+
+  test('reports a stored operation that is still running', () => {
+    const discard = start()
+    discard('first', { isStored: true, offsets: [0], end: 1 })
+    expect(discard('retry')).toMatchObject({ isRepeat: true, operation: { id: 'first', ranges: [{ from: 1 }] } })
+  })
+
+  test('is not recognized without a mark', () => {
+    const discard = start()
+    discard('first', { mark: undefined })
+    expect(discard('retry', { mark: undefined }).isRepeat).toBeUndefined()
+  })
+})
