@@ -303,6 +303,15 @@ describe('the retry of a discard of two dead records', () => {
     expect(discard('retry')).toMatchObject({ isRepeat: true, operation: { id: 'first', ranges: [{ from: 1 }] } })
   })
 
+  test('is recognized after other operations have ended or lost their marks', () => {
+    const discard = start()
+    discard('first')
+    discard('other', { mark: 'n', isStored: true, offsets: [], end: 1 })
+    discard('other', { mark: 'n', isStored: true, hasSkipped: true })
+    discard('unmarked', { mark: undefined })
+    expect(discard('retry')).toMatchObject({ isRepeat: true, operation: { id: 'first', count: 2 } })
+  })
+
   test('is not recognized without a mark', () => {
     const discard = start()
     discard('first', { mark: undefined })
