@@ -232,6 +232,14 @@ const WAITS: Record<string, Wait> = {
   },
   receive: receive(''),
   'receive at most once': receive('&ack=now'),
+  extendLeases: {
+    needs: ['read', 'consume'],
+    open(world) {
+      world.admin('POST', 'topics/t/records', [{ value: 'running' }])
+      const [{ receipt }] = world.admin('POST', 'topics/t/queues/t/receive?wait=5s', undefined, world.key).records
+      return world.follow(world.send('POST', 'topics/t/queues/t/extend?wait=5s', { receipts: [receipt] }))
+    },
+  },
   poll: asMember('poll', ['read', 'readSecond', 'consume']),
   heartbeat: asMember('heartbeat', ['consume']),
   'SQS ReceiveMessage': {

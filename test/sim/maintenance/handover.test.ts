@@ -75,8 +75,26 @@ test('the tables of waiting requests have every operation that can wait for a ch
         new RegExp(`^${template.replace(/\{\w+\}/g, '[^/]+')}\\?wait=`).test(path.replace(/\?.*wait=/, '?wait=')),
       ),
   )
-  // These continue to wait during the drain, and have tests of their own.
-  expect(untested.map(([template]) => template.split('/').at(-1))).toEqual(['result', 'commit', 'abort', '{recordKey}'])
+  // These need a job or continue to wait during the drain, and have tests of their own.
+  expect(untested.map(([template]) => template.split('/').at(-1))).toEqual([
+    'result',
+    'extend',
+    'commit',
+    'abort',
+    '{recordKey}',
+  ])
+})
+
+test.each([1, 2, 3])('a wait for a cancellation neither delays a stop nor fails when broker %d stops', (nodeId) => {
+  const cluster = start()
+  const { sim } = cluster
+  sim.finish(post(cluster, 1))
+  const { records } = sim.finish(cluster.call('POST', 'topics/t/queues/q/receive?wait=5s'))
+  const body = { receipts: [records[0].receipt] }
+  const waiting = cluster.call('POST', 'topics/t/queues/q/extend?wait=5s', body, {}, cluster.frontOf(nodeId))
+  sim.pass(500)
+  expect(time(cluster, cluster.stop(nodeId))).toBeLessThan(2_000)
+  expect(sim.finish(waiting)).toMatchObject({ hasCancellation: false })
 })
 
 test.each([1, 2, 3])(
