@@ -46,7 +46,12 @@ const administering =
   (method: string): Call =>
   (options) => {
     const calls = new Admin(options) as unknown as Record<string, (...given: unknown[]) => Promise<unknown>>
-    return calls[method]('missing', 'missing', 'all').catch(ignoreRejection)
+    // A call refuses surplus arguments before it sends a request, so it gets as many as it takes.
+    const callWith = (given: unknown[]): Promise<unknown> =>
+      calls[method](...given).catch((error: Error) =>
+        error.message.includes('in place of options') ? callWith(given.slice(0, -1)) : ignoreRejection(error),
+      )
+    return callWith(['missing', ...(/resizeTopic|addPartitions/.test(method) ? [{ count: 2 }] : ['missing', 'all'])])
   }
 
 const producing =
