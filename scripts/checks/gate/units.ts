@@ -93,7 +93,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
     'sim',
     3,
     '--world cluster --queues --schedules --push --relays --key-index',
-    [799281547, 906784517],
+    [799281547, 906784517, 431907230],
   ),
   simulation('maintenance', 'maintenance_sim', 3, '--world maintenance', [906784479]),
   simulation('maintenance_large', 'maintenance_sim', 2, '--world maintenance --large-records', [1, 2]),
