@@ -55,7 +55,7 @@ export interface StateMachineRuntimeOptions<Command, Rec, Reply, View> {
   snapshotMs?: number
   /**
    * Called in order with each committed view of the state. The view reflects all records below offset `end`. Also
-   * called if `end` advanced and the view is unchanged.
+   * called after each load, and if `end` advanced and the view is unchanged.
    */
   onCommitted?: (view: View, end: number) => void
   /**
@@ -89,7 +89,7 @@ interface PendingReply<View> {
   end: number
   settle: (outcome: PendingReplyOutcome) => void
   /** The view to publish when `end` is committed. */
-  view: View | null
+  view: View | undefined
 }
 
 interface SnapshotCapture<Rec> {
@@ -224,7 +224,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     // Drop the records that could not be flushed. They belong to decisions with `isLazy` set, whose records are allowed
     // to be lost.
     this.#writer.clear()
-    await this.#replyWhenCommitted(null, null)
+    await this.#replyWhenCommitted(null)
   }
 
   onCommitted(end: number): void {
@@ -237,7 +237,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
       this.#publish(parked.view, parked.end)
       parked.settle('committed')
     }
-    if (this.#phase === 'active') this.#publish(null, end)
+    if (this.#phase === 'active') this.#publish(undefined, end)
     this.#saveCapture()
     if (this.#phase === 'following') this.#catchUp()
   }
@@ -301,7 +301,7 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     }
     // A standalone broker commits its log by syncing it. Wait for that, so that the view is available when `open`
     // resolves.
-    if (load === this.#loadGeneration && this.phase === 'active') await this.#replyWhenCommitted(null, null)
+    if (load === this.#loadGeneration && this.phase === 'active') await this.#replyWhenCommitted(null)
   }
 
   /** Applies new records after a commit or an election. Only one catch-up runs at a time. */
@@ -414,12 +414,12 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
    */
   async #replyWhenConfirmed<Result>(result: Result): Promise<SubmitResult<Result>> {
     const confirmed = this.#options.journal.confirm()
-    const parked = await this.#replyWhenCommitted(result, null)
+    const parked = await this.#replyWhenCommitted(result)
     if (parked.kind === 'lost' || (confirmed !== null && !(await confirmed))) return { kind: 'lost', outcome: 'none' }
     return parked
   }
 
-  #replyWhenCommitted<Result>(reply: Result, view: View | null): Promise<SubmitResult<Result>> {
+  #replyWhenCommitted<Result>(reply: Result, view?: View): Promise<SubmitResult<Result>> {
     const end = this.#options.journal.endOffset
     if (this.#pendingReplies.count === 0 && this.#options.journal.committedEnd >= end) {
       this.#publish(view, end)
@@ -432,10 +432,10 @@ export class StateMachineRuntime<Command, Rec, Reply, View> implements StateLogL
     })
   }
 
-  /** Publishes the committed view and offset. If `view` is null, the current view is retained. */
-  #publish(view: View | null, end: number): void {
-    if (view === null && end <= this.#publishedEnd) return
-    if (view !== null) this.#committedView = view
+  /** Publishes the committed view and offset. Without `view`, the current one is retained. Null is a valid view. */
+  #publish(view: View | undefined, end: number): void {
+    if (view === undefined && end <= this.#publishedEnd) return
+    if (view !== undefined) this.#committedView = view
     this.#publishedEnd = Math.max(this.#publishedEnd, end)
     this.#options.onCommitted?.(this.#committedView, this.#publishedEnd)
   }

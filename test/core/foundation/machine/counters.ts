@@ -25,7 +25,7 @@ export type CounterRecord =
 export type CounterReply = { kind: 'is'; value: number } | { kind: 'below-zero'; value: number }
 export type CounterView = Readonly<Record<string, number>>
 
-class Counters implements StateMachine<CounterCommand, CounterRecord, CounterReply, CounterView> {
+export class Counters implements StateMachine<CounterCommand, CounterRecord, CounterReply, CounterView> {
   #values = new Map<string, number>()
 
   decide(command: CounterCommand): StateMachineDecision<CounterRecord, CounterReply> {

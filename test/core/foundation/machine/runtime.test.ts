@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
 import { type SubmitResult, RecordReplayError } from '../../../../src/core/foundation/machine/index.ts'
-import { type TrackedSubmission, CounterMachineRig, counterRecordCodec, type CounterReply } from './counters.ts'
+import { type TrackedSubmission, CounterMachineRig, Counters, counterRecordCodec, type CounterReply } from './counters.ts'
 import { flushMicrotasks } from './fake-clock.ts'
 
 const committedValue = (value: number): SubmitResult<CounterReply> => ({
@@ -56,6 +56,18 @@ test('if uncommitted records are lost from its log, a state machine fails the ca
   expect(kept.got).toEqual(committedValue(1))
   expect(after.got).toEqual(committedValue(2))
   expect(bench.published).toEqual([{}, { a: 1 }, { a: 1 }, { a: 2 }])
+})
+
+test.each([[{}], [null]])('a reload publishes the view %j even if nothing new is committed', async (view) => {
+  const create = () => Object.assign(new Counters(), { view: () => view })
+  const bench = await new CounterMachineRig().open(undefined, { create })
+  bench.add('a', 1)
+  bench.journal.commit()
+  bench.add('a', 5)
+  bench.published.length = 0
+  bench.journal.lose(1, 'none')
+  await flushMicrotasks()
+  expect(bench.published).toEqual([view])
 })
 
 test('a state machine restarts its reload if more uncommitted records are lost from its log during the reload', async () => {
