@@ -346,6 +346,19 @@ describe('while the budgets are full', () => {
     expect(borrowed).toEqual([0, 0, 1])
   })
 
+  test.each([
+    ['a step that is too small to be reserved', (share) => share.set(20_000)],
+    ['the first chunk of an upload', (share) => share.acquire(20_000) && share.extendInTurn(MIB)],
+  ])('%s borrows instead of overdrawing the budget', async (_, hold) => {
+    const room = createBudget(1_000, 200)
+    room.reserve().set(56 * MIB - 1)
+    const share = room.reserve()
+    await hold(share)
+    expect([room.budgets[1].used, room.borrowed.usedBytes]).toEqual([56 * MIB - 1, share.bytes])
+    share.end()
+    expect(room.borrowed.usedBytes).toBe(0)
+  })
+
   test('an upload that shrinks returns the budget first, and never overdraws it', async () => {
     const room = createBudget(1_000, 200)
     room.reserve().set(50 * MIB)

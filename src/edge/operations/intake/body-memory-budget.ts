@@ -302,8 +302,8 @@ export class BodyMemoryReservation {
   }
 
   /**
-   * Sets the current size of a streamed upload. The bytes are already in memory, so they are counted even above the
-   * limit.
+   * Sets the current size of a streamed upload. The bytes are already in memory, so those that do not fit are borrowed,
+   * or else counted above the limit.
    */
   set(bytes: number): void {
     const large = this.memory.budgets[1]
@@ -314,6 +314,7 @@ export class BodyMemoryReservation {
     }
     if (bytes < this.#spareBytes) this.#releaseSpare()
     this.#repay(bytes - this.#spareBytes)
+    if (bytes > this.bytes && large.used + bytes - this.bytes > large.limit) this.#borrowUpTo(bytes)
     bytes -= this.#extraBytes
     if (bytes > this.#bytes) large.take(bytes - this.#bytes)
     else if (bytes < this.#bytes) large.release(this.#bytes - bytes)
