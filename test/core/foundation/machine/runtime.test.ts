@@ -1,7 +1,13 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../../fast-check.ts'
 import { type SubmitResult, RecordReplayError } from '../../../../src/core/foundation/machine/index.ts'
-import { type TrackedSubmission, CounterMachineRig, Counters, counterRecordCodec, type CounterReply } from './counters.ts'
+import {
+  type TrackedSubmission,
+  CounterMachineRig,
+  Counters,
+  counterRecordCodec,
+  type CounterReply,
+} from './counters.ts'
 import { flushMicrotasks } from './fake-clock.ts'
 
 const committedValue = (value: number): SubmitResult<CounterReply> => ({
