@@ -354,7 +354,7 @@ describe('while the budgets are full', () => {
     room.reserve().set(56 * MIB - 1)
     const share = room.reserve()
     await hold(share)
-    expect([room.budgets[1].used, room.borrowed.usedBytes]).toEqual([56 * MIB - 1, share.bytes])
+    expect([room.budgets[1].used, room.borrowed.usedBytes]).toEqual([56 * MIB, share.bytes - 1])
     share.end()
     expect(room.borrowed.usedBytes).toBe(0)
   })

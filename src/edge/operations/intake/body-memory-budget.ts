@@ -314,7 +314,9 @@ export class BodyMemoryReservation {
     }
     if (bytes < this.#spareBytes) this.#releaseSpare()
     this.#repay(bytes - this.#spareBytes)
-    if (bytes > this.bytes && large.used + bytes - this.bytes > large.limit) this.#borrowUpTo(bytes)
+    // The budget fills first, because uploads slow down only while it is full.
+    const freeBytes = Math.max(0, large.limit - large.used)
+    if (bytes - this.bytes > freeBytes) this.#borrowUpTo(bytes - freeBytes)
     bytes -= this.#extraBytes
     if (bytes > this.#bytes) large.take(bytes - this.#bytes)
     else if (bytes < this.#bytes) large.release(this.#bytes - bytes)
