@@ -26,6 +26,9 @@ const COMMIT_TIMEOUT_MS = 10_000
 /** How long `close` waits for followers, which may never return. */
 const CLOSE_TIMEOUT_MS = 1_000
 
+/** How long the report of a reload waits. The owner then repeats its lost writes, which fail again on a full disk. */
+const RELOAD_PAUSE_MS = 1_000
+
 /** The state machine, dependencies and callbacks of a coordinator. */
 export interface CoordinatorOptions<Command, Rec, Reply, View> {
   readonly topic: string
@@ -45,7 +48,7 @@ export interface CoordinatorOptions<Command, Rec, Reply, View> {
   readonly records: RecordCodec<Rec>
   /** See `StateMachineRuntimeOptions.isVerified`. */
   readonly isVerified?: (record: Rec) => boolean
-  /** Receives each committed view, in order. */
+  /** Receives each committed view, in order. It is also called after a reload. */
   readonly onView: (view: View) => void
   /** Receives the reply to each command that a timer has submitted, once it is committed. */
   readonly onTimerReply?: (command: Command, reply: Reply) => void
@@ -76,6 +79,9 @@ export class Coordinator<Command, Rec, Reply, View> {
   #runtime: StateMachineRuntime<Command, Rec, Reply, View> | null = null
   /** The reason why the coordinator stopped, or null while it is running. */
   #stopReason: 'closing' | 'lead-ended' | null = null
+  #reportedView: View | undefined
+  #reportedEnd = -1
+  #isPausing = false
 
   /** Returns the error message if the replica's coordinator is offline because it failed to apply a record. */
   static failureOf(replica: Replica): string | null {
@@ -109,7 +115,7 @@ export class Coordinator<Command, Rec, Reply, View> {
         clock,
         snapshotBytes: this.#options.snapshots?.everyBytes ?? Number.POSITIVE_INFINITY,
         snapshotMs: snapshotRenewalIntervalMs(replica),
-        onCommitted: onView,
+        onCommitted: (view, end) => this.#report(view, end),
         onTimerReply: this.#options.onTimerReply,
         onFailed: (error) => this.#goOffline(error),
         onUndecided: (error) => {
@@ -125,6 +131,22 @@ export class Coordinator<Command, Rec, Reply, View> {
       this.#goOffline(error)
       return null
     }
+  }
+
+  /** Passes a view to the owner. If neither the view nor the log has changed, only a reload has happened. */
+  #report(view: View, end: number): void {
+    const { onView, timers } = this.#options
+    if (view !== this.#reportedView || end !== this.#reportedEnd) {
+      this.#reportedView = view
+      this.#reportedEnd = end
+      return onView(view)
+    }
+    if (this.#isPausing) return
+    this.#isPausing = true
+    void timers.sleep(RELOAD_PAUSE_MS).then(() => {
+      this.#isPausing = false
+      if (this.isActive && !this.hasEnded) onView(this.#runtime!.committedView)
+    })
   }
 
   /** Whether the state machine has all its state. It is loaded again after records that it applied were lost. */

@@ -235,6 +235,30 @@ test('postpones due records while the disk is full, and drops scheduled records 
   expect(rig.broker.schedules.count).toBe(0)
 })
 
+test('a delivery that meets a full disk is repeated about once a second', () => {
+  const rig = new BrokerRig().start().create('t')
+  // The first delivery obtains a producer id.
+  schedule(rig, [
+    { value: 'first', delayMs: 1_000 },
+    { value: 'soon', delayMs: 3_000 },
+  ])
+  rig.pass(2_000)
+  rig.fill()
+  rig.pass(21_000)
+  expect(rig.complaints.filter((name) => name === 'log-no-space').length).toBeWithin(10, 50)
+})
+
+test('a record that a failed write had replaced is delivered on time, without a further write', () => {
+  const rig = new BrokerRig().start().create('t')
+  schedule(rig, [{ value: 'kept', delayMs: 5_000, id: 'a' }])
+  rig.fill()
+  const refused = openScheduleSession(rig, [{ value: 'refused', delayMs: HOUR_MS, id: 'a' }]).finish()
+  expect(rig.run(refused)).toMatchObject({ kind: 'no-space' })
+  rig.makeRoom()
+  rig.pass(5_100)
+  expect(rig.values('t')).toEqual(['kept'])
+})
+
 test('a schedule still executes its missed runs after it is stored again, changed, paused or resumed', () => {
   const rig = new BrokerRig().start().create('t')
   const { crons } = rig.broker.schedules
