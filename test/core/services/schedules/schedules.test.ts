@@ -259,6 +259,17 @@ test('a record that a failed write had replaced is delivered on time, without a 
   expect(rig.values('t')).toEqual(['kept'])
 })
 
+test('a record whose write has failed is not reported as unreadable when it would be due', () => {
+  const rig = new BrokerRig().start().create('t')
+  schedule(rig, [{ value: 'kept', delayMs: 500 }])
+  rig.fill()
+  rig.run(openScheduleSession(rig, [{ value: 'refused', delayMs: 400 }]).finish())
+  rig.makeRoom()
+  rig.pass(2_000)
+  expect(rig.values('t')).toEqual(['kept'])
+  expect(rig.complaints).not.toContain('scheduled-unreadable')
+})
+
 test('a schedule still executes its missed runs after it is stored again, changed, paused or resumed', () => {
   const rig = new BrokerRig().start().create('t')
   const { crons } = rig.broker.schedules
