@@ -10,7 +10,12 @@ import {
   overlayRanges,
   toRangeList,
 } from '../../../../../src/core/services/queues/machine/stored/ending-ranges.ts'
-import { constantTagsAfter, withEndings } from '../../../../../src/core/services/queues/machine/decisions/endings.ts'
+import { packEndings } from '../../../../../src/core/services/queues/machine/stored/ending-pages.ts'
+import {
+  constantTagsAfter,
+  findEndingRange,
+  withEndings,
+} from '../../../../../src/core/services/queues/machine/decisions/endings.ts'
 import {
   findRetagged,
   listLeaseDepartures,
@@ -238,7 +243,12 @@ test('only a batch from which records were removed has holes', () => {
 test('overlaying and limiting ranges uncovers no offset, and gives none a wrong cause', async () => {
   const lists = fc
     .array(
-      fc.tuple(fc.nat(40), fc.nat(6), fc.constantFrom('purged', 'expired', 'unreadable'), fc.constantFrom(0, 9_000)),
+      fc.tuple(
+        fc.nat(40),
+        fc.nat(6),
+        fc.constantFrom('purged', 'expired', 'erased', 'unreadable'),
+        fc.constantFrom(0, 9_000),
+      ),
     )
     .map((ranges) => toRangeList(ranges.map(([from, count, cause, at]) => [from, from + count, cause, at])))
   await fc.assert(
@@ -247,12 +257,19 @@ test('overlaying and limiting ranges uncovers no offset, and gives none a wrong 
       const limited = limitRanges(list, countMax, logStart)
       expect(limited).toHaveLength(Math.min(list.length, countMax))
       for (let offset = 0; offset < 50; offset++) {
-        expect(causeAt(list, offset)).toBe((causeAt(top, offset) ?? causeAt(bottom, offset))!)
+        const below = causeAt(bottom, offset)
+        expect(causeAt(list, offset)).toBe(below === 'erased' ? below : (causeAt(top, offset) ?? below))
         const cause = causeAt(limited, offset)
         if (cause === undefined || isExactCause(cause)) expect(cause).toBe(causeAt(list, offset) as never)
       }
     }),
   )
+})
+
+test('an erased job in a page stays erased under a later range of the list', () => {
+  const queue = queueWith({ ranges: '0-4:expired' })
+  queue.partition(0).endingPages.put(0, packEndings(parse('1-2:erased 2-3:purged'), 0))
+  expect([0, 1, 2].map((offset) => findEndingRange(queue, 0, offset)[2])).toEqual(['expired', 'erased', 'expired'])
 })
 
 test('merges the ranges of deleted records before the closest ones', () => {

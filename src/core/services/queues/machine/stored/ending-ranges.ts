@@ -71,8 +71,17 @@ export function toRangeList(ranges: readonly EndingRange[]): EndingRange[] {
   return list
 }
 
-/** Combines two lists. Where they overlap, `top` applies. */
+/** An unread job can be erased. That ending stays when the queue later passes the job in a range of another cause. */
+export function isFinalRange(range: EndingRange | undefined): boolean {
+  return range?.[2] === 'erased'
+}
+
+/** Combines two lists. Where they overlap, `top` applies, unless the other range is final. */
 export function overlayRanges(bottom: readonly EndingRange[], top: readonly EndingRange[]): readonly EndingRange[] {
+  return cover(cover(bottom, top), bottom.filter(isFinalRange))
+}
+
+function cover(bottom: readonly EndingRange[], top: readonly EndingRange[]): readonly EndingRange[] {
   if (bottom.length === 0 || top.length === 0) return bottom.length === 0 ? top : bottom
   const pieces = [...top]
   let first = 0
