@@ -142,6 +142,11 @@ test.each<[Given, object, string | null, number?]>([
   [{ ranges: null }, moveTo(10), '0-9:upgrade'],
   [{}, moveTo(1, 2), ''],
   [{ ranges: '1-5:moved 6-7:moved', retaggedUntil: 8 }, moveTo(3), '1-3:moved', 3],
+  [
+    { ranges: '10-11:erased 20-21:erased' },
+    { ...moveTo(9), departures: departuresOf('15-9:truncation') },
+    '10-11:erased',
+  ],
   [{ retaggedUntil: 2 }, { retagged: [{ partition: 0, until: 4 }] }, '', 4],
   [{}, { departures: departuresOf('1-2:ttl 2-3:deletion') }, '1-2:expired 2-3:unreadable'],
   [{ ranges: '1-2:moved' }, { departures: departuresOf('0-3:unreadable') }, '0-1:unreadable 1-2:moved 2-3:unreadable'],
