@@ -98,7 +98,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
   simulation('maintenance', 'maintenance_sim', 3, '--world maintenance', [906784479]),
   simulation('maintenance_large', 'maintenance_sim', 2, '--world maintenance --large-records', [1, 2]),
   simulation('kafka', 'kafka_sim', 2, '--world cluster --kafka-only'),
-  simulation('ledger', 'keep', 1, '--world ledger', [1017657422, 775383412]),
+  simulation('ledger', 'keep', 1, '--world ledger', [1017657422, 775383412, 5047, 5139]),
   simulation('keep', 'keep', 1, '--world cluster --keep', [11421250]),
   simulation('backup', 'restores', 2, '--world backup --keep', [11421095, 11421182, 28403235, 28403244]),
   simulation('job_features', 'job_features', 1, '--world cluster --job-features', [737332091]),
