@@ -29,3 +29,10 @@ def test_a_new_group_starts_at_a_time(stage):
     (sent,) = stage.produce([3])
     with stage.member(from_=f"@{sent.appended_at}") as consumer:
         assert next(iter(consumer)).value == 3
+
+
+@pytest.mark.parametrize("query", [{"key": []}, {"tag": ()}, {"key": set()}])
+def test_request_refuses_an_empty_filter(stage, query):
+    stage.create_topic(1)
+    with pytest.raises(ValueError, match="must not be empty"):
+        stage.admin.request("GET", f"/v1/topics/{stage.topic}/records", query=query)

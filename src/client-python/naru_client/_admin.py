@@ -1,6 +1,6 @@
 """Finds and cancels jobs, pages histories, creates and revokes tickets, erases keys, and sends any other request."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from ssl import SSLContext
 from typing import Any
@@ -20,6 +20,10 @@ class Ticket:
     ticket: str = field(repr=False)
     url: str = field(repr=False)
     expires_at: int
+
+
+def _is_collection(value: object) -> bool:
+    return isinstance(value, Collection) and not isinstance(value, str | bytes)
 
 
 class _Admin:
@@ -58,7 +62,10 @@ class _Admin:
         is_idempotent = idempotent or method not in ("POST", "PATCH")
         # This runs on the caller's thread, because the caller may change its objects while the request is retried.
         content = body if isinstance(body, bytes | None) else encode_json(body)
-        query = {name: list(value) if isinstance(value, list) else value for name, value in (query or {}).items()}
+        query = {
+            name: to_filter(f"query[{name!r}]", list(value)) if _is_collection(value) else value
+            for name, value in (query or {}).items()
+        }
         headers = dict(headers or {})
         may_choose_format = "format" in query or "format=" in path or "accept" in map(str.lower, headers)
         request = Request(method, path, content, query, headers, self._timeout_ms, is_idempotent, may_choose_format)
