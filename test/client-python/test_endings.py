@@ -125,6 +125,22 @@ def test_sigterm_stays_pending_while_the_host_blocks_it(stage):
     assert child.wait(WAIT_S) == 3
 
 
+@pytest.mark.parametrize("at_first_call", ["SIG_BLOCK", "SIG_UNBLOCK"])
+@pytest.mark.parametrize("at_run", ["SIG_BLOCK", "SIG_UNBLOCK"])
+def test_a_process_that_a_handler_starts_blocks_sigterm_only_if_the_caller_of_run_does(stage, at_first_call, at_run):
+    stage.create_queue()
+    child = stage.spawn(f"""
+        import subprocess
+        signal.pthread_sigmask(signal.{at_first_call}, [signal.SIGTERM])
+        Producer().send(topic, 1)
+        signal.pthread_sigmask(signal.{at_run}, [signal.SIGTERM])
+        terminate = "import signal; signal.raise_signal(signal.SIGTERM)"
+        worker = Worker(topic, group)
+        worker.run(lambda job: (print(subprocess.call([sys.executable, "-c", terminate])), worker.stop()))
+    """)
+    assert int(child.stdout.readline()) == (0 if at_run == "SIG_BLOCK" else -signal.SIGTERM)
+
+
 # What a host does after the first `add`, and the exit status that it has without that call.
 LATER_HOSTS = {
     "restores the earlier handler": (

@@ -13,7 +13,7 @@ from ._call_queue import CallQueue
 from ._errors import StopWorkerError
 from ._greenlets import loop_hidden
 from ._job import AbortSignal
-from ._signal_mask import unblock_sigterm
+from ._signal_mask import is_sigterm_blocked, set_sigterm_blocked
 
 # Surrounds a function on its own thread or task.
 Scope = contextlib.AbstractContextManager[None]
@@ -39,6 +39,8 @@ class ThreadRunner:
         self._calls = CallQueue()
         self._thread_count = 0
         self._busy_count = 0
+        # The threads take the caller's mask. With that of the I/O thread, their children would ignore `terminate()`.
+        self._is_sigterm_blocked = is_sigterm_blocked()
 
     def start(
         self, function: Callable[[], Any], signal: AbortSignal | None = None, scope: Scope = NO_SCOPE
@@ -73,7 +75,7 @@ class ThreadRunner:
         return ended
 
     def _serve(self) -> None:
-        unblock_sigterm()
+        set_sigterm_blocked(self._is_sigterm_blocked)
         self._calls.serve()
 
     def close(self) -> None:

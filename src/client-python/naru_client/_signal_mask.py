@@ -8,23 +8,25 @@ import contextlib
 import signal
 from collections.abc import Iterator
 
-_has_blocked = False
+# Windows has no signal masks.
+_HAS_MASKS = hasattr(signal, "pthread_sigmask")
+
+
+def is_sigterm_blocked() -> bool:
+    return _HAS_MASKS and signal.SIGTERM in signal.pthread_sigmask(signal.SIG_BLOCK, [])
+
+
+def set_sigterm_blocked(is_blocked: bool) -> None:
+    """Changes the mask of the current thread, which the threads and processes that it starts inherit."""
+    if _HAS_MASKS:
+        signal.pthread_sigmask(signal.SIG_BLOCK if is_blocked else signal.SIG_UNBLOCK, [signal.SIGTERM])
 
 
 @contextlib.contextmanager
 def sigterm_blocked() -> Iterator[None]:
-    """The threads that start in this block inherit the mask, and so do the threads that they start."""
-    global _has_blocked
-    # Windows has no signal masks.
-    if hasattr(signal, "pthread_sigmask"):
-        _has_blocked = signal.SIGTERM not in signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    was_blocked = is_sigterm_blocked()
     try:
+        set_sigterm_blocked(True)
         yield
     finally:
-        unblock_sigterm()
-
-
-def unblock_sigterm() -> None:
-    """Restores the host's mask. The child processes of a handler would otherwise ignore `terminate()`."""
-    if _has_blocked:
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+        set_sigterm_blocked(was_blocked)
