@@ -12127,7 +12127,7 @@ export type RetryNowData = {
     body?: QueueRetry;
     headers?: {
         /**
-         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same `count`. If the first request has failed before its end, the repeat selects the jobs again. Needs feature level 16.
+         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same counts. If the first request has failed before its end, the repeat does the rest. Needs feature level 16.
          */
         'Idempotency-Key'?: string;
     };
@@ -12211,7 +12211,7 @@ export type RedriveData = {
     body?: QueueRedrive;
     headers?: {
         /**
-         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same `count`. If the first request has failed before its end, the repeat selects the jobs again. Needs feature level 16.
+         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same counts. If the first request has failed before its end, the repeat does the rest. Needs feature level 16.
          */
         'Idempotency-Key'?: string;
     };
@@ -12295,7 +12295,7 @@ export type DiscardRecordsData = {
     body: QueueDiscard;
     headers?: {
         /**
-         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same `count`. If the first request has failed before its end, the repeat selects the jobs again. Needs feature level 16.
+         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same counts. If the first request has failed before its end, the repeat does the rest. Needs feature level 16.
          */
         'Idempotency-Key'?: string;
     };
@@ -12383,7 +12383,7 @@ export type DiscardDeadData = {
     body?: never;
     headers?: {
         /**
-         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same `count`. If the first request has failed before its end, the repeat selects the jobs again. Needs feature level 16.
+         * Makes the request safe to retry. A repeat of a recent request with the same body changes no further jobs, and returns the same counts. If the first request has failed before its end, the repeat does the rest. Needs feature level 16.
          */
         'Idempotency-Key'?: string;
     };

@@ -1,6 +1,7 @@
 // The rule: a control request that is repeated with its Idempotency-Key acts once.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
+import { RecordCopier } from '../../../src/core/services/redelivery/record-copier.ts'
 import { KeepingRig } from './keeping-rig.ts'
 
 const QUEUE = 'topics/t/queues/q'
@@ -74,6 +75,47 @@ test('a repeated discard of several steps returns the whole count', () => {
   expect(discard()).toBe(300)
   fail(rig, ['b1'])
   expect([discard(), rig.call('GET', QUEUE).jobs.dead]).toEqual([300, 1])
+})
+
+test.each([1, 300])('a repeated redrive returns the number of expired jobs, if that is %d', (expired) => {
+  const rig = startQueue()
+  const redrive = () => rig.call('POST', `${QUEUE}/redrive`, {}, keyed('first'))
+  const records = Array.from({ length: expired }, () => ({ value: '<old>', ttlMs: 60_000 }))
+  rig.call('POST', 'topics/t/records', { records })
+  for (let i = 0; i < 3; i++) fail(rig, ['a1'])
+  rig.serveQueue(QUEUE, () => 'dead')
+  rig.pass(70_000)
+  expect(redrive()).toMatchObject({ count: 3, expired })
+  rig.restart()
+  expect(redrive()).toMatchObject({ count: 3, expired })
+})
+
+test.each([
+  [{}, ['b1', 'b2']],
+  [{ limit: 3 }, ['b1']],
+])('the repeat of a redrive with %j that has failed halfway redrives only the rest', (body, rest) => {
+  const rig = startQueue(new KeepingRig(), { deadLetter: 'dead' })
+  const redrive = () => rig.http('POST', `${QUEUE}/redrive`, body, keyed('first'))
+  const addJobs = (...names: string[]) =>
+    rig.call('POST', 'topics/t/records', { records: names.map((name) => ({ key: 'k', value: `<${name}>` })) })
+  addJobs('a1', 'b1', 'a2', 'b2')
+  const jobs = rig.call('POST', `${QUEUE}/receive?limit=4&wait=1s`).records as { receipt: string }[]
+  const kill = (...at: number[]) =>
+    rig.call('POST', `${QUEUE}/nack`, { receipts: at.map((i) => jobs[i].receipt), dead: true })
+  kill(0, 2)
+  rig.pass(2_000)
+  {
+    using _ = spyOn(RecordCopier.prototype, 'copy').mockImplementation(async () => ({ kind: 'later' }))
+    kill(1, 3)
+    expect(redrive()).toMatchObject({ code: 'copies-pending', outcome: 'partial', count: 2 })
+  }
+  addJobs('c1')
+  expect(rig.serveQueue(QUEUE, () => 'dead').toSorted()).toEqual(['a1', 'a2', 'c1'])
+  rig.restart().pass(60_000)
+  expect(redrive()).toMatchObject({ count: 2 + rest.length })
+  expect(rig.serveQueue(QUEUE, () => 'dead')).toEqual(rest)
+  expect(redrive()).toMatchObject({ count: 2 + rest.length })
+  expect(rig.serveQueue(QUEUE)).toEqual([])
 })
 
 test('bulk operations do not evict the mark of a purge', () => {

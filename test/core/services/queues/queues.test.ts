@@ -333,11 +333,11 @@ describe('dead-lettering of queue records', () => {
       expect(rig.run(discard())).toMatchObject({ kind: 'uncopied', uncopied: 1, count: count - 1 })
     }
     expect(rig.run(Promise.all([discard(), discard()]))).toEqual([
-      { count: 1, isMore: false },
-      { count: 1, isMore: false, isRepeat: true },
+      { count, isMore: false },
+      { count, isMore: false, isRepeat: true },
     ])
     kill(2)
-    expect(rig.run(discard())).toEqual({ count: 1, isMore: false, isRepeat: true })
+    expect(rig.run(discard())).toEqual({ count, isMore: false, isRepeat: true })
     expect(rig.states()[0]).toEndWith('dead 2')
   })
 

@@ -56,7 +56,7 @@ type RunOutcome = BulkResult | QueueServiceRefusal
  */
 interface BulkRun {
   readonly queue: QueueState
-  readonly first: BulkOperation
+  first: BulkOperation
   readonly mark: string | undefined
   /** The monotonic time at which the request ends. Only a stored operation waits beyond it. */
   readonly deadlineMs: number
@@ -200,8 +200,7 @@ export class BulkOperationRunner {
     const { queue, operation } = run
     if (operation.ranges.length === 0 || operation.count >= (operation.limit ?? Infinity)) return 'pass-ended'
     const { partition } = operation.ranges[0]
-    const expired = new Set<number>()
-    let step = await this.#prepareStep(queue, operation, run.only, expired)
+    let step = await this.#prepareStep(queue, operation, run.only)
     const blockedAt = run.waitsForCopies ? step.offsets.findIndex((offset) => isUncopied(queue, partition, offset)) : -1
     if (blockedAt >= 0) step = endStepAt(step, blockedAt, 'copies')
     const fullAt = run.needsMemory ? findFirstWithoutRoom(queue, partition, step.offsets) : -1
@@ -213,13 +212,16 @@ export class BulkOperationRunner {
     const reply = isLoaded ? await this.#coordinator.submit(step) : ({ kind: 'coordinator-loading' } as const)
     // Other errors would tell the caller that nothing was changed.
     if (reply.kind !== 'bulk-stepped') return operation === run.first ? reply : UNKNOWN_OUTCOME
+    run.expiredCount += reply.expired
     if (reply.isRepeat) {
-      const { id, count, ranges } = reply.operation
-      return { count, isMore: ranges.length > 0, isRepeat: true, ...(ranges.length > 0 && { operation: id }) }
+      const { id, ranges } = reply.operation
+      return { ...resultOf(run, reply.operation), isRepeat: true, ...(ranges.length > 0 && { operation: id }) }
     }
     run.operation = reply.operation
-    const next = reply.operation.ranges.find((range) => range.partition === partition)?.from ?? Infinity
-    for (const offset of expired) if (offset < next) run.expiredCount++
+    if (reply.isContinuation) {
+      run.first = reply.operation
+      return 'stepping'
+    }
     run.waitsForCopies &&= isStored(queue, operation)
     for (const offset of reply.uncopied) run.skipped.getOrInsertComputed(partition, () => new Set()).add(offset)
     if (operation.action === 'redrive') await this.#waitForDeletions(queue, timers.nowMs() + DELETION_WAIT_MS)
@@ -230,11 +232,10 @@ export class BulkOperationRunner {
   async #endPass(run: BulkRun): Promise<RunState | RunOutcome> {
     const { timers } = this.#context
     const { queue, deadlineMs, skipped } = run
-    const { action, count, ranges, limit = Infinity } = run.operation
+    const { action, count, limit = Infinity } = run.operation
     if (action === 'redrive' && !(await this.#waitForDeletions(queue, deadlineMs))) return UNKNOWN_OUTCOME
     const uncopied = skipped.values().reduce((sum, { size }) => sum + size, 0)
-    if (uncopied === 0 || count >= limit)
-      return { count, isMore: ranges.length > 0, ...(run.expiredCount > 0 && { expired: run.expiredCount }) }
+    if (uncopied === 0 || count >= limit) return resultOf(run, run.operation)
     if (timers.nowMs() >= deadlineMs) return { kind: 'uncopied', queue: queue.name.queue, uncopied, count }
     await timers.sleep(DEAD_LETTER_POLL_INTERVAL_MS)
     run.operation = { ...run.first, count }
@@ -252,12 +253,11 @@ export class BulkOperationRunner {
     return (await timers.within(Math.max(0, deadlineMs - timers.nowMs()), deleting)) ?? true
   }
 
-  /** A redrive leaves out the records whose TTL has ended, which no worker would get, and adds them to `expired`. */
+  /** A redrive leaves out the records whose TTL has ended, which no worker would get. */
   async #prepareStep(
     queue: QueueState,
     operation: BulkOperation,
     only: OffsetsByPartition | undefined,
-    expired: Set<number>,
   ): Promise<BulkStepCommand> {
     const { action, reason } = operation
     const { partition, from, until } = operation.ranges[0]
@@ -284,6 +284,7 @@ export class BulkOperationRunner {
     if (offsets.length > RECORDS_PER_STEP) end = offsets.splice(RECORDS_PER_STEP)[0]
     const keyHashes = new Map<number, number | null>()
     const gone = new Set<number>()
+    const expired = new Set<number>()
     const finals = new Set<number>()
     if (action === 'redrive')
       end = Math.min(end, await this.#readRecords(queue, partition, offsets, { gone, expired, keyHashes, finals }))
@@ -295,6 +296,7 @@ export class BulkOperationRunner {
       offsets: offsets.filter((offset) => offset < end && !expired.has(offset)),
       end,
       gone,
+      expired: [...expired],
       absence: gone.size > 0 ? await fetchAbsence(this.#context.fetchPath, queue.name.topicId, partition) : undefined,
       keyHashes,
       finals,
@@ -373,6 +375,10 @@ function createRun(
     only,
     skipped: new Map(),
   }
+}
+
+function resultOf({ expiredCount }: BulkRun, { count, ranges }: BulkOperation): BulkResult {
+  return { count, isMore: ranges.length > 0, ...(expiredCount > 0 && { expired: expiredCount }) }
 }
 
 function isStored({ totals }: QueueState, operation: BulkOperation): boolean {

@@ -280,21 +280,37 @@ describe('the retry of a discard of two dead records', () => {
     }
   }
 
+  const rangeOf = (from: number, until: number, partition = 0) => ({ partition, from, until })
+  const over = (id: string, ...ranges: object[]) => ({ operation: { id, action: 'discard-dead', count: 0, ranges } })
+
   test.each([
-    ['stopped before its end', {}, { offsets: [0], end: 1 }],
-    ['left records in an earlier step', {}, { hasSkipped: true }],
-    ['left records that await their copy', { deadLetter: 'dead' }, {}],
-  ])('runs again if the first request has %s', (_, settings, step) => {
+    ['stopped before its end', {}, { offsets: [0], end: 1 }, { count: 1, ranges: [rangeOf(1, 2)] }],
+    ['left records that await their copy', { deadLetter: 'dead' }, {}, { count: 0, ranges: [rangeOf(0, 2)] }],
+  ])('does the rest if the first request has %s', (_, settings, step, rest) => {
     const discard = start(settings)
     discard('first', step)
-    expect(discard('retry').isRepeat).toBeUndefined()
+    expect(discard('retry')).toMatchObject({ isContinuation: true, operation: { id: 'retry', ...rest } })
   })
 
-  test('runs again if a later step of a stored operation has left records', () => {
-    const discard = start()
+  test('takes over only the skipped records of a stored operation, which continues', () => {
+    const discard = start({ deadLetter: 'dead' })
     discard('first', { isStored: true, offsets: [0], end: 1 })
-    discard('first', { isStored: true, hasSkipped: true })
-    expect(discard('retry').isRepeat).toBeUndefined()
+    expect(discard('retry')).toMatchObject({ isContinuation: true, operation: { ranges: [rangeOf(0, 1)] } })
+    const last = discard('first', { ...over('first', rangeOf(1, 2)), isStored: true, offsets: [], hasSkipped: true })
+    expect(last).toMatchObject({ operation: { id: 'first', ranges: [] } })
+    expect(discard('third')).toMatchObject({ isContinuation: true, operation: { ranges: [rangeOf(0, 1)] } })
+  })
+
+  test('runs again if the first request has left more ranges than a mark holds', () => {
+    const discard = start({ deadLetter: 'dead' })
+    discard('first', over('first', ...Array.from({ length: 65 }, (_, partition) => rangeOf(0, 2, partition))))
+    discard('first', { hasSkipped: true, offsets: [] })
+    expect(discard('retry')).toEqual({
+      kind: 'bulk-stepped',
+      operation: expect.anything(),
+      uncopied: [0, 1],
+      expired: 0,
+    })
   })
 
   test('reports a stored operation that is still running', () => {
@@ -303,7 +319,7 @@ describe('the retry of a discard of two dead records', () => {
     expect(discard('retry')).toMatchObject({ isRepeat: true, operation: { id: 'first', ranges: [{ from: 1 }] } })
   })
 
-  test('is recognized after other operations have ended or lost their marks', () => {
+  test('is recognized after other operations have ended', () => {
     const discard = start()
     discard('first')
     discard('other', { mark: 'n', isStored: true, offsets: [], end: 1 })

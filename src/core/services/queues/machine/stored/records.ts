@@ -61,7 +61,16 @@ const isOffsetList = listOf(strictObject({ partition: isCount, offset: isCount }
 const REQUEST_MARK_SCHEMA = {
   mark: isString,
   /** The id of the request's bulk operation, and the number of records that it has changed. A purge has none. */
-  operation: optional(strictObject({ id: isString, count: isCount })),
+  operation: optional(
+    strictObject({
+      id: isString,
+      count: isCount,
+      /** Number of records that a redrive has left dead, because their TTL has ended. */
+      expired: optional(isCount),
+      /** The offsets that the operation has skipped or not reached. Present once it has needed its request to end. */
+      left: optional(listOf(strictObject({ partition: isCount, from: isCount, until: isCount }))),
+    }),
+  ),
 }
 
 /** Identifies a purge or a bulk operation whose retry must change nothing. */
