@@ -178,3 +178,34 @@ test('a purge that a proxy repeats leaves the jobs that were added in between', 
   const behindProxy = new Admin({ brokers: proxy.url.origin })
   expect((await behindProxy.purgeQueue('repeated', 'repeated')).jobs.waiting).toBe(1)
 })
+
+test.each([
+  ['purge --yes', { dead: true }, 'dead'],
+  ['redrive', { dead: true }, 'dead'],
+  ['discard --all', { dead: true }, 'dead'],
+  ['discard --reason boom', { dead: true }, 'dead'],
+  ['retry', { delayMs: 600_000 }, 'retrying'],
+])('"naru queue %s" leaves a job that fails before a proxy repeats the request', async (command, fate, state) => {
+  const name = crypto.randomUUID()
+  const call = (method: string, path: string, body?: object) =>
+    fixture.broker.call<{ records: { receipt: string }[]; jobs: object }>(method, `/v1/queues/${name}${path}`, body)
+  await call('PUT', '', {})
+  using proxy = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    async fetch(request) {
+      const { method, url, headers } = request
+      const body = method === 'GET' ? null : await request.text()
+      const forward = () => fetch(fixture.url + new URL(url).pathname, { method, headers, body })
+      if (method === 'GET') return forward()
+      await forward()
+      await call('POST', '/jobs', { later: true })
+      const [{ receipt }] = (await call('POST', '/receive?wait=20s')).records
+      await call('POST', '/nack', { receipts: [receipt], reason: 'boom', ...fate })
+      return forward()
+    },
+  })
+  const [action, ...flags] = command.split(' ')
+  expect((await runCli(['queue', action, name, name, ...flags, '--server', proxy.url.origin])).code).toBe(0)
+  expect((await call('GET', '')).jobs).toMatchObject({ [state]: 1 })
+})

@@ -41,6 +41,11 @@ export function exitCodeForStatus(status: number | undefined): number {
   return status === 429 || status === 503 || status === 504 ? EXIT_CODES.tryAgain : EXIT_CODES.failed
 }
 
+/** Returns the header by which the broker recognizes a request that a proxy repeats. */
+export function newIdempotencyHeader(): Record<string, string> {
+  return { 'idempotency-key': crypto.randomUUID() }
+}
+
 /** An error response from the broker, with the broker's message. */
 export class BrokerResponseError extends CommandError {
   constructor(

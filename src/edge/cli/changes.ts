@@ -26,6 +26,8 @@ interface ChangeCommand<Result> {
   /** The name that the user types to confirm. */
   readonly name: string
   readonly request: readonly [method: string, path: string, body?: object]
+  /** Sent with the change, but not with its dry run. */
+  readonly headers?: Readonly<Record<string, string>>
   /** Returns what the command asks on a terminal even without `--strict`. */
   readonly question?: () => string | Promise<string | null>
   readonly print: (result: Result) => Promise<void>
@@ -61,7 +63,7 @@ export async function runChange<Result>(options: ChangeOptions, command: ChangeC
   for (const message of shown) warn(message)
   const question = isatty(0) && options.yes !== true ? await command.question?.() : null
   await confirmEffects(options, command.name, effects, question ?? null)
-  const result = await api.call<Result & PlanView>(method, path, body)
+  const result = await api.call<Result & PlanView>(method, path, body, undefined, command.headers)
   for (const message of result.warnings ?? []) if (!shown.has(message)) warn(message)
   await command.print(result)
 }

@@ -1,7 +1,7 @@
 // Runs an operation on many jobs of a queue until it has ended, and shows its progress in a terminal.
 
 import type { Queue, Settled } from '../../../../openapi/client/types.gen.ts'
-import type { ApiClient } from '../api-client.ts'
+import { type ApiClient, newIdempotencyHeader } from '../api-client.ts'
 import { CommandError, formatRecordCount, warn } from '../output.ts'
 
 const POLL_INTERVAL_MS = 1_000
@@ -14,10 +14,11 @@ export async function runBulkOperation(
   action: 'redrive' | 'discard' | 'retry',
   body: object | 'all-dead',
 ): Promise<Settled> {
+  const headers = newIdempotencyHeader()
   const started =
     body === 'all-dead'
-      ? await api.call<Settled>('DELETE', `${queuePath}/dead`)
-      : await api.call<Settled>('POST', `${queuePath}/${action}`, body)
+      ? await api.call<Settled>('DELETE', `${queuePath}/dead`, undefined, undefined, headers)
+      : await api.call<Settled>('POST', `${queuePath}/${action}`, body, undefined, headers)
   let { count } = started
   const reportedWaits = new Set<string>()
   for (let failures = 0; started.operation !== undefined;) {
