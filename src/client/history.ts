@@ -4,7 +4,7 @@ import type { Fetched } from '../../openapi/client/index.ts'
 import { Backoff, sleep } from './backoff.ts'
 import { BrokerSelector } from './brokers.ts'
 import { type ConsumedRecord, toConsumedRecord } from './consumer/consumed-record.ts'
-import { type ConsumerOptions, READER_RULES, warnOfRecordKey } from './consumer/options.ts'
+import { type ConsumerOptions, READER_RULES, refuseKeyAsFilter } from './consumer/options.ts'
 import { NaruError } from './naru-error.ts'
 import { checkOptions, CONNECTION_RULES, type OptionRules, rule } from './option-rules.ts'
 import { requestWithRetries } from './request-retries.ts'
@@ -55,7 +55,7 @@ const RULES: OptionRules<HistoryOptions> = /* @__PURE__ */ (() => ({
 export async function history<T = unknown>(given: HistoryOptions): Promise<HistoryPage<T>> {
   const warnings = new ClientWarnings(given)
   const options = checkOptions(given, RULES, warnings)
-  warnOfRecordKey(options, warnings)
+  refuseKeyAsFilter(options)
   if (given.before === null) throw new TypeError('"before" is null, so the previous page was the oldest one')
   const { topic, limit = 50, before = 'latest', timeoutMs = 60_000, recordKeys, tags } = options
   const ticket = typeof options.ticket === 'function' ? await options.ticket() : options.ticket

@@ -96,6 +96,18 @@ def test_a_consumer_reports_deleted_records_and_continues_after_them(stage):
     assert [(reset["to"], reset["reason"]) for reset in resets] == [(15, "below-log-start")]
 
 
+@pytest.mark.parametrize("key", ["ann", "ann@mail.example.org", "ann.example.org"])
+def test_a_consumer_refuses_a_record_key_as_its_credential(stage, key):
+    with pytest.raises(ValueError, match=r"^(?!.*\bann\b).*use record_keys"):
+        stage.reader(key=key)
+    stage.reader(key=key, record_keys=["ann"])
+
+
+@pytest.mark.parametrize("key", ["", "naru_a\n", "nt2.WyJhIl0.c2ln", "eyJhbGciOiJFUzI1NiJ9.e30.c2ln", lambda: "proxy"])
+def test_a_consumer_accepts_every_form_of_credential(stage, key):
+    stage.reader(key=key)
+
+
 def test_a_consumer_fails_with_the_cause_of_a_permanent_error(stage):
     with pytest.raises(NaruError, match="unknown-topic"):
         take(stage.reader(), 1)

@@ -1,7 +1,7 @@
 // Tests that each option of each client class is validated in the constructor, and that errors name the option.
 
 import { describe, expect, test } from 'bun:test'
-import { Admin, Consumer, type NaruError, Producer, Worker } from '../../src/client/index.ts'
+import { Admin, Consumer, history, type NaruError, Producer, Worker } from '../../src/client/index.ts'
 import type {
   AdminOptions,
   ConsumerOptions,
@@ -198,18 +198,30 @@ test('a consumer without a group warns about a group option', () => {
   expect(warnings).toEqual(['The "sessionMs" option requires the "group" option, so it is ignored'])
 })
 
+test.each(['ann', 'ann@mail.example.org', 'ann.example.org'])(
+  'a reader refuses the record key %p as key',
+  async (key) => {
+    const message = expect.stringMatching(/^(?!.*\bann\b).*use "recordKeys"/)
+    expect(() => new Consumer({ brokers, topics: 't', key })).toThrow(expect.objectContaining({ message }))
+    await expect(history({ brokers: 'http://127.0.0.1:0', topic: 't', key, timeoutMs: 1 })).rejects.toMatchObject({
+      message,
+    })
+  },
+)
+
 test.each([
-  ['ann', 1],
-  ['ann@mail.example.org', 1],
-  ['naru_abcdefghijkl_secret', 0],
-  ['eyJhbGciOiJFUzI1NiJ9.eyJzdWIiOiJhIn0.c2ln', 0],
-  [() => 'ann', 0],
-  [undefined, 0],
-])('a consumer with the key %p names the filter option in %d warnings', (key, count) => {
-  const warnings: string[] = []
-  new Consumer({ brokers, topics: 't', key, onWarning: ({ message }) => warnings.push(message) })
-  expect(warnings).toEqual(Array(count).fill(expect.stringContaining('use "recordKeys"')))
-  expect(warnings.join()).not.toContain('ann')
+  { key: 'naru_abcdefghijkl_secret\n' },
+  { key: 'eyJhbGciOiJFUzI1NiJ9.eyJzdWIiOiJhIn0.c2ln' },
+  { key: 'ewogICJhbGciOiAiRVMyNTYiCn0.eyJzdWIiOiJhIn0.c2ln' },
+  { key: 'nt2.WyJhIl0.c2ln' },
+  { key: '' },
+  { key: undefined },
+  { key: () => 'token-of-a-proxy' },
+  { key: 'token-of-a-proxy', recordKeys: ['ann'] },
+])('a consumer accepts %p', (options) => {
+  const warnings: unknown[] = []
+  new Consumer({ brokers, topics: 't', ...options, onWarning: (warning) => warnings.push(warning) })
+  expect(warnings).toEqual([])
 })
 
 test('a callback is called with the options object as this', () => {

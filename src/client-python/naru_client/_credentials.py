@@ -16,6 +16,8 @@ from ._errors import NaruError
 
 VARIABLE_PREFIX = "env:"
 _LITERAL_SECRET = re.compile(r"\s*(env:)?\s*(naru_|eyJ[\w-]*\.[\w-]+\.|-----BEGIN)")
+# Matches a blank text, or the start of an API key, a ticket or a JWT.
+_CREDENTIAL = re.compile(r"\s*($|naru_|nt\d\.|e[wy][\w-]{12,}\.[\w-]+\.)")
 _INVALID_KEY = "the key contains a line break or another control character"
 
 KeySource = str | Callable[[], str] | None
@@ -36,6 +38,15 @@ def find_key(given: KeySource) -> KeySource | Path:
     elif isinstance(source, str):
         _clean_key(source)
     return source
+
+
+def refuse_key_as_filter(key: KeySource) -> None:
+    """A broker without authentication ignores `key`, so a reader that takes it for a filter would read every record."""
+    if isinstance(key, str) and not _CREDENTIAL.match(key):
+        raise ValueError(
+            "key must be an API key or a JWT. To read only the records with certain keys, use record_keys. "
+            "To send a proxy's token, pass a function that returns it"
+        )
 
 
 async def read_key(source: str | Path | Callable[[], str], timeout_s: float) -> str:

@@ -1,6 +1,5 @@
 // The options of the consumer, and their validation.
 
-import { NaruError } from '../naru-error.ts'
 import { limits } from '../../core/foundation/base/index.ts'
 import { checkOptions, CONNECTION_RULES, CREDENTIAL_RULE, type OptionRules, rule } from '../option-rules.ts'
 import type { ApiKeySource, FollowLeader } from '../brokers.ts'
@@ -171,7 +170,7 @@ export function checkConsumerOptions(given: ConsumerOptions, warnings: ClientWar
   if (options.partition !== undefined && options.topics.length > 1)
     throw new TypeError('The "partition" option requires exactly one topic')
   checkStartPosition(options)
-  warnOfRecordKey(options, warnings)
+  refuseKeyAsFilter(options)
   for (const name of hasGroup ? [] : Object.keys(GROUP_RULES))
     if (name in options) warnings.ignoredOption(name, 'requires the "group" option')
   const { transports } = options
@@ -184,16 +183,16 @@ export function checkConsumerOptions(given: ConsumerOptions, warnings: ClientWar
   return { ...options, transports: undefined }
 }
 
-/** Matches the start of an API key, or a JWT. */
-const CREDENTIAL = /^\s*(?:naru_|eyJ[\w-]*\.[\w-]+\.)/
+/** Matches a blank text, or the start of an API key, a ticket or a JWT. */
+const CREDENTIAL = /^\s*(?:$|naru_|nt\d\.|e[wy][\w-]{12,}\.[\w-]+\.)/
 
-/** A broker without authentication ignores `key`, so a consumer that takes it for a filter reads every record. */
-export function warnOfRecordKey({ key }: Pick<ConsumerOptions, 'key'>, warnings: ClientWarnings): void {
-  if (typeof key !== 'string' || key === '' || CREDENTIAL.test(key)) return
-  const message =
-    'The "key" option is the credential, but its value is not an API key or a JWT. It does not filter records. ' +
-    'To read only the records with certain keys, use "recordKeys"'
-  warnings.warn(new NaruError('ignored-option', message, { outcome: 'none', retryable: false }))
+/** A broker without authentication ignores `key`, so a reader that takes it for a filter would read every record. */
+export function refuseKeyAsFilter({ key, recordKeys }: Pick<ConsumerOptions, 'key' | 'recordKeys'>): void {
+  if (typeof key !== 'string' || recordKeys !== undefined || CREDENTIAL.test(key)) return
+  throw new TypeError(
+    'The "key" option must be an API key or a JWT. To read only the records with certain keys, use "recordKeys". ' +
+      "To send a proxy's token, pass a function that returns it",
+  )
 }
 
 const TRANSPORTS: readonly Transport[] = ['websocket', 'events', 'poll']
