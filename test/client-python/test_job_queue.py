@@ -10,7 +10,7 @@ from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from naru_client import AsyncJobQueue, JobFailedError, JobQueue, JobTimeoutError, NaruError, NonRetryableError
+from naru_client import Admin, AsyncJobQueue, JobFailedError, JobQueue, JobTimeoutError, NaruError, NonRetryableError
 from naru_client._records import mark_of
 from naru_client._results import decode_result, encode_result
 from stage import WAIT_S, in_thread, until
@@ -330,3 +330,15 @@ def test_a_dict_subclass_that_looks_like_a_wrapper_stays_a_dict():
 def test_bytes_get_no_mark_beside_a_content_type_in_any_case():
     assert list(mark_of(b"text", {"other": "a"})) == ["content-type"]
     assert mark_of(b"text", {"Content-Type": "text/csv"}) == {}
+
+
+def test_the_retry_of_a_cancellation_by_an_admin_leaves_a_later_job_with_the_id(stage, queue, proxy):
+    queue.add("first", id="one")
+    proxy.once("/cancel", lambda: proxy.once("/cancel", add_second) or "lose")
+
+    def add_second():
+        queue.add("second", id="one", reuse_id=True)
+
+    Admin(brokers=proxy.url).cancel_job(stage.topic, stage.topic, "one")
+    job = queue.get("one")
+    assert (job.state, job.value) == ("waiting", "second")

@@ -1,7 +1,7 @@
 // Tests the admin client against the executable.
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { Admin, NonRetryableError, Worker } from '../../src/client/index.ts'
+import { Admin, JobQueue, NonRetryableError, Worker } from '../../src/client/index.ts'
 import { runCli, waitUntil } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 import { badGatewayResponse, FaultyProxy } from './faulty-proxy.ts'
@@ -208,4 +208,30 @@ test.each([
   const [action, ...flags] = command.split(' ')
   expect((await runCli(['queue', action, name, name, ...flags, '--server', proxy.url.origin])).code).toBe(0)
   expect((await call('GET', '')).jobs).toMatchObject({ [state]: 1 })
+})
+
+test.each([
+  ['Admin', (name: string, url: string) => new Admin({ brokers: url }).cancelJob(name, name, 'one')],
+  ['naru job', (name: string, url: string) => runCli(['job', 'cancel', name, 'one', '--server', url])],
+  ['naru queue', (name: string, url: string) => runCli(['queue', 'cancel', name, name, 'one', '--server', url])],
+])('a cancellation by %s leaves a job that takes the id before a proxy repeats the request', async (_, cancel) => {
+  const name = crypto.randomUUID()
+  const queue = new JobQueue(name, { brokers: fixture.url })
+  await queue.add('first', { id: 'one' })
+  using proxy = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    async fetch(request) {
+      const { method, url, headers } = request
+      const body = method === 'GET' ? null : await request.text()
+      const forward = () => fetch(fixture.url + new URL(url).pathname, { method, headers, body })
+      if (method === 'GET') return forward()
+      await forward()
+      await queue.add('second', { id: 'one', reuseId: true })
+      return forward()
+    },
+  })
+  await cancel(name, proxy.url.origin)
+  expect(await queue.get('one')).toMatchObject({ state: 'waiting', value: 'second' })
+  await queue.close()
 })

@@ -1,5 +1,6 @@
 """Finds and cancels jobs, pages histories, creates and revokes tickets, erases keys, and sends any other request."""
 
+import secrets
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from ssl import SSLContext
@@ -89,7 +90,8 @@ class _Admin:
         """
         path = api_path("topics", topic, "queues", queue, "cancel")
         body = {"id": job, "all": all} if isinstance(job, str) else {"partition": job.partition, "offset": job.offset}
-        return bool((await self._request("POST", path, body, idempotent=True))["isCancelled"])
+        headers = {"Idempotency-Key": secrets.token_hex(16)}
+        return bool((await self._request("POST", path, body, headers=headers, idempotent=True))["isCancelled"])
 
     def _history(
         self,

@@ -4,7 +4,7 @@ import { Option } from 'commander'
 import type { DeadReasons, JobCancellation, JobSearch } from '../../../../openapi/client/types.gen.ts'
 import { limits } from '../../../core/foundation/base/index.ts'
 import { JOB_STATES } from '../../../core/services/queues/index.ts'
-import { ApiClient } from '../api-client.ts'
+import { ApiClient, newIdempotencyHeader } from '../api-client.ts'
 import { parseJsonLossless } from '../exact-json.ts'
 import { parseNonNegativeIntegerOption } from '../non-negative-integer.ts'
 import { CommandError, print, printJson, printRecords, printTable, UsageError, warn } from '../output.ts'
@@ -114,7 +114,7 @@ export async function cancelJob(path: string, id: string | undefined, options: C
   if ((id === undefined) === (options.record === undefined)) throw new UsageError(SELECTION_USAGE)
   const api = new ApiClient(options)
   const selection = options.record ?? { id, all: options.all }
-  const result = await api.call<JobCancellation>('POST', `${path}/cancel`, selection)
+  const result = await api.call<JobCancellation>('POST', `${path}/cancel`, selection, undefined, newIdempotencyHeader())
   const { count, summary } = result
   if (!result.isCancelled) {
     if (summary ?? result.job) throw new CommandError('the job has already finished')
