@@ -1,6 +1,7 @@
 // The rule: a control request that is repeated with its Idempotency-Key acts once.
 
 import { expect, spyOn, test } from 'bun:test'
+import { QueueCoordinator } from '../../../src/core/services/queues/queue-coordinator.ts'
 import { RecordCopier } from '../../../src/core/services/redelivery/record-copier.ts'
 import { KeepingRig } from './keeping-rig.ts'
 
@@ -116,6 +117,53 @@ test.each([
   expect(rig.serveQueue(QUEUE, () => 'dead')).toEqual(rest)
   expect(redrive()).toMatchObject({ count: 2 + rest.length })
   expect(rig.serveQueue(QUEUE)).toEqual([])
+})
+
+/** Starts a queue with dead jobs, whose copies are pending until `allowCopies` is called. */
+function startWithUncopiedJobs(count: number) {
+  const rig = startQueue(new KeepingRig(), { deadLetter: 'dead' })
+  const copying = spyOn(RecordCopier.prototype, 'copy').mockImplementation(async () => ({ kind: 'later' }))
+  rig.call('POST', 'topics/t/records', { records: Array.from({ length: count }, () => ({ key: 'k', value: '<a>' })) })
+  for (let failed = 0; failed < count;) {
+    const receipts = rig.call('POST', `${QUEUE}/receive?limit=100&wait=1s`).records.map(({ receipt }) => receipt)
+    failed += rig.call('POST', `${QUEUE}/nack`, { receipts, dead: true }).count
+  }
+  const allowCopies = () => copying.mockRestore()
+  return { rig, allowCopies, [Symbol.dispose]: allowCopies }
+}
+
+test.each([
+  [{ limit: 10 }, 10],
+  [{}, 300],
+])('a redrive with %j and its repeat change and count %d jobs, although the first is resumed', (body, count) => {
+  using started = startWithUncopiedJobs(300)
+  const { rig, allowCopies } = started
+  const { submit } = QueueCoordinator.prototype
+  let steps = 0
+  using _ = spyOn(QueueCoordinator.prototype, 'submit').mockImplementation(async function (command, ...rest) {
+    if (command.kind === 'bulk-step' && ++steps === 2) return { kind: 'unknown-outcome' }
+    const reply = await submit.call(this, command, ...rest)
+    if (steps > 2) allowCopies()
+    return reply
+  })
+  const redrive = () => rig.http('POST', `${QUEUE}/redrive`, body, keyed('first'))
+  expect(redrive()).toMatchObject({ status: 504 })
+  redrive()
+  rig.pass(60_000)
+  expect([redrive().count, rig.call('GET', QUEUE).jobs.dead]).toEqual([count, 300 - count])
+})
+
+test('a redrive that waits for copies stores its mark once', () => {
+  using started = startWithUncopiedJobs(2)
+  const { submit } = QueueCoordinator.prototype
+  const records = new Set()
+  using _ = spyOn(QueueCoordinator.prototype, 'submit').mockImplementation(async function (command, ...rest) {
+    const reply = await submit.call(this, command, ...rest)
+    if (command.kind === 'bulk-step') records.add(this.queue(command).record)
+    return reply
+  })
+  expect(started.rig.http('POST', `${QUEUE}/redrive`, {}, keyed('first'))).toMatchObject({ code: 'copies-pending' })
+  expect(records.size).toBe(1)
 })
 
 test('bulk operations do not evict the mark of a purge', () => {

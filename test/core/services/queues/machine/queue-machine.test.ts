@@ -292,10 +292,10 @@ describe('the retry of a discard of two dead records', () => {
     expect(discard('retry')).toMatchObject({ isContinuation: true, operation: { id: 'retry', ...rest } })
   })
 
-  test('takes over only the skipped records of a stored operation, which continues', () => {
+  test('takes over the skipped records of a stored operation once that has ended', () => {
     const discard = start({ deadLetter: 'dead' })
     discard('first', { isStored: true, offsets: [0], end: 1 })
-    expect(discard('retry')).toMatchObject({ isContinuation: true, operation: { ranges: [rangeOf(0, 1)] } })
+    expect(discard('retry')).toMatchObject({ operation: { id: 'retry', count: 0, waitingFor: 'copies' } })
     const last = discard('first', { ...over('first', rangeOf(1, 2)), isStored: true, offsets: [], hasSkipped: true })
     expect(last).toMatchObject({ operation: { id: 'first', ranges: [] } })
     expect(discard('third')).toMatchObject({ isContinuation: true, operation: { ranges: [rangeOf(0, 1)] } })
