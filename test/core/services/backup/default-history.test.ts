@@ -18,22 +18,48 @@ test('keeps a point a day, and the last point of a deleted topic, for a week', a
     const { id, droppedTopics } = await rig.backUp()
     if (run === 10) lastCopy = id
     const points = await rig.expectIntact()
-    expect(points.length).toBeLessThanOrEqual(11)
+    expect(points.length).toBeLessThanOrEqual(11 + 4)
     if (run >= 10 && run < 10 + 4 * 7) expect([points.includes(lastCopy), droppedTopics]).toEqual([true, []])
     expect(rig.names('data/ccc').length).toBeLessThanOrEqual(points.length)
   }
-  expect((await rig.expectIntact()).length).toBeWithin(8, 11)
+  expect((await rig.expectIntact()).length).toBeWithin(8 + 3, 11 + 3)
   expect(rig.names('data/bbb')).toEqual([])
   expect(rig.warnings.filter((one) => one.includes('last copy'))).toHaveLength(1)
+})
+
+test('keeps each point for a day after the next one, so a trim does not take the last good point', async () => {
+  const rig = new LocationRig()
+  const ids: string[] = []
+  for (let run = 0; run < 24 * 3; run++) {
+    rig.pass(HOUR_MS).write('c').startOffsets.set('c', run)
+    if (run === 0) rig.write('b')
+    if (run === 10) rig.drop('b')
+    const { id, droppedTopics } = await rig.backUp()
+    ids.push(id)
+    const points = await rig.expectIntact()
+    expect([points.slice(-25), droppedTopics]).toEqual([ids.slice(-25), []])
+    // Only the first point of each day and the last copy of "b" are older.
+    expect(points.length).toBeLessThanOrEqual(25 + 4 + 1)
+    expect(rig.names('data/ccc').length).toBeLessThanOrEqual(points.length)
+  }
+  expect(await rig.expectIntact()).toContain(ids[9])
+})
+
+test('keeps the last point before a long pause for a week after it', async () => {
+  const rig = new LocationRig()
+  await rig.write('a').backUp()
+  const { id } = await rig.write('a').backUp()
+  rig.pass(30 * DAY_MS)
+  for (let run = 0; run < 7; run++) await rig.pass(DAY_MS).write('a').backUp()
+  expect(await rig.expectIntact()).toContain(id)
 })
 
 test('keeps every later point once a duration is stated, and remembers a duration of 0', async () => {
   const rig = new LocationRig()
   for (let run = 0; run < 3; run++) await rig.write('a').backUp()
-  expect(await rig.expectIntact()).toHaveLength(2)
-  await rig.write('a').backUp(DAY_MS)
-  await rig.write('a').backUp()
-  expect(await rig.expectIntact()).toHaveLength(4)
+  await rig.write('a').backUp(30 * DAY_MS)
+  for (let run = 0; run < 3; run++) await rig.pass(DAY_MS).write('a').backUp()
+  expect(await rig.expectIntact()).toHaveLength(7)
   await rig.backUp(0)
   await rig.pass(DAY_MS).write('a').backUp()
   expect(await rig.expectIntact()).toHaveLength(1)

@@ -169,10 +169,11 @@ export async function findDroppedTopics(
   const kept = new Set(pointsOf(next).map(({ id }) => id))
   // A topic id never returns, so the oldest kept point has every expired point's topic that any kept point has. A point
   // that is dropped before it expires has no topic that the next one lacks.
-  const oldestKept = next.history?.earlier.at(-1)
+  const points = pointsOf(previous)
+  const oldestKeptAt = points.findIndex(({ id }) => id === next.history?.earlier.at(-1)?.id)
   const seen = userTopicIds(next)
   const dropped: string[] = []
-  for (const point of pointsOf(previous).filter(({ id }) => id === oldestKept?.id || !kept.has(id))) {
+  for (const point of oldestKeptAt < 0 ? points.filter(({ id }) => !kept.has(id)) : points.slice(oldestKeptAt)) {
     const manifest = await readPoint(context, previous, point)
     const names = typeof manifest === 'string' ? [] : takeUnseenTopics(manifest, seen)
     if (!kept.has(point.id)) dropped.push(...names)

@@ -139,8 +139,17 @@ const MANIFEST_SCHEMA = {
       keepMs: isCount,
       /** Set if no run has stated a duration. `keepMs` is then 0, because older versions cannot prune a history with gaps. */
       isDefault: optional(schema.isBoolean),
-      /** The other points of the location, newest first. `skipped` counts the dropped points that directly followed one. */
-      earlier: listOf(objectWith({ id: isRandomId, createdAt: isCount, skipped: optional(isCount) })),
+      /** The other points of the location, newest first. */
+      earlier: listOf(
+        objectWith({
+          id: isRandomId,
+          createdAt: isCount,
+          /** The number of dropped points that directly followed this one. */
+          skipped: optional(isCount),
+          /** Set if the default rule drops the point before it expires. */
+          isSpare: optional(schema.isBoolean),
+        }),
+      ),
     }),
   ),
 }

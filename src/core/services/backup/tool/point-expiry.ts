@@ -9,6 +9,8 @@ import type { Point } from './manifest.ts'
 const DAY_MS = 86_400_000
 /** How long a location keeps its points unless a run has stated a duration. */
 export const DEFAULT_KEEP_MS = 7 * DAY_MS
+/** How long a spare point stays after the next one was created. It is the time to notice a mistaken deletion. */
+const SPARE_KEEP_MS = DAY_MS
 /** Smaller differences between clocks, or between two intervals of a schedule, raise no doubt. */
 export const CLOCK_TOLERANCE_MS = 2 * 3_600_000
 /** The time that an operator has to correct a clock that has jumped. It ends before the next daily run. */
@@ -30,14 +32,31 @@ export function countKeptPoints(
 }
 
 /**
- * Applies the default rule to the earlier points, which are newest first. The point that a run replaces is dropped if an
- * older one is from the same day, unless it has the last copy of a topic.
+ * Applies the default rule to the unexpired points, which are newest first, and returns the earlier ones that stay. The
+ * point that a run replaces becomes spare if an older one is from the same day, unless it has the last copy of a topic.
+ * A spare point is dropped a day later, unless it is the oldest.
  */
-export function thinPoints(earlier: readonly Point[], hasLastCopy: boolean): readonly Point[] {
-  const [replaced, older] = [earlier.at(0), earlier.at(1)]
-  if (replaced === undefined || older === undefined || hasLastCopy) return earlier
-  if (Math.floor(replaced.createdAt / DAY_MS) !== Math.floor(older.createdAt / DAY_MS)) return earlier
-  return [{ ...older, skipped: (older.skipped ?? 0) + 1 }, ...earlier.slice(2)]
+export function thinPoints(points: readonly Point[], hasLastCopy: boolean, toolNowMs: number): readonly Point[] {
+  const times = points.map(({ createdAt }) => createdAt)
+  const recentCount = countKeptPoints(times, SPARE_KEEP_MS, toolNowMs).count
+  const kept: Point[] = []
+  let skipped = 0
+  for (let i = 1; i < points.length; i++) {
+    const [point, isOldest] = [points[i], i === points.length - 1]
+    skipped += point.skipped ?? 0
+    if (point.isSpare === true && i >= recentCount && !isOldest) {
+      skipped++
+      continue
+    }
+    const becomesSpare = i === 1 && !hasLastCopy && !isOldest && dayOf(times[1]) === dayOf(times[2])
+    kept.push({ ...point, ...(skipped > 0 && { skipped }), ...(becomesSpare && { isSpare: true }) })
+    skipped = 0
+  }
+  return kept
+}
+
+function dayOf(timeMs: number): number {
+  return Math.floor(timeMs / DAY_MS)
 }
 
 function countUnexpired(times: readonly number[], keepMs: number, nowMs: number): number {
