@@ -20,10 +20,10 @@ test('keeps a point a day, and the last point of a deleted topic, for a week', a
     const points = await rig.expectIntact()
     expect(points.length).toBeLessThanOrEqual(11 + 4)
     if (run >= 10 && run < 10 + 4 * 7) expect([points.includes(lastCopy), droppedTopics]).toEqual([true, []])
-    expect(rig.names('data/ccc').length).toBeLessThanOrEqual(points.length)
+    expect(rig.names('batches/ccc').length).toBeLessThanOrEqual(points.length)
   }
   expect((await rig.expectIntact()).length).toBeWithin(8 + 3, 11 + 3)
-  expect(rig.names('data/bbb')).toEqual([])
+  expect(rig.names('batches/bbb')).toEqual([])
   expect(rig.warnings.filter((one) => one.includes('last copy'))).toHaveLength(1)
 })
 
@@ -40,7 +40,7 @@ test('keeps each point for a day after the next one, so a trim does not take the
     expect([points.slice(-25), droppedTopics]).toEqual([ids.slice(-25), []])
     // Only the first point of each day and the last copy of "b" are older.
     expect(points.length).toBeLessThanOrEqual(25 + 4 + 1)
-    expect(rig.names('data/ccc').length).toBeLessThanOrEqual(points.length)
+    expect(rig.names('batches/ccc').length).toBeLessThanOrEqual(points.length)
   }
   expect(await rig.expectIntact()).toContain(ids[9])
 })
@@ -74,7 +74,7 @@ test('frees a full location of its expired points, but not of the newest', async
   const newest = (await rig.expectIntact()).at(-1)!
   const filesMax = rig.names().length
   const failIfFull = (operation: string): void => {
-    if (operation.startsWith('put data/') || (operation.startsWith('put') && rig.names().length >= filesMax))
+    if (operation.startsWith('put batches/') || (operation.startsWith('put') && rig.names().length >= filesMax))
       throw new Error('no space')
   }
   await expect(
@@ -85,3 +85,32 @@ test('frees a full location of its expired points, but not of the newest', async
   ).rejects.toThrow('no space')
   expect(await rig.expectIntact()).toEqual([newest])
 })
+
+test('frees a full location of its spare points a day after they were replaced', async () => {
+  const rig = new LocationRig()
+  const failIfFull = (operation: string): void => {
+    if (operation.startsWith('put batches/') && rig.names('batches/').length >= 20) throw new Error('no space')
+  }
+  const outcomes: boolean[] = []
+  for (let run = 0; run < 24 * 3; run++) {
+    rig.pass(HOUR_MS).write('c').startOffsets.set('c', run)
+    outcomes.push(await rig.backUp(undefined, failIfFull).then(Boolean, () => false))
+    await rig.expectIntact()
+  }
+  expect(outcomes.indexOf(false)).toBe(20)
+  expect(outcomes.indexOf(true, 20)).toBeWithin(21, 28)
+})
+
+test.each([undefined, 30 * DAY_MS])(
+  'has a format that 0.11.0 rejects while it has gaps, with keepMs %p',
+  async (keepMs) => {
+    const rig = new LocationRig()
+    const formatLine = () => new TextDecoder().decode(rig.store.files.get('naru-backup.manifest')).split('\n')[1]
+    for (let run = 0; run < 20; run++) await rig.pass(HOUR_MS).write('a').backUp()
+    expect(JSON.parse(formatLine()).format).toBe(3)
+    for (let run = 0; run < 20; run++) await rig.pass(HOUR_MS).write('a').backUp()
+    await rig.pass(HOUR_MS).backUp(keepMs)
+    expect(JSON.parse(formatLine()).format).toBe(4)
+    await rig.expectIntact()
+  },
+)

@@ -4,6 +4,7 @@
 //   format 2  the same, for a manifest with a history. Versions before 0.6.0 would delete the earlier points
 //   format 3  a line of JSON with the format and the id, and then the document, compressed with zstd. The partitions
 //             have no lists of files, because the index in the newest manifest has them
+//   format 4  the same, for a history with gaps. Versions before 0.12.0 would delete the files of its older points
 //
 // Fields may be added to the documents. A change that older versions cannot ignore needs a new format, which they reject.
 
@@ -15,7 +16,7 @@ import { type BackupProgress, isManifest, type Manifest } from './manifest.ts'
 
 export type Unreadable = 'missing' | 'corrupt'
 
-const FORMATS = { plain: 1, history: 2, indexed: 3 } as const
+const FORMATS = { plain: 1, history: 2, indexed: 3, thinned: 4 } as const
 const CHECKSUM_LINE_BYTES = 9
 const NEWLINE = 0x0a
 /** The limit of a JavaScript string, so no larger document can have been written. */
@@ -29,7 +30,8 @@ export function encodeManifest(codec: Codec, manifest: Manifest): Uint8Array {
     return withChecksum(codec, jsonLine({ ...manifest, format: manifest.history ? FORMATS.history : FORMATS.plain }))
   const partitions = manifest.partitions.map((copy) => ({ ...copy, files: [] }))
   const body = codec.compress('zstd', jsonLine({ ...manifest, partitions }))
-  return withChecksum(codec, concatBytes([jsonLine({ format: FORMATS.indexed, id: manifest.id }), body]))
+  const format = manifest.history?.earlier.some(({ skipped = 0 }) => skipped > 0) ? FORMATS.thinned : FORMATS.indexed
+  return withChecksum(codec, concatBytes([jsonLine({ format, id: manifest.id }), body]))
 }
 
 export function encodeProgress(codec: Codec, progress: BackupProgress): Uint8Array {
@@ -68,7 +70,8 @@ function parseContent(codec: Codec, content: Uint8Array): unknown {
   const line = schema.parseJson(content.subarray(0, lineEnd))
   const format = schema.isObject(line) && line['format']
   if (format === FORMATS.plain || format === FORMATS.history) return line
-  const json = format === FORMATS.indexed ? codec.inflate('zstd', content.subarray(lineEnd), INFLATED_BYTES_MAX) : null
+  if (format !== FORMATS.indexed && format !== FORMATS.thinned) return null
+  const json = codec.inflate('zstd', content.subarray(lineEnd), INFLATED_BYTES_MAX)
   return json && schema.parseJson(json)
 }
 

@@ -137,7 +137,7 @@ const MANIFEST_SCHEMA = {
     objectWith({
       /** How long a point stays after the next one was created. */
       keepMs: isCount,
-      /** Set if no run has stated a duration. `keepMs` is then 0, because older versions cannot prune a history with gaps. */
+      /** Set if no run has stated a duration. `keepMs` then only tells older versions how long to keep the points. */
       isDefault: optional(schema.isBoolean),
       /** The other points of the location, newest first. */
       earlier: listOf(

@@ -10,7 +10,7 @@ const DAY_MS = 86_400_000
 /** How long a location keeps its points unless a run has stated a duration. */
 export const DEFAULT_KEEP_MS = 7 * DAY_MS
 /** How long a spare point stays after the next one was created. It is the time to notice a mistaken deletion. */
-const SPARE_KEEP_MS = DAY_MS
+export const SPARE_KEEP_MS = DAY_MS
 /** Smaller differences between clocks, or between two intervals of a schedule, raise no doubt. */
 export const CLOCK_TOLERANCE_MS = 2 * 3_600_000
 /** The time that an operator has to correct a clock that has jumped. It ends before the next daily run. */
@@ -32,24 +32,28 @@ export function countKeptPoints(
 }
 
 /**
- * Applies the default rule to the unexpired points, which are newest first, and returns the earlier ones that stay. The
- * point that a run replaces becomes spare if an older one is from the same day, unless it has the last copy of a topic.
- * A spare point is dropped a day later, unless it is the oldest.
+ * Marks the point that a run replaces as spare if an older one is from the same day, unless it has the last copy of a
+ * topic. `earlier` is newest first.
  */
-export function thinPoints(points: readonly Point[], hasLastCopy: boolean, toolNowMs: number): readonly Point[] {
-  const times = points.map(({ createdAt }) => createdAt)
-  const recentCount = countKeptPoints(times, SPARE_KEEP_MS, toolNowMs).count
+export function markSparePoint(earlier: readonly Point[], hasLastCopy: boolean): readonly Point[] {
+  const [replaced, older] = [earlier.at(0), earlier.at(1)]
+  if (replaced === undefined || older === undefined || hasLastCopy) return earlier
+  return dayOf(replaced.createdAt) === dayOf(older.createdAt)
+    ? earlier.with(0, { ...replaced, isSpare: true })
+    : earlier
+}
+
+/** Drops the spare points that come after the first `recentCount`, except the oldest. `points` is newest first. */
+export function dropSparePoints(points: readonly Point[], recentCount: number): Point[] {
   const kept: Point[] = []
   let skipped = 0
-  for (let i = 1; i < points.length; i++) {
-    const [point, isOldest] = [points[i], i === points.length - 1]
+  for (const [i, point] of points.entries()) {
     skipped += point.skipped ?? 0
-    if (point.isSpare === true && i >= recentCount && !isOldest) {
+    if (point.isSpare === true && i >= recentCount && i < points.length - 1) {
       skipped++
       continue
     }
-    const becomesSpare = i === 1 && !hasLastCopy && !isOldest && dayOf(times[1]) === dayOf(times[2])
-    kept.push({ ...point, ...(skipped > 0 && { skipped }), ...(becomesSpare && { isSpare: true }) })
+    kept.push({ ...point, ...(skipped > 0 && { skipped }) })
     skipped = 0
   }
   return kept
