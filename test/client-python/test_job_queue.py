@@ -46,6 +46,15 @@ def test_a_job_runs_and_reports_its_progress_and_result(queue):
     assert queue.get("unknown") is None
 
 
+def test_gets_a_purged_job_that_no_longer_holds_its_id(queue, stage):
+    queue.configure()
+    # A produced job holds its id only while it is unfinished.
+    stage.admin.request("POST", f"/v1/topics/{stage.topic}/records", {"value": 1, "headers": {"job-id": "a"}})
+    queue.purge()
+    job = queue.get("a")
+    assert (job.state, job.reason, job.value) == ("removed", "purged", 1)
+
+
 def test_a_wait_ends_with_the_fate_of_its_job(queue):
     queue.configure(attempts_max=1, backoff_ms=[timedelta(seconds=1)])
     purged, delayed = queue.add_many([{"value": 1}, {"value": 2, "id": "later", "delay_ms": timedelta(hours=1)}])

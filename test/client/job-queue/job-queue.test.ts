@@ -155,6 +155,18 @@ test('ends a wait when its job dies, is cancelled or is purged, and otherwise at
   expect(await queue.retry(id)).toBeNull()
 })
 
+test('gets a purged job that no longer holds its id', async () => {
+  const queue = open('history')
+  await queue.configure({})
+  // A produced job holds its id only while it is unfinished.
+  const body = JSON.stringify({ value: 1, headers: { 'job-id': 'a' } })
+  const headers = { 'content-type': 'application/json' }
+  await fetch(`${world.url}/v1/topics/history/records`, { method: 'POST', headers, body })
+  await queue.purge()
+  expect(await queue.get('a')).toMatchObject({ state: 'removed', reason: 'purged', value: 1 })
+  expect(await queue.get('b')).toBeNull()
+})
+
 test('runs a job whose time has passed, a batch and a schedule', async () => {
   const queue = open('kinds')
   const ticked = Promise.withResolvers<string>()

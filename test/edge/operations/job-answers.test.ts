@@ -194,6 +194,18 @@ describe('answers', () => {
     expect(rig.http('POST', 'queues/mail/cancel', { id: 'a' }).summary).toMatchObject(job)
   })
 
+  test('a wait finds a purged job whose id is free again, as a lookup does', () => {
+    const rig = start()
+    add(rig)
+    rig.http('POST', 'queues/mail/purge')
+    rig.restart(2 * DAY_MS).pass(400_000)
+    const { summary } = rig.http('GET', 'queues/mail/job?id=a')
+    expect(summary).toMatchObject({ state: 'removed', reason: 'purged' })
+    expect(rig.http('GET', 'queues/mail/result?id=a')).toMatchObject({ status: 'failed', job: summary })
+    expect(add(rig)).toMatchObject({ state: 'waiting', duplicate: false })
+    expect(rig.http('GET', 'queues/mail/result?id=a').job.state).toBe('waiting')
+  })
+
   test('a delayed job whose record is cancelled for every reader is cancelled', () => {
     const rig = start()
     add(rig, 'id=a&delay=1h')
