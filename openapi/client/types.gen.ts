@@ -3178,7 +3178,7 @@ export type JobSearch = {
      */
     historyUnavailable?: boolean;
     /**
-     * If the record was not found, what may have deleted it and which setting would keep it. Otherwise, a warning that the id may belong to another job too.
+     * If the job was not found, what may have deleted it and which setting would keep it. Otherwise, a warning that the id may belong to another job too.
      */
     hint?: string;
 };

@@ -104,6 +104,17 @@ describe('ids', () => {
 })
 
 describe('answers', () => {
+  test('a completed job whose record is deleted gets no hint for a missing job', () => {
+    const rig = start()
+    add(rig)
+    settle(rig, 'ack')
+    rig.run(rig.broker.trim('mail', 0, 1))
+    const found = rig.http('GET', 'queues/mail/job?id=a')
+    expect(found).toMatchObject({ job: null, summary: { state: 'completed' } })
+    expect(found).not.toHaveProperty('hint')
+    expect(rig.http('GET', 'queues/mail/job?id=b').hint).toContain('search the topic')
+  })
+
   test('a requester learns that a job is retrying, but not why', () => {
     const rig = start()
     add(rig)

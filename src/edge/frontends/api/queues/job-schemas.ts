@@ -163,7 +163,7 @@ export const JobSearchSchema = z
       .string()
       .optional()
       .describe(
-        'If the record was not found, what may have deleted it and which setting would keep it. ' +
+        'If the job was not found, what may have deleted it and which setting would keep it. ' +
           'Otherwise, a warning that the id may belong to another job too.',
       ),
   })
