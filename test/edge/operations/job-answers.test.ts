@@ -227,6 +227,29 @@ describe('answers', () => {
     expect(get(rig)).toMatchObject({ state: 'removed', reason: 'purged' })
   })
 
+  test('a cancelled delayed job that has become due waits only in the other queues of its topic', () => {
+    const rig = start({ tags: ['eu'] })
+    rig.http('PUT', 'topics/mail/queues/audit', {})
+    for (const id of ['a', 'b', 'c']) add(rig, `id=${id}&tag=eu&delay=1s`)
+    for (const id of ['a', 'c']) rig.http('POST', 'queues/mail/cancel', { id })
+    rig.pass(2_000)
+    expect(countsOf(rig)).toMatchObject({ waiting: 1, delayed: 0 })
+    const { queues } = rig.http('GET', 'topics/mail/queues')
+    expect(Object.fromEntries(queues.map(({ queue, jobs }) => [queue, jobs.waiting]))).toEqual({ audit: 3, mail: 1 })
+    rig.http('POST', 'queues/mail/cancel', { id: 'b' })
+    expect(rig.http('GET', 'queues/mail')).toMatchObject({ jobs: { waiting: 0 }, oldestAt: null, isEstimate: false })
+  })
+
+  test('a cancelled delayed job that the tags exclude hides no waiting job', () => {
+    const rig = start({ tags: ['eu'] })
+    add(rig, 'id=a&tag=eu&delay=1s')
+    rig.http('POST', 'queues/mail/cancel', { id: 'a' })
+    rig.http('PUT', 'queues/mail', { tags: ['us'] })
+    add(rig, 'id=b&tag=us')
+    rig.pass(2_000)
+    expect(countsOf(rig).waiting).toBe(1)
+  })
+
   test('a queue lists its delayed jobs by their due times, without those that it skips or has cancelled', () => {
     const rig = start({ tags: ['eu'] })
     for (const [i, id] of ['c', 'cancelled', 'b', 'a'].entries()) add(rig, `id=${id}&tag=eu&delay=${9 - i}h`)

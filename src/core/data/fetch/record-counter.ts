@@ -9,13 +9,17 @@ import {
   baseOffsetOf,
   batchBytesOf,
   BATCH_HEADER_BYTES,
+  CompressionCodecId,
+  compressionCodecIdOf,
   findMetaEntry,
+  hasProducerSequence,
   isControlBatch,
   lastOffsetOf,
   metaBytesOf,
   MetaEntryType,
   needsAsyncInflate,
   recordCountOf,
+  type RecordFieldSpans,
   RecordReader,
   TagReader,
 } from '../../storage/record/index.ts'
@@ -34,6 +38,13 @@ export interface RecordCountQuery {
   /** Counts only records with one of these tags. If the list is empty or omitted, all records count. */
   readonly tags?: readonly string[]
   readonly includesExpired?: boolean
+  /** Names the queues that have cancelled a delayed record. Queries share their scans, so all must pass the same function. */
+  readonly listCancellers?: (
+    topicId: TopicId,
+    record: RecordFieldSpans,
+    batches: Uint8Array,
+    at: number,
+  ) => readonly string[]
 }
 
 export interface RecordCount {
@@ -44,6 +55,8 @@ export interface RecordCount {
   firstOffset: number | null
   /** The wall-clock append time of the batch at `firstOffset`, if the count has read it. */
   firstAppendedAt?: number
+  /** How many of the counted records each queue has cancelled, according to `listCancellers`. */
+  cancelled?: Map<string, number>
 }
 
 const READ_BYTES = 256 * 1024
@@ -78,11 +91,11 @@ export class RecordCounter {
   }
 
   count(range: RecordCountQuery): Promise<Readonly<RecordCount>> {
-    const { topicId, partition, from, end, tags, includesExpired } = range
+    const { topicId, partition, from, end, tags, includesExpired, listCancellers } = range
     if (from >= end || end - from > this.#offsetsMax || this.isExhausted)
       return Promise.resolve(addUnreadOffsets(emptyCount(), from, end))
     return this.#counts.getOrInsertComputed(
-      JSON.stringify([topicId, partition, from, end, tags, includesExpired]),
+      JSON.stringify([topicId, partition, from, end, tags, includesExpired, listCancellers !== undefined]),
       () => {
         const counted = this.#scanning.then(() => this.#scan(range))
         this.#scanning = counted.catch(() => {})
@@ -145,12 +158,8 @@ export class RecordCounter {
     }
   }
 
-  #countBatches(
-    bytes: Uint8Array,
-    { from, end, tags = [] }: RecordCountQuery,
-    source: FetchPosition['reader'],
-    total: RecordCount,
-  ): void {
+  #countBatches(bytes: Uint8Array, range: RecordCountQuery, source: FetchPosition['reader'], total: RecordCount): void {
+    const { from, end, tags = [] } = range
     const wanted = tags.length === 0 ? null : new Set(tags)
     for (let at = 0; at < bytes.length && baseOffsetOf(bytes, at) < end; at += batchBytesOf(bytes, at)) {
       if (isControlBatch(bytes, at) || recordCountOf(bytes, at) === 0 || lastOffsetOf(bytes, at) < from) continue
@@ -163,6 +172,27 @@ export class RecordCounter {
         total.firstAppendedAt = source.wallMsOf(appendedAtOf(bytes, at))
       }
       total.count += count
+      if (count > 0) this.#countCancelled(bytes, at, range, wanted, total)
+    }
+  }
+
+  #countCancelled(
+    bytes: Uint8Array,
+    at: number,
+    { topicId, from, listCancellers }: RecordCountQuery,
+    wanted: ReadonlySet<string> | null,
+    total: RecordCount,
+  ): void {
+    // Delayed records arrive uncompressed, and from an idempotent producer.
+    const mayBeDelayed = hasProducerSequence(bytes, at) && compressionCodecIdOf(bytes, at) === CompressionCodecId.none
+    const reader = this.#reader
+    if (listCancellers === undefined || !mayBeDelayed || !reader.open(bytes, at, this.#host.codec)) return
+    for (let record = reader.next(); record !== null; record = reader.next()) {
+      const queues = record.offset < from ? [] : listCancellers(topicId, record, bytes, at)
+      if (queues.length === 0) continue
+      if (wanted !== null && reader.tags?.tagsOf(reader.ordinal).some((tag) => wanted.has(tag)) !== true) continue
+      const cancelled = (total.cancelled ??= new Map<string, number>())
+      for (const queue of queues) cancelled.set(queue, (cancelled.get(queue) ?? 0) + 1)
     }
   }
 
