@@ -2737,9 +2737,9 @@ export type JobSummary = {
      */
     state: 'delayed' | 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'completed' | 'cancelled' | 'removed';
     /**
-     * Number of delivery attempts so far, or 0 if that is no longer known.
+     * Number of delivery attempts so far. Absent if that is no longer known.
      */
-    attempts: number;
+    attempts?: number;
     /**
      * Why the last attempt has failed, or how the job has left the queue.
      */
@@ -2749,7 +2749,7 @@ export type JobSummary = {
      */
     deliverAt?: number;
     /**
-     * For a cancelled job, whether a worker had it. Its work may then have been done.
+     * For a cancelled job, whether a worker had it, if that is known. Its work may then have been done.
      */
     wasRunning?: boolean;
 };
@@ -8058,9 +8058,9 @@ export type AddedJobs = {
      */
     state: 'delayed' | 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'completed' | 'cancelled' | 'removed';
     /**
-     * Number of delivery attempts so far, or 0 if that is no longer known.
+     * Number of delivery attempts so far. Absent if that is no longer known.
      */
-    attempts: number;
+    attempts?: number;
     /**
      * Why the last attempt has failed, or how the job has left the queue.
      */
@@ -8070,7 +8070,7 @@ export type AddedJobs = {
      */
     deliverAt?: number;
     /**
-     * For a cancelled job, whether a worker had it. Its work may then have been done.
+     * For a cancelled job, whether a worker had it, if that is known. Its work may then have been done.
      */
     wasRunning?: boolean;
     /**
@@ -8099,9 +8099,9 @@ export type AddedJobs = {
          */
         state: 'delayed' | 'waiting' | 'in-flight' | 'retrying' | 'dead' | 'completed' | 'cancelled' | 'removed';
         /**
-         * Number of delivery attempts so far, or 0 if that is no longer known.
+         * Number of delivery attempts so far. Absent if that is no longer known.
          */
-        attempts: number;
+        attempts?: number;
         /**
          * Why the last attempt has failed, or how the job has left the queue.
          */
@@ -8111,7 +8111,7 @@ export type AddedJobs = {
          */
         deliverAt?: number;
         /**
-         * For a cancelled job, whether a worker had it. Its work may then have been done.
+         * For a cancelled job, whether a worker had it, if that is known. Its work may then have been done.
          */
         wasRunning?: boolean;
         /**

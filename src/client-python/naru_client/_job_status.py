@@ -16,6 +16,7 @@ class JobStatus:
     """A job is `removed` if it has left the queue in another way, which `reason` names.
 
     `value` is None while the job is delayed, and after its record was deleted. `deliver_at` is in Unix milliseconds.
+    `attempts` is also 0 if the number is no longer known.
     `was_running` says that a worker had the job when it was cancelled, so that its work may have been done.
     `result_error` says why the result of a completed job could not be stored.
     `merged_into` is the id of the job whose run has covered this one, and `result` is what that run has returned.
@@ -54,7 +55,7 @@ def decode_job_status(job: dict[str, Any], content: dict[str, Any]) -> JobStatus
         job["id"],
         job["state"],
         decode_record({**_UNPLACED, **record}, "", "auto").value if record else None,
-        job["attempts"],
+        job.get("attempts", 0),
         job.get("reason"),
         job.get("deliverAt"),
         decode_result(content.get("progress", {}).get("value"))[0],

@@ -23,7 +23,8 @@ export interface EncodedJob {
   readonly idKind: IdKind
 }
 
-export interface JobOutcome extends AddedJob {
+export interface JobOutcome extends Omit<AddedJob, 'attempts'> {
+  readonly attempts?: number
   readonly conflict?: string
   readonly finished?: boolean
 }
@@ -117,7 +118,8 @@ export class JobSender {
     for (const [index, { duplicate, conflict, finished: _, ...added }] of outcomes.entries()) {
       const job = jobs[index]
       // Only a retry of this call can have stored a random id.
-      if (conflict === undefined) job.resolve({ ...added, duplicate: duplicate && job.idKind !== 'random' })
+      if (conflict === undefined)
+        job.resolve({ attempts: 0, ...added, duplicate: duplicate && job.idKind !== 'random' })
       else job.reject(new NaruError('key-conflict', conflict, { outcome: 'none', retryable: false }))
     }
     return null

@@ -217,6 +217,39 @@ describe('answers', () => {
     expect(rig.http('GET', 'queues/mail/result?id=a').job.state).toBe('waiting')
   })
 
+  test('a purge keeps the attempt of a running job, and gives none to a waiting one', () => {
+    const rig = start()
+    for (const id of ['a', 'b']) add(rig, `id=${id}`)
+    receive(rig)
+    rig.http('POST', 'queues/mail/purge')
+    for (const [id, offset, attempts] of [['a', 0, 1] as const, ['b', 1, 0] as const]) {
+      expect(rig.http('GET', `queues/mail/job?id=${id}`)).toMatchObject({ summary: { attempts }, job: { attempts } })
+      expect(rig.http('GET', `queues/mail/job?record=0:${offset}`).job.attempts).toBe(attempts)
+      expect(rig.http('GET', `queues/mail/result?id=${id}`)).toMatchObject({ attempts, job: { attempts } })
+    }
+  })
+
+  test('a purged job has no number of attempts if it may have run or not', () => {
+    const rig = start({ deadLetterExpired: true })
+    add(rig)
+    rig.http('POST', 'queues/mail/purge')
+    expect(get(rig)).toEqual({ id: 'a', state: 'removed', reason: 'purged' })
+  })
+
+  test('without results, a finished job has 0 attempts only if it has not run', () => {
+    const rig = start({ results: null })
+    for (const query of ['id=done', 'id=running', 'id=unread', 'id=later&delay=1s']) add(rig, query)
+    settle(rig, 'ack')
+    receive(rig)
+    const cancel = (id: string) => rig.http('POST', 'queues/mail/cancel', { id }).summary
+    expect(['running', 'unread', 'later'].map((id) => cancel(id).attempts)).toEqual([1, 0, 0])
+    rig.pass(2_000)
+    expect(get(rig, 'done')).toEqual({ id: 'done', state: 'completed' })
+    for (const job of [get(rig, 'running'), cancel('running')])
+      expect(job).toEqual({ id: 'running', state: 'cancelled', reason: 'cancelled' })
+    expect(get(rig, 'later')).toMatchObject({ state: 'cancelled', attempts: 0, wasRunning: false })
+  })
+
   test('a delayed job whose record is cancelled for every reader is cancelled', () => {
     const rig = start()
     add(rig, 'id=a&delay=1h')

@@ -8,11 +8,12 @@ export const ALL_JOB_STATES = ['delayed', ...JOB_STATES, ...FINISHED_STATES] as 
 export interface Job {
   readonly id: string
   readonly state: (typeof ALL_JOB_STATES)[number]
-  readonly attempts: number
+  /** Absent if the job has left no result, and nothing else shows whether it has run. */
+  readonly attempts?: number | undefined
   /** Why the last attempt has failed, or how the job was removed. */
   readonly reason?: string | undefined
   readonly deliverAt?: number | undefined
-  /** Present for a cancelled job. */
+  /** Present for a cancelled job, if it is known. */
   readonly wasRunning?: boolean | undefined
 }
 

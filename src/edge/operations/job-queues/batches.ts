@@ -74,10 +74,7 @@ export async function storeBatch(
   // An earlier transaction has overtaken the lookup, or its jobs have left no trace.
   const late = await lookUp()
   if (late instanceof Problem) return late.with({}, 'unknown')
-  return (
-    late ??
-    ids.map((id) => describeEarlier({ id, state: 'removed', attempts: 0, reason: 'unknown' }, 'conflict', false))
-  )
+  return late ?? ids.map((id) => describeEarlier({ id, state: 'removed', reason: 'unknown' }, 'conflict', false))
 }
 
 function describeBatch(broker: Broker, target: BatchTarget, { jobs }: JobList): JobBatch | Problem {
@@ -136,7 +133,7 @@ function describeRepeat(
   const isRetry = mark !== null && marks.includes(mark)
   const claim = final.job && decideClaim(final.job, { isOwn, isRetry, mayMove: false, reusesId: false })
   const added = jobs.map(({ id, job }) => ({
-    ...describeEarlier(job ?? { id, state: 'removed', attempts: 0, reason: 'unknown' }, 'repeat'),
+    ...describeEarlier(job ?? { id, state: 'removed', reason: 'unknown' }, 'repeat'),
     duplicate: isSame && claim === 'duplicate',
   }))
   if (claim === 'conflict') added[0] = describeEarlier(final.job!, claim, false)

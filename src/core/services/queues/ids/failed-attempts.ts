@@ -15,15 +15,15 @@ export interface FailedAttemptContext {
 
 const HISTORY_TIMEOUT_MS = 1_000
 
-/** Returns the number of the latest failed attempt, or 0 if the history lacks it or is unavailable. */
+/** Returns the number of the latest failed attempt, 0 if the history has none, or undefined if it is unavailable. */
 export async function findFailedAttempt(
   { attempts, routes, timers }: FailedAttemptContext,
   { topicId, queue: name, createdAt }: QueueView,
   { partition, offset }: RecordLocation,
-): Promise<number> {
+): Promise<number | undefined> {
   const listing = attempts.list(['attempts'], { topicId, name, createdAt }, { partition, offset, before: [], limit: 1 })
   const page = await timers.within(HISTORY_TIMEOUT_MS, listing)
-  if (page === null || 'kind' in page) return 0
+  if (page === null || 'kind' in page) return undefined
   const { attempt = 0, lossEpoch = 0 } = page.entries.at(0) ?? {}
   return mayBeLost(routes.image.losses(topicId, partition), lossEpoch, offset) ? 0 : attempt
 }

@@ -10,6 +10,7 @@ import { isErasureTombstone } from '../erasure-tombstones.ts'
 import type { JobEnding, JobFate } from '../explanations.ts'
 import type { RecordLocation } from '../requests.ts'
 import type { QueueState } from '../machine/state/queue.ts'
+import type { JobRecord } from './job-finder.ts'
 
 interface StoredJob {
   readonly partition: number
@@ -53,6 +54,21 @@ export function recallEnding(queue: QueueState, position: RecordLocation): JobEn
   if (isCancelled && !JOB_ONLY_CAUSES.has(cause)) return 'cancelled'
   if (cause === undefined) return jobStateOf(queue, position, null) === 'finished' ? 'completed' : 'unknown'
   return cause === 'purged-waiting' ? 'purged' : isExactCause(cause) ? cause : 'unknown'
+}
+
+/**
+ * Returns the attempts of a finished job, provided that none has failed. Only the attempt history has the failed ones.
+ * Returns undefined if the job's ending does not show whether it has run.
+ */
+export function inferAttempts(queue: QueueState, job: JobRecord, cause: JobEnding['cause']): number | undefined {
+  const { partition, offset, terms } = job
+  const isUnread = offset >= (queue.partitions.get(partition)?.nextOffset ?? 0)
+  if (job.isCancelled || cause === 'expired' || cause === 'filtered') return 0
+  if (cause === 'cancelled' && isUnread) return 0
+  if (cause !== 'purged') return undefined
+  if (findEndingRange(queue, partition, offset)?.[2] === 'purged-waiting') return 0
+  // With this setting, waiting jobs get the same ending as running ones. So does a final job that waits for its batch.
+  return queue.record!.settings.deadLetterExpired || terms.waitsFor !== undefined ? undefined : 1
 }
 
 function findEnding(codec: Codec, queue: QueueState, job: StoredJob): JobEnding {

@@ -7,7 +7,7 @@ import type { Job } from '../job.ts'
 import type { DelayedOrigin } from '../job-identity.ts'
 import type { JobState } from '../machine/commands.ts'
 import type { RecordLocation } from '../requests.ts'
-import type { StoredJobResult } from '../results/job-result-record.ts'
+import { attemptsOfResult, type StoredJobResult } from '../results/job-result-record.ts'
 
 /** A record in the queue's topic. */
 export interface PlacedJob extends RecordLocation {
@@ -34,6 +34,8 @@ export interface QueuedJob extends PlacedJob {
 
 export interface EndedJob extends PlacedJob {
   readonly cause: JobEnding['cause']
+  /** See `inferAttempts`. */
+  readonly attempts?: number | undefined
 }
 
 /** What the broker has under one id. Each list starts with the newest, and only producing can give it several entries. */
@@ -117,19 +119,21 @@ export function decideJob(facts: JobFacts, scope: ResultScope): Job | null {
       hasEndedBeforeRestore(result, ended.origin, scope) ||
       isResultOf(result, ended, topicCreatedAt) ||
       (result.run === null && ended.appendedAt <= result.storedAt))
-  const attempts = isLatest ? (result.run?.attempts ?? 0) : 0
-  const cancelled = { id, state: 'cancelled', attempts, reason: 'cancelled', wasRunning: false } as const
+  const cancelled = { id, state: 'cancelled', reason: 'cancelled' } as const
   if (isLatest) {
+    const attempts = attemptsOfResult(result)
     if (!result.isFailure) return { id, state: 'completed', attempts }
-    if (result.cancellation !== null) return { ...cancelled, wasRunning: result.cancellation === 'running' }
+    if (result.cancellation !== null) return { ...cancelled, attempts, wasRunning: result.cancellation === 'running' }
     const cause = ended?.cause ?? 'unknown'
     return { id, state: 'removed', attempts, reason: cause === 'completed' ? 'unknown' : cause }
   }
   const cancelledSince = delayed.at(0)?.scheduledAt ?? (scheduled?.state === 'cancelled' ? Infinity : -1)
-  if (cancelledSince >= (ended?.appendedAt ?? 0)) return cancelled
+  const neverRun = { ...cancelled, attempts: 0, wasRunning: false }
+  if (cancelledSince >= (ended?.appendedAt ?? 0)) return neverRun
   if (ended === null) return null
+  const { attempts } = ended
   if (ended.cause === 'completed' || ended.cause === 'merged') return { id, state: 'completed', attempts }
-  if (ended.cause === 'cancelled' || ended.cause === 'erased') return cancelled
+  if (ended.cause === 'cancelled' || ended.cause === 'erased') return attempts === 0 ? neverRun : cancelled
   return { id, state: 'removed', attempts, reason: ended.cause }
 }
 

@@ -6,7 +6,7 @@ import { hashRecordKey, type ProduceService } from '../../../data/produce/index.
 import type { Codec } from '../../../foundation/ports/index.ts'
 import { isTransactional, leaderEpochOf, readRecordHeader } from '../../../storage/record/index.ts'
 import type { ScheduleIdState } from '../../schedules/index.ts'
-import { classifyJob, recallEnding } from './job-ending.ts'
+import { classifyJob, inferAttempts, recallEnding } from './job-ending.ts'
 import type { QueueState } from '../machine/state/queue.ts'
 import type { JobFindRequest, QualifiedQueueName, QueueServiceRefusal, RecordLocation } from '../requests.ts'
 import { type BatchReceiptContext, recallBatchJobs } from './batch-receipts.ts'
@@ -158,13 +158,14 @@ export class JobResolver {
     return coordinator.queue(view) === queue ? { jobs, ends } : LOADING
   }
 
-  /** Adds the attempts of a job that has ended without a result. */
+  /** Adds the failed attempts of a job that has ended without a result. */
   async #addAttempts({ view }: LoadedQueue, resolved: ResolvedJob): Promise<ResolvedJob> {
     const { job, result } = resolved
     if (result !== null || (job?.state !== 'removed' && job?.state !== 'cancelled')) return resolved
     const record = recordOfJob(resolved, job)
     if (record === null) return resolved
-    return { ...resolved, job: { ...job, attempts: await findFailedAttempt(this.#context, view, record) } }
+    const failed = await findFailedAttempt(this.#context, view, record)
+    return { ...resolved, job: { ...job, attempts: failed === 0 ? job.attempts : failed } }
   }
 
   /**
@@ -232,7 +233,7 @@ export class JobResolver {
           const cause = ending?.cause === 'unknown' ? (outcome ?? 'unknown') : ending?.cause
           found.getOrInsert(id, []).push(
             state === 'finished'
-              ? { ...placed, cause: cause! }
+              ? { ...placed, cause: cause!, attempts: inferAttempts(queue, job, cause!) }
               : {
                   ...placed,
                   state,

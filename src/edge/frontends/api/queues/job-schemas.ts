@@ -18,13 +18,17 @@ export const JobSummarySchema = z
     state: z
       .enum(ALL_JOB_STATES)
       .describe('A job is `removed` if it has left the queue in another way, which `reason` names.'),
-    attempts: z.int().min(0).describe('Number of delivery attempts so far, or 0 if that is no longer known.'),
+    attempts: z
+      .int()
+      .min(0)
+      .optional()
+      .describe('Number of delivery attempts so far. Absent if that is no longer known.'),
     reason: z.string().optional().describe('Why the last attempt has failed, or how the job has left the queue.'),
     deliverAt: z.int().optional().describe('Time when a delayed job is due, in Unix milliseconds.'),
     wasRunning: z
       .boolean()
       .optional()
-      .describe('For a cancelled job, whether a worker had it. Its work may then have been done.'),
+      .describe('For a cancelled job, whether a worker had it, if that is known. Its work may then have been done.'),
   })
   .describe('What has become of a job. Every operation that takes the id of a job gives the same answer.')
   .openapi('JobSummary')
