@@ -205,9 +205,10 @@ export class WorkMonitor {
       const loss = losses.findLast((one) => isRecent(one) && (!hasWarning || one.isDead || one.cause === 'compaction'))
       const topic = image.topicById(topicId)?.name
       if (loss === undefined || topic === undefined) continue
+      // Unread jobs are counted by their offsets, which transaction markers and other tags also occupy.
       const what =
         `Queue ${queue} of topic ${topic} lost ${loss.isDead ? 'dead' : 'waiting'} jobs to ${loss.cause} ` +
-        `(most recently ${loss.count} in partition ${loss.partition})`
+        `(most recently ${loss.isDead ? '' : 'up to '}${loss.count} in partition ${loss.partition})`
       yield {
         code: 'work-lost',
         subject: { topic, queue },

@@ -485,3 +485,15 @@ test.each([
   expect(harmsOf(rig.planManifest('t', withPlainQueue)).join()).not.toContain('webhook')
   expect(harmsOf(rig.http('PUT', 'topics/t/webhooks/w', change))).toEqual(harms)
 })
+
+test('health gives deleted offsets as an upper bound of the lost jobs, because one may be a transaction marker', () => {
+  settle(4, 'ack')
+  const { transaction } = rig.http('POST', 'transactions', {})
+  rig.http('POST', `topics/t/records?transaction=${transaction}`, { value: 1 })
+  rig.http('POST', `transactions/${transaction}/commit`)
+  rig.pass(1_000)
+  rig.run(rig.broker.trim('t', 0, 6))
+  rig.pass(40_000)
+  rig.restart(2 * 3_600_000).pass(60_000)
+  expect(JSON.stringify(health())).toContain('lost waiting jobs to deletion (most recently up to 2 in partition 0)')
+})
