@@ -157,9 +157,10 @@ async function findExpired(topic: Topic, { partition, offset }: RecordLocation):
 
 async function locateJob(topic: Topic, id: string): Promise<RecordLocation & { readonly text: string }> {
   let why = 'The topic has no queue.'
+  let known: string | undefined
   for (const { queue } of topic.queues) {
     const search = await searchJob(topic, queue, { id })
-    const { job, delayed, result, hint } = JSON.parse(search) as JobSearch
+    const { job, delayed, result, hint, summary } = JSON.parse(search) as JobSearch
     if (job !== null && hint !== undefined) warn(hint)
     if (job !== null) return { ...job, text: JSON.stringify((parseJsonLossless(search) as JobSearch).job) }
     if (delayed !== undefined)
@@ -168,9 +169,10 @@ async function locateJob(topic: Topic, id: string): Promise<RecordLocation & { r
           (delayed.isCancelled ? `. Queue ${queue} has cancelled it` : ''),
       )
     if (result !== null) warn(`queue ${queue} has a result for this id, with the status ${result.status}`)
+    if (summary) known ??= `the job is ${summary.state} in queue ${queue}, but its record was not found`
     why = hint ?? 'Only a part of the topic was searched. Try --key or --contains.'
   }
-  throw new CommandError(`no job with this id was found. ${why}`)
+  throw new CommandError(known ?? `no job with this id was found. ${why}`)
 }
 
 function searchJob({ api, path }: Topic, queue: string, selection: Record<string, string>): Promise<string> {

@@ -247,6 +247,13 @@ test('names the call that lists delayed jobs, and the one that adds several jobs
   expect(await bulk.text()).toContain('POST /v1/queues/hinted/jobs?split=array')
 })
 
+test('explain names the state of a job whose record is deleted', async () => {
+  await naru('job add trimmed 1 --id a')
+  await naru('job cancel trimmed a')
+  expect(await naru('topic trim trimmed --partition 0 --before 1 --yes')).toMatchObject({ code: 0 })
+  expect((await naru('explain trimmed --id a')).err).toContain('the job is cancelled in queue trimmed, but its record')
+})
+
 test('requests that race to create a queue all succeed', async () => {
   const statuses = new Set<number>()
   for (let round = 0; round < 20; round++) {
