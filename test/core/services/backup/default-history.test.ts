@@ -114,3 +114,21 @@ test.each([undefined, 30 * DAY_MS])(
     await rig.expectIntact()
   },
 )
+
+test.each([30 * HOUR_MS, 365 * DAY_MS])(
+  'keeps its points if the clock jumps by %d ms after a failed run',
+  async (jumpMs) => {
+    const rig = new LocationRig()
+    for (let run = 0; run < 48; run++) await rig.pass(HOUR_MS).write('a').backUp()
+    const failing = rig
+      .pass(HOUR_MS)
+      .write('a')
+      .backUp(undefined, (operation) => {
+        if (operation.startsWith('put batches/')) throw new Error('unreachable')
+      })
+    await expect(failing).rejects.toThrow('unreachable')
+    const points = await rig.expectIntact()
+    await rig.pass(jumpMs).backUp()
+    expect((await rig.expectIntact()).slice(0, -1)).toEqual(points)
+  },
+)

@@ -96,6 +96,8 @@ const isFileRange = objectWith({ from: isCount, to: isCount })
 
 const PROGRESS_SCHEMA = {
   ...RUN_SCHEMA,
+  /** The broker's time when the run started. Since version 0.12.0. */
+  startedAt: optional(isCount),
   /** Since version 0.7.0, this takes the place of `partitions`, which is then empty. */
   changes: optional(
     listOf(

@@ -28,7 +28,7 @@ export async function checkOwnership(context: BackupToolContext, runId: string):
 
 export function writeProgress(
   { files, codec }: BackupToolContext,
-  run: Pick<BackupProgress, 'id' | 'clusterId'>,
+  run: Pick<BackupProgress, 'id' | 'clusterId' | 'startedAt'>,
   previous: Manifest | null,
   copies: Iterable<PartitionBackupManifest>,
 ): Promise<void> {
