@@ -138,7 +138,7 @@ test.each([
 ])('a redrive with %j and its repeat change and count %d jobs, although the first is resumed', (body, count) => {
   using started = startWithUncopiedJobs(300)
   const { rig, allowCopies } = started
-  const { submit } = QueueCoordinator.prototype
+  const submit = Reflect.get(QueueCoordinator.prototype, 'submit')
   let steps = 0
   using _ = spyOn(QueueCoordinator.prototype, 'submit').mockImplementation(async function (command, ...rest) {
     if (command.kind === 'bulk-step' && ++steps === 2) return { kind: 'unknown-outcome' }
@@ -155,7 +155,7 @@ test.each([
 
 test('a redrive that waits for copies stores its mark once', () => {
   using started = startWithUncopiedJobs(2)
-  const { submit } = QueueCoordinator.prototype
+  const submit = Reflect.get(QueueCoordinator.prototype, 'submit')
   const records = new Set()
   using _ = spyOn(QueueCoordinator.prototype, 'submit').mockImplementation(async function (command, ...rest) {
     const reply = await submit.call(this, command, ...rest)
