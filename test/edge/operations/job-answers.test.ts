@@ -4,6 +4,7 @@ import { describe, expect, spyOn, test } from 'bun:test'
 import { FetchSession } from '../../../src/core/data/fetch/index.ts'
 import { jobQueueGrants } from '../../../src/core/foundation/access/index.ts'
 import { JobFinder } from '../../../src/core/services/queues/ids/job-finder.ts'
+import { JobResolver } from '../../../src/core/services/queues/ids/job-resolver.ts'
 import { FrontEndRig } from './front-end-rig.ts'
 
 const DAY_MS = 86_400_000
@@ -234,6 +235,16 @@ describe('answers', () => {
     add(rig)
     rig.http('POST', 'queues/mail/purge')
     expect(get(rig)).toEqual({ id: 'a', state: 'removed', reason: 'purged' })
+    expect(rig.http('GET', 'queues/mail/result?id=a')).toMatchObject({ status: 'failed', attempts: 0 })
+  })
+
+  test('a wait for an unknown id searches the history once', () => {
+    const rig = start()
+    add(rig)
+    rig.http('POST', 'queues/mail/purge')
+    using search = spyOn(JobResolver.prototype, 'resolveOne')
+    expect(rig.http('GET', 'queues/mail/result?id=unknown&wait=20s')).toMatchObject({ code: 'key-not-found' })
+    expect(search).toHaveBeenCalledTimes(1)
   })
 
   test('without results, a finished job has 0 attempts only if it has not run', () => {

@@ -66,7 +66,9 @@ export function inferAttempts(queue: QueueState, job: JobRecord, cause: JobEndin
   if (job.isCancelled || cause === 'expired' || cause === 'filtered') return 0
   if (cause === 'cancelled' && isUnread) return 0
   if (cause !== 'purged') return undefined
-  if (findEndingRange(queue, partition, offset)?.[2] === 'purged-waiting') return 0
+  const [, , stored, at] = findEndingRange(queue, partition, offset) ?? []
+  // A merged range has no time, and can include jobs that were running.
+  if (stored === 'purged-waiting') return at === 0 ? undefined : 0
   // With this setting, waiting jobs get the same ending as running ones. So does a final job that waits for its batch.
   return queue.record!.settings.deadLetterExpired || terms.waitsFor !== undefined ? undefined : 1
 }
