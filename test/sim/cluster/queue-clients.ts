@@ -42,6 +42,8 @@ const LEASE_MS = 3_000
 const CLOCK_DRIFT_MAX = 0.03
 const IGNORE_PARK = (): void => {}
 const KEY_COUNT = 3
+/** A call has a time limit, and with key order each round trip finishes only `KEY_COUNT` jobs of a backlog of any size. */
+const JOBS_PER_FINISH = 1_000
 /** Maximum time that an unreplicated coordinator needs to persist a lease, even on a slow disk. */
 const LEASE_PERSIST_MS_MAX = 1_000
 
@@ -362,15 +364,20 @@ export class QueueClients {
     this.clients = [new JobProducer(random, isOrdered), ...receivers]
   }
 
-  /** Drains the queue and checks the final state. Resolves to false if the broker does not coordinate the queue. */
+  /**
+   * Drains the queue and checks the final state. Resolves to false if the broker does not coordinate the queue, or if
+   * jobs are left after `JOBS_PER_FINISH` have gone.
+   */
   async finish(broker: Broker): Promise<boolean> {
-    for (;;) {
+    for (let leftAtStart: number | undefined; ;) {
       const described = await broker.queues.describe(JOB_QUEUE)
       if (!('places' in described)) return described.kind === 'unknown-queue' || described.kind === 'unreadable'
       const left = described.places.reduce((sum, { held: { ready, leased, waiting }, backlog }) => {
         return sum + ready + leased + waiting + (backlog ?? 1)
       }, 0)
       if (left === 0) break
+      leftAtStart ??= left
+      if (left <= leftAtStart - JOBS_PER_FINISH) return false
       const askedAt = this.#deliveries.nowMs()
       const deadlineMs = broker.monotonicMs() + 1_000
       const ask = { recordsMax: 1_000, bytesMax: 1 << 20, isDone: false, deadlineMs, onPark: IGNORE_PARK }
