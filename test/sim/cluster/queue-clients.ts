@@ -44,6 +44,8 @@ const IGNORE_PARK = (): void => {}
 const KEY_COUNT = 3
 /** A call has a time limit, and with key order each round trip finishes only `KEY_COUNT` jobs of a backlog of any size. */
 const JOBS_PER_FINISH = 1_000
+/** The final check looks up every job within the same limit, and each lookup can take a round trip. */
+const LOOKUPS_AT_ONCE = 8
 /** Maximum time that an unreplicated coordinator needs to persist a lease, even on a slow disk. */
 const LEASE_PERSIST_MS_MAX = 1_000
 
@@ -404,20 +406,23 @@ export class QueueClients {
     )
     await this.#checkLetters(broker, letters.map(({ value }) => value).toSorted())
     const described = await broker.queues.describe(JOB_QUEUE)
-    for (const { partition, nextOffset } of 'places' in described ? described.places : []) {
-      for (let offset = 0; offset < nextOffset; offset++) {
-        const isOver = this.#deliveries.mayBeDone(partition, offset) || dead.has(`${partition}/${offset}`)
-        assertGuarantee(isOver, `Q4: ${partition}/${offset} left the queue without being processed`)
-        const found = await broker.queues.jobs.findAt(JOB_QUEUE, { partition, offset })
-        const { state, ending } = ('job' in found && found.job) || {}
-        // Corruption can hide records.
-        if (state === undefined) continue
-        assertGuarantee(
-          (ending?.cause ?? state) === (dead.has(`${partition}/${offset}`) ? 'dead' : 'completed'),
-          `Q9: ${partition}/${offset} reads ${JSON.stringify(ending ?? state)}`,
-        )
-      }
+    const checkJob = async (partition: number, offset: number): Promise<void> => {
+      const isOver = this.#deliveries.mayBeDone(partition, offset) || dead.has(`${partition}/${offset}`)
+      assertGuarantee(isOver, `Q4: ${partition}/${offset} left the queue without being processed`)
+      const found = await broker.queues.jobs.findAt(JOB_QUEUE, { partition, offset })
+      const { state, ending } = ('job' in found && found.job) || {}
+      // Corruption can hide records.
+      if (state === undefined) return
+      assertGuarantee(
+        (ending?.cause ?? state) === (dead.has(`${partition}/${offset}`) ? 'dead' : 'completed'),
+        `Q9: ${partition}/${offset} reads ${JSON.stringify(ending ?? state)}`,
+      )
     }
+    for (const { partition, nextOffset } of 'places' in described ? described.places : [])
+      for (let from = 0; from < nextOffset; from += LOOKUPS_AT_ONCE) {
+        const length = Math.min(LOOKUPS_AT_ONCE, nextOffset - from)
+        await Promise.all(Array.from({ length }, (_, i) => checkJob(partition, from + i)))
+      }
   }
 
   /** Checks Q5. Polls the dead-letter topic, because copies may still be in flight. */
