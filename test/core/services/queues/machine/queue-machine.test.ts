@@ -270,9 +270,9 @@ test('a redrive stops at an evicted record whose key could not be read', () => {
 })
 
 describe('the retry of a discard of two dead records', () => {
-  function start(settings = {}) {
+  function start(settings = {}, deadCount = 2) {
     const rig = new QueueMachineRig().put(settings)
-    rig.nack(rig.take(2), { isDead: true })
+    rig.nack(rig.take(deadCount), { isDead: true })
     return (id: string, more = {}) => {
       const operation = { id, action: 'discard-dead', count: 0, ranges: [{ partition: 0, from: 0, until: 2 }] } as const
       const step = { operation, isStored: false, offsets: [0, 1], end: 2, gone: new Set<number>(), mark: 'm', ...more }
@@ -305,6 +305,43 @@ describe('the retry of a discard of two dead records', () => {
     const discard = start({ deadLetter: 'dead' })
     discard('first', over('first', ...Array.from({ length: 65 }, (_, partition) => rangeOf(0, 2, partition))))
     discard('first', { hasSkipped: true, offsets: [] })
+    expect(discard('retry')).toEqual({
+      kind: 'bulk-stepped',
+      operation: expect.anything(),
+      uncopied: [0, 1],
+      expired: 0,
+    })
+  })
+
+  test('visits neither the records between skipped ones that were handled, nor those before and after them', () => {
+    const discard = start({ deadLetter: 'dead' }, 10)
+    discard('first', { ...over('first', rangeOf(0, 10)), offsets: [1, 3, 5, 7], expired: [2, 4, 8], end: 10 })
+    expect(discard('retry').operation.ranges).toEqual([rangeOf(1, 2), rangeOf(3, 4), rangeOf(5, 8)])
+  })
+
+  test('omits what a stored operation has visited after it skipped a record', () => {
+    const discard = start({ deadLetter: 'dead' }, 3)
+    for (const from of [0, 1, 2]) {
+      const offsets = from === 0 ? [0] : []
+      discard('first', { ...over('first', rangeOf(from, 3)), isStored: true, offsets, end: from + 1 })
+    }
+    expect(discard('retry').operation.ranges).toEqual([rangeOf(0, 1)])
+  })
+
+  test('counts the expired records of every step of a stored operation', () => {
+    const discard = start({}, 3)
+    discard('first', { ...over('first', rangeOf(0, 3)), isStored: true, offsets: [0], end: 1 })
+    discard('first', { ...over('first', rangeOf(1, 3)), isStored: true, offsets: [], expired: [1], end: 2 })
+    expect(discard('retry')).toMatchObject({ isRepeat: true, expired: 1 })
+  })
+
+  test('runs again if a later step has split the rest into more ranges than a mark holds', () => {
+    const discard = start({ deadLetter: 'dead' }, 4)
+    discard('other', { mark: 'n', offsets: [] })
+    const others = Array.from({ length: 63 }, (_, i) => rangeOf(0, 2, i + 1))
+    discard('first', { ...over('first', rangeOf(0, 4), ...others), offsets: [0], end: 1 })
+    discard('first', { ...over('first', rangeOf(1, 4), ...others), offsets: [2], expired: [1], end: 3 })
+    expect(discard('repeat', { mark: 'n' }).isRepeat).toBe(true)
     expect(discard('retry')).toEqual({
       kind: 'bulk-stepped',
       operation: expect.anything(),
