@@ -238,13 +238,13 @@ describe('answers', () => {
     expect(rig.http('GET', 'queues/mail/result?id=a')).toMatchObject({ status: 'failed', attempts: 0 })
   })
 
-  test('a wait for an unknown id searches the history once', () => {
+  test('a wait for an unknown id searches the history only at its start and its end', () => {
     const rig = start()
     add(rig)
     rig.http('POST', 'queues/mail/purge')
     using search = spyOn(JobResolver.prototype, 'resolveOne')
     expect(rig.http('GET', 'queues/mail/result?id=unknown&wait=20s')).toMatchObject({ code: 'key-not-found' })
-    expect(search).toHaveBeenCalledTimes(1)
+    expect(search).toHaveBeenCalledTimes(2)
   })
 
   test('without results, a finished job has 0 attempts only if it has not run', () => {
