@@ -306,6 +306,25 @@ test.each(['', '&delay=1h'])(
   },
 )
 
+test.each([
+  ['PUT', 'topics/plain/queues/q', { push: { url: 'https://example.com/hook' } }],
+  ['PUT', 'queues/plain', {}],
+  ['DELETE', 'queues/mail?topics=true', undefined],
+  ['PUT', 'schedules/tick', { cron: '* * * * *', topic: 'mail', record: { value: 1 }, ifWaiting: 'skip' }],
+])('%s %s waits for coordinators that are still loading', (method, path, body) => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', 'topics/plain')
+  rig.http('PUT', 'queues/mail', {})
+  const { survey } = rig.broker.changes
+  const collect = survey.collect.bind(survey)
+  const loadedAtMs = rig.broker.monotonicMs() + 2_000
+  using _ = spyOn(survey, 'collect').mockImplementation(async (...args) => ({
+    ...(await collect(...args)),
+    isComplete: rig.broker.monotonicMs() >= loadedAtMs,
+  }))
+  expect(rig.http(method, path, body).code).toBeUndefined()
+})
+
 test.each(['mail', 'mail.mail.dead'])('a queue is not created while the uses of topic %s are unknown', (topic) => {
   const rig = new FrontEndRig().start()
   rig.http('PUT', `topics/${topic}`)

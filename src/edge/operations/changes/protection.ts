@@ -170,7 +170,7 @@ export async function checkCopyTarget(
 async function listQueueSettings(broker: Broker, name: string): Promise<QueueSettings[] | Problem> {
   const { changes, queues } = coreOf(broker)
   if (broker.image.topicNamed(name) === null) return []
-  const { uses, isComplete } = await changes.survey.collect(name)
+  const { uses, isComplete } = await changes.survey.collectAll(name)
   if (!isComplete)
     return new Problem(
       'loading',

@@ -7,7 +7,7 @@ import { type Broker, coreOf } from '../broker.ts'
 export async function findOnlyQueue(broker: Broker, topic: string): Promise<string | Problem> {
   if (!hasFeature(broker.image, 'skippingSchedules'))
     return Problem.at('/ifWaiting', 'needs feature level 16. Upgrade every broker, and run `naru cluster upgrade`')
-  const usage = broker.image.topicNamed(topic) && (await coreOf(broker).changes.survey.collect(topic))
+  const usage = broker.image.topicNamed(topic) && (await coreOf(broker).changes.survey.collectAll(topic))
   if (usage?.isComplete === false) return refusalToProblem({ kind: 'loading' })
   const readers = usage?.uses.filter(({ kind }) => kind === 'queue' || kind === 'group') ?? []
   if (readers.length === 1 && readers[0].kind === 'queue') return readers[0].name!
