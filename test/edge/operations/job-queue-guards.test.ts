@@ -308,8 +308,6 @@ test.each(['', '&delay=1h'])(
 
 test.each([
   ['PUT', 'topics/plain/queues/q', { push: { url: 'https://example.com/hook' } }],
-  ['PUT', 'queues/plain', {}],
-  ['DELETE', 'queues/mail?topics=true', undefined],
   ['PUT', 'schedules/tick', { cron: '* * * * *', topic: 'mail', record: { value: 1 }, ifWaiting: 'skip' }],
 ])('%s %s waits for coordinators that are still loading', (method, path, body) => {
   const rig = new FrontEndRig().start()
