@@ -21,6 +21,7 @@ let cluster: ClusterProcesses
 let browser: Browser
 let page: Page
 let turn = 0
+let auditReceipt: string
 
 /** Each request goes to the next broker. */
 async function call(method: string, path: string, body?: unknown, key = keys.alice) {
@@ -87,7 +88,7 @@ beforeAll(async () => {
   await call('POST', '/v1/topics/orders/records', [1235, 1236].map(order))
   await call('POST', `${QUEUES}/mail/purge`, undefined, keys.operator)
   await call('PUT', `${QUEUES}/audit`, { inFlightMax: 1 })
-  await receive('audit')
+  auditReceipt = await receive('audit')
   await call('DELETE', '/v1/topics/invoices', undefined, keys.operator)
   await signIn(keys.alice)
 })
@@ -124,6 +125,10 @@ test('tells what happened to an order', async () => {
 })
 
 test('tells why a queue is slow', async () => {
+  // The queue would blame a worker that has been silent for 15 s instead of its limit.
+  const extend = () => call('POST', `${QUEUES}/audit/extend`, { receipts: [auditReceipt] })
+  await extend()
+  using _heartbeat = setInterval(() => extend().catch(() => {}), 1_000)
   expect(JSON.parse(await cli('queue', 'describe', 'orders', 'audit', '--json'))).toMatchObject({
     waitMs: expect.any(Number),
     oldestLeasedAt: expect.any(String),
