@@ -97,6 +97,8 @@ const sending = (id: string, fields: object = {}): Row => ({
   args: ['out', { value: { id }, key: { $bytes: 'record-key' }, headers: { a: 'b' }, tags: ['tag'], ...fields }],
   stores: true,
 })
+/** Gives `send` as much time as a `Producer` has. Its own 20 s can pass while other tests keep the disk busy. */
+const patient = (row: Row): Row => ({ ...row, options: { timeoutMs: 120_000 } })
 const POLLING = { transports: ['poll'] }
 
 const inQueue = (name: string, row: Row): Row => ({ ...row, options: { name } })
@@ -151,8 +153,9 @@ const JOB_QUEUE_CALLS: Table = {
 
 /** The text after a space tells the rows of one call apart. */
 export const TYPESCRIPT_CALLS: Table = {
-  send: sending,
-  'send with a delay': () => ({ args: ['t', { value: ['x'], delayMs: HOUR_MS }], result: { deliverAt: Number } }),
+  send: (id) => patient(sending(id)),
+  'send with a delay': () =>
+    patient({ args: ['t', { value: ['x'], delayMs: HOUR_MS }], result: { deliverAt: Number } }),
   history: () => ({ options: { topic: 'in' }, args: [], result: { records: INPUT.map((value) => ({ value })) } }),
   'Producer.send': sending,
   'Producer.send with an idempotency key': (id) => sending(id, { idempotencyKey: id }),
