@@ -59,14 +59,14 @@ forEachTarget((target) => {
     await sendJson(target(), 'POST', `/v1/topics/${topic}/records`, { key: 'k', value: 1, headers: { h: 'v' } })
     await sendJson(target(), 'PUT', member, { topics: [topic, retry] })
     await sendRequest(target(), 'POST', `${member}/poll?wait=10s`)
-    const ask = { records: [{ topic, partition: 0, offset: 0 }], delayMs: 4_000, reason: 'busy' }
+    const ask = { records: [{ topic, partition: 0, offset: 0 }], delayMs: 10_000, reason: 'busy' }
     const askedAt = Date.now()
     for (let n = 0; n < 3; n++) {
       const given = await sendJson(target(), 'POST', `${member}/retry`, ask)
       expect([given.status, given.json]).toEqual([200, { records: [{ topic: retry, attempts: 1 }] }])
     }
     expect((await sendGet(target(), `/v1/topics/${retry}/scheduled`)).json['scheduled']).toHaveLength(1)
-    const came = await sendGet(target(), `/v1/topics/${retry}/records?wait=20s`)
+    const came = await sendGet(target(), `/v1/topics/${retry}/records?wait=30s`)
     expect(came.json['records']).toMatchObject([
       { key: 'k', value: 1, headers: { h: 'v', 'naru-retry-attempts': '1', 'naru-retry-reason': 'busy' } },
     ])

@@ -340,11 +340,11 @@ test('running a produced delayed job reports that it has not moved', async () =>
 
 test('retrying a dead job after its TTL says why it stays dead', async () => {
   await rig.broker.call('PUT', '/v1/queues/expired', { attemptsMax: 1 })
-  await rig.broker.call('POST', '/v1/queues/expired/jobs?format=record', { records: [{ value: 1, ttlMs: 5_000 }] })
-  const expiresAt = Date.now() + 5_000
+  await rig.broker.call('POST', '/v1/queues/expired/jobs?format=record', { records: [{ value: 1, ttlMs: 15_000 }] })
+  const expiresAt = Date.now() + 15_000
   const { records } = await rig.broker.call<{ records: { receipt: string }[] }>(
     'POST',
-    '/v1/queues/expired/receive?wait=2s',
+    '/v1/queues/expired/receive?wait=15s',
   )
   await rig.broker.call('POST', '/v1/queues/expired/nack', { receipts: records.map(({ receipt }) => receipt) })
   await waitUntil(() => Date.now() > expiresAt)

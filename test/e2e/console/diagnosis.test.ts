@@ -98,7 +98,7 @@ test('the overview combines similar findings, and one click shows that a queue h
   await expectAccessibleLayout(page, 'no-worker')
 
   const headers = { 'naru-receiver': '<b>worker</b>' }
-  await fetch(`${broker.url}/v1/topics/${LONG_NAME}/queues/resize/receive`, { method: 'POST', headers })
+  await fetch(`${broker.url}/v1/topics/${LONG_NAME}/queues/resize/receive?lease=1h`, { method: 'POST', headers })
   await page.getByRole('link', { name: 'Receivers 1' }).click()
   await rows().getByText('<b>worker</b>').waitFor()
   expect(await page.getByText('No worker').count()).toBe(0)

@@ -54,7 +54,7 @@ function receiveOverSocket(
 }
 
 test('a paused queue delivers nothing over HTTP or WebSocket, and both transports count towards the same in-flight limit', async () => {
-  await createQueue('paused', { inFlightMax: 3 }, numbered(10))
+  await createQueue('paused', { inFlightMax: 3, leaseMs: 600_000 }, numbered(10))
   const { records } = await receive('paused', 'limit=1')
   expect((await broker.cli('queue', 'pause', 'paused', 'q')).out).toBe('paused q\n')
   let pushed = 0

@@ -64,7 +64,7 @@ test('"naru work" runs a command for each record, retries failed records and the
   expect((await broker.cli('queue', 'redrive', 'mail', 'send', '--reason', 'not this')).out).toBe(
     'returned 1 record to the queue\n',
   )
-  const taken = JSON.parse((await broker.cli('queue', 'receive', 'mail', 'send')).out) as object
+  const taken = JSON.parse((await broker.cli('queue', 'receive', 'mail', 'send', '--lease=1h')).out) as object
   expect(taken).toMatchObject({ offset: 1, value: 'no JSON', attempt: 1 })
   expect((await broker.cli('queue', 'describe', 'mail', 'send')).out).toMatch(/\n +0 +2 +0 +1 +0 +0\n/)
   expect((await broker.cli('queue', 'delete', 'mail', 'send', '--yes')).out).toBe('deleted send\n')

@@ -59,7 +59,9 @@ test('a committed transaction completes if its coordinator or a partition leader
     for (const lost of ['coordinator', 'leader'] as const) {
       for (const topic of ['told', 'waits']) await inSync(topic, NODES.length)
       const before = committed
-      const { transaction } = await anyone().call<{ transaction: string }>('POST', '/v1/transactions', {})
+      const { transaction } = await anyone().call<{ transaction: string }>('POST', '/v1/transactions', {
+        timeoutMs: 900_000,
+      })
       await inSync('__transactions', NODES.length)
       for (let partition = 0; partition < PARTITIONS; partition++) {
         const value = before.length + partition

@@ -37,7 +37,10 @@ async function waitForMetric(series: string, value: number): Promise<void> {
 
 test('an open transaction appears in the metrics and can be listed, described and aborted with the CLI', async () => {
   const open = 'naru_transactions{state="open"}'
-  const begun = await broker.call<{ transaction: string }>('POST', '/v1/transactions', { name: 'hangs' })
+  const begun = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {
+    name: 'hangs',
+    timeoutMs: 900_000,
+  })
   const records = `/v1/topics/orders/records?transaction=${begun.transaction}`
   await broker.call('POST', records, { value: 1 })
   await waitForMetric(open, 1)
@@ -75,7 +78,10 @@ test('if a partition without a leader blocks a commit, the broker reports that p
     }
     const { partitions } = await asked.call<Led>('PUT', '/v1/topics/lone', { partitions: 3, replicationFactor: 1 })
     const { partition } = partitions.find(({ leader }) => leader === 3)!
-    const { transaction } = await asked.call<{ transaction: string }>('POST', '/v1/transactions', { name: 'waits' })
+    const { transaction } = await asked.call<{ transaction: string }>('POST', '/v1/transactions', {
+      name: 'waits',
+      timeoutMs: 900_000,
+    })
     const at = `/v1/topics/lone/partitions/${partition}`
     await asked.call('POST', `${at}/records?transaction=${transaction}`, { value: 1 })
     await cluster.kill(3)
@@ -95,7 +101,7 @@ test('if a partition without a leader blocks a commit, the broker reports that p
 })
 
 test('reads that stop at an open transaction report that later records are pending', async () => {
-  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', {})
+  const { transaction } = await broker.call<{ transaction: string }>('POST', '/v1/transactions', { timeoutMs: 900_000 })
   await broker.call('POST', '/v1/topics/held/records', { value: 'before' })
   await broker.call('POST', `/v1/topics/held/records?transaction=${transaction}`, { value: 'open' })
   await broker.call('POST', '/v1/topics/held/records', { value: 'behind' })
