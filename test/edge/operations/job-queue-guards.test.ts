@@ -1,6 +1,7 @@
 // A queue with one name drops only true duplicates, and neither takes nor deletes a topic that has another purpose.
 
 import { expect, spyOn, test } from 'bun:test'
+import { FetchService } from '../../../src/core/data/fetch/index.ts'
 import { submitTopicChange } from '../../../src/edge/operations/changes/topic-changes.ts'
 import { ErasureRig } from './erasure-rig.ts'
 import { FrontEndRig } from './front-end-rig.ts'
@@ -306,22 +307,40 @@ test.each(['', '&delay=1h'])(
   },
 )
 
-test.each([
-  ['PUT', 'topics/plain/queues/q', { push: { url: 'https://example.com/hook' } }],
-  ['PUT', 'schedules/tick', { cron: '* * * * *', topic: 'mail', record: { value: 1 }, ifWaiting: 'skip' }],
-])('%s %s waits for coordinators that are still loading', (method, path, body) => {
-  const rig = new FrontEndRig().start()
-  rig.http('PUT', 'topics/plain')
-  rig.http('PUT', 'queues/mail', {})
-  const { survey } = rig.broker.changes
-  const collect = survey.collect.bind(survey)
-  const loadedAtMs = rig.broker.monotonicMs() + 2_000
-  using _ = spyOn(survey, 'collect').mockImplementation(async (...args) => ({
-    ...(await collect(...args)),
-    isComplete: rig.broker.monotonicMs() >= loadedAtMs,
-  }))
-  expect(rig.http(method, path, body).code).toBeUndefined()
-})
+/** Makes each call of a method take two seconds longer. */
+function slowDown({ clock }: FrontEndRig, owner, method: string) {
+  const ask = owner[method]
+  return spyOn(owner, method).mockImplementation(async function (this: unknown, ...args) {
+    await new Promise<void>((resolve) => clock.wakeAt(clock.monotonic() + 2_000, resolve))
+    return ask.apply(this, args)
+  })
+}
+
+const SURVEY_DELAYS: Record<string, (rig: FrontEndRig) => Disposable> = {
+  'coordinators that are still loading'({ broker }) {
+    const { survey } = broker.changes
+    const collect = survey.collect.bind(survey)
+    const loadedAtMs = broker.monotonicMs() + 2_000
+    return spyOn(survey, 'collect').mockImplementation(async (...args) => ({
+      ...(await collect(...args)),
+      isComplete: broker.monotonicMs() >= loadedAtMs,
+    }))
+  },
+  'a coordinator that is always slow': (rig) => slowDown(rig, rig.broker.schedules.crons, 'describeRecords'),
+  'a leader that is always slow': (rig) => slowDown(rig, FetchService.prototype, 'statuses'),
+}
+
+for (const [cause, delay] of Object.entries(SURVEY_DELAYS))
+  test.each([
+    ['PUT', 'topics/plain/queues/q', { push: { url: 'https://example.com/hook' } }],
+    ['PUT', 'schedules/tick', { cron: '* * * * *', topic: 'mail', record: { value: 1 }, ifWaiting: 'skip' }],
+  ])(`%s %s waits for ${cause}`, (method, path, body) => {
+    const rig = new FrontEndRig().start()
+    rig.http('PUT', 'topics/plain')
+    rig.http('PUT', 'queues/mail', {})
+    using _ = delay(rig)
+    expect(rig.http(method, path, body).code).toBeUndefined()
+  })
 
 test.each(['mail', 'mail.mail.dead'])('a queue is not created while the uses of topic %s are unknown', (topic) => {
   const rig = new FrontEndRig().start()
