@@ -316,6 +316,7 @@ function slowDown({ clock }: FrontEndRig, owner, method: string) {
   })
 }
 
+const PUSH = { url: 'https://example.com/hook' }
 const SURVEY_DELAYS: Record<string, (rig: FrontEndRig) => Disposable> = {
   'coordinators that are still loading'({ broker }) {
     const { survey } = broker.changes
@@ -332,7 +333,7 @@ const SURVEY_DELAYS: Record<string, (rig: FrontEndRig) => Disposable> = {
 
 for (const [cause, delay] of Object.entries(SURVEY_DELAYS))
   test.each([
-    ['PUT', 'topics/plain/queues/q', { push: { url: 'https://example.com/hook' } }],
+    ['PUT', 'topics/plain/queues/q', { push: PUSH }],
     ['PUT', 'schedules/tick', { cron: '* * * * *', topic: 'mail', record: { value: 1 }, ifWaiting: 'skip' }],
   ])(`%s %s waits for ${cause}`, (method, path, body) => {
     const rig = new FrontEndRig().start()
@@ -340,6 +341,21 @@ for (const [cause, delay] of Object.entries(SURVEY_DELAYS))
     rig.http('PUT', 'queues/mail', {})
     using _ = delay(rig)
     expect(rig.http(method, path, body).code).toBeUndefined()
+  })
+
+for (const [cause, delay] of Object.entries(SURVEY_DELAYS))
+  test.each([
+    ['beside one that omits its tags', ['PUT', 'topics/plain/queues/all', { push: PUSH }], 'tags'],
+    ['that would push the history', ['POST', 'topics/plain/records', { value: 1 }], 'push all records'],
+  ] as [string, Call, string][])(`a tagged push queue %s is refused despite ${cause}`, (_, setUp, reason) => {
+    const rig = new FrontEndRig().start()
+    rig.http('PUT', 'topics/plain')
+    rig.http(...setUp)
+    using _delay = delay(rig)
+    expect(rig.http('PUT', 'topics/plain/queues/q', { push: PUSH, tags: ['ann'] })).toMatchObject({
+      code: 'queue-differs',
+      detail: expect.stringContaining(reason),
+    })
   })
 
 test.each(['mail', 'mail.mail.dead'])('a queue is not created while the uses of topic %s are unknown', (topic) => {
