@@ -128,7 +128,7 @@ test('tells why a queue is slow', async () => {
   // The queue would blame a worker that has been silent for 15 s instead of its limit.
   const extend = () => call('POST', `${QUEUES}/audit/extend`, { receipts: [auditReceipt] })
   await extend()
-  using _heartbeat = setInterval(() => extend().catch(() => {}), 1_000)
+  using _heartbeat = setInterval(() => void extend().catch(() => {}), 1_000)
   expect(JSON.parse(await cli('queue', 'describe', 'orders', 'audit', '--json'))).toMatchObject({
     waitMs: expect.any(Number),
     oldestLeasedAt: expect.any(String),
