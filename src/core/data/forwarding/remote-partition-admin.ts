@@ -49,6 +49,7 @@ export class RemotePartitionAdmin {
   async statuses(
     { id: topicId, name, partitions }: TopicImage,
     isRemote: (partition: number) => boolean,
+    timeoutMs = STATUS_TIMEOUT_MS,
   ): Promise<ReadonlyMap<number, PartitionStatus>> {
     const { peers, locator } = this.#context
     const leaders = new Set<number>()
@@ -58,7 +59,7 @@ export class RemotePartitionAdmin {
     }
     const statuses = new Map<number, PartitionStatus>()
     const requests = Array.from(leaders, (leader) =>
-      peers.request(leader, STATUS_TIMEOUT_MS, (id) => ({ kind: 'ask-status', id, topicId })),
+      peers.request(leader, timeoutMs, (id) => ({ kind: 'ask-status', id, topicId })),
     )
     for (const response of await Promise.all(requests)) {
       if (response?.kind !== 'status-told') continue
