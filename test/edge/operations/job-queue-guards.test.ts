@@ -358,6 +358,30 @@ for (const [cause, delay] of Object.entries(SURVEY_DELAYS))
     })
   })
 
+test('a push queue is created with one survey, and not while its history is unknown', () => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', 'topics/plain')
+  const put = (queue: string, fields = {}) =>
+    rig.http('PUT', `topics/plain/queues/${queue}`, { push: PUSH, tags: ['ann'], ...fields })
+  using surveys = spyOn(rig.broker.changes.survey, 'collectAll')
+  expect(put('a').code).toBeUndefined()
+  expect(surveys).toHaveBeenCalledTimes(1)
+  using _ = spyOn(FetchService.prototype, 'statuses').mockResolvedValue(new Map())
+  expect(put('b')).toMatchObject({ code: 'loading', outcome: 'none', detail: expect.stringContaining('"from"') })
+  expect(put('b', { from: 'latest' }).code).toBeUndefined()
+  expect(rig.http('PUT', 'topics/plain/queues/pulled', {}).code).toBeUndefined()
+})
+
+test('a complete survey gives leaders a whole round, and tries again after two rounds without an answer', () => {
+  const rig = new FrontEndRig().start()
+  rig.http('PUT', 'topics/plain')
+  const never = () => new Promise<never>(() => {})
+  using statuses = spyOn(FetchService.prototype, 'statuses').mockImplementationOnce(never)
+  using _ = spyOn(rig.broker.schedules.crons, 'describeRecords').mockImplementationOnce(never)
+  expect(rig.http('PUT', 'topics/plain/queues/q', { push: PUSH }).code).toBeUndefined()
+  expect(statuses.mock.calls[0][1]).toBe(3_000)
+})
+
 test.each(['mail', 'mail.mail.dead'])('a queue is not created while the uses of topic %s are unknown', (topic) => {
   const rig = new FrontEndRig().start()
   rig.http('PUT', `topics/${topic}`)
