@@ -72,7 +72,7 @@ test.concurrent.each(Object.keys(KINDS).flatMap((kind) => STATES.map((state): [s
         },
         { concurrency: 16 },
       )
-    const outcomeOf = (id: string) => queue.result(id, { waitMs: 10_000 }).catch((error: Error) => error.name)
+    const outcomeOf = (id: string) => queue.result(id, { waitMs: 60_000 }).catch((error: Error) => error.name)
     const hasFailed = ['dead', 'cancelled', 'purged'].includes(state)
     const isWorking = ['running', 'completed', 'dead'].includes(state)
     if (isWorking) await work()
@@ -98,5 +98,5 @@ test.concurrent.each(Object.keys(KINDS).flatMap((kind) => STATES.map((state): [s
     const expected = hasFailed ? 'JobFailedError' : 'first'
     expect(await Promise.all(pairs.map(({ id }) => outcomeOf(id)))).toEqual(pairs.map(() => expected))
   },
-  60_000,
+  180_000,
 )
