@@ -1,7 +1,7 @@
 // Checks the rules for job endings one by one, without a broker. `endings.test.ts` checks them together.
 
 import { expect, test } from 'bun:test'
-import { classifyJob } from '../../../../../src/core/services/queues/ids/job-ending.ts'
+import { classifyJob, inferAttempts } from '../../../../../src/core/services/queues/ids/job-ending.ts'
 import {
   type EndingRange,
   isEndingRange,
@@ -23,6 +23,7 @@ import {
 import { encodeBitmapPage } from '../../../../../src/core/services/queues/machine/stored/offset-bitmap.ts'
 import { QueueState } from '../../../../../src/core/services/queues/machine/state/queue.ts'
 import { readyState } from '../../../../../src/core/services/queues/machine/stored/unacknowledged-record.ts'
+import { attemptsOfResult } from '../../../../../src/core/services/queues/results/job-result-record.ts'
 import {
   BatchBuilder,
   createEmptyBatch,
@@ -128,6 +129,37 @@ test.each<[string, Given, object]>([
   }
   const { state, ending, outcome } = classifyJob(bunCodec, queueWith(given), job, job.isCurrent)
   expect(state === 'finished' ? [...Object.values(ending!), outcome].join(' ').trim() : state).toBe(answer)
+})
+
+test.each<[string, Given, object, number | undefined]>([
+  ['expired', {}, {}, 0],
+  ['filtered', {}, {}, 0],
+  ['completed', {}, {}, undefined],
+  ['unknown', { nextOffset: 0 }, {}, undefined],
+  ['cancelled', {}, CANCELLED, 0],
+  ['cancelled', { nextOffset: 1 }, {}, 0],
+  ['cancelled', {}, { partition: 2 }, 0],
+  ['cancelled', { nextOffset: 2 }, {}, undefined],
+  ['purged', { ranges: '0-3:purged-waiting@99' }, {}, 0],
+  ['purged', { ranges: '0-3:purged-waiting' }, {}, undefined],
+  ['purged', { ranges: '0-3:purged@99' }, {}, 1],
+  ['purged', { ranges: '0-3:purged@99', deadLetterExpired: true }, {}, undefined],
+  ['purged', { ranges: '0-3:purged@99' }, { terms: { waitsFor: {} } }, undefined],
+])('the attempts of a job that is %s, given %j and %j, are %p', (cause, given, fields, attempts) => {
+  const job = { partition: 0, offset: 1, isCancelled: false, terms: {}, ...fields }
+  expect(inferAttempts(queueWith(given), job as never, cause as never)).toBe(attempts)
+})
+
+test.each<[object, number | undefined]>([
+  [{ run: null }, undefined],
+  [{ run: null, cancellation: 'idle' }, 0],
+  [{ run: { attempts: 2 } }, 2],
+  [{}, undefined],
+  [{ isFailure: true }, 0],
+  [{ text: '{"status":"completed","value":null,"mergedInto":"a"}' }, 0],
+])('the attempts of a result with %j are %p', (fields, attempts) => {
+  const result = { text: '{"status":"completed"}', run: { attempts: 0 }, isFailure: false, cancellation: null }
+  expect(attemptsOfResult({ ...result, ...fields } as never)).toBe(attempts)
 })
 
 const moveTo = (nextOffset: number, partition = 0) => ({ records: [{ kind: 'place', partition, nextOffset }] })
