@@ -1,6 +1,6 @@
 // A new queue needs `from` if it would run finished jobs again or push a history, and merges without dropping a last value.
 
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { KeepingRig } from './keeping-rig.ts'
 
 const PUSH = { push: { url: 'https://example.com/hook' } }
@@ -27,6 +27,41 @@ test.each([
   )
   expect(rig.http('GET', 'topics/t/queues/typo').ok).toBe(isCreated)
   expect(rig.http('PUT', 'topics/t/queues/q', first).ok).toBe(true)
+})
+
+test('a queue that shares only one of its tags with a finished queue needs from', () => {
+  const rig = new KeepingRig().start()
+  rig.call('PUT', 'topics/t/queues/q', { tags: ['a'] })
+  rig.add('t', 'a1', { tags: ['a'] })
+  rig.serveQueue('topics/t/queues/q')
+  expect(rig.http('PUT', 'topics/t/queues/both', { tags: ['a', 'b'] }).detail).toContain('run the jobs again')
+})
+
+const RECORDS = [{ kind: 'records', count: 1 }]
+const LATEST = { ...PUSH, from: 'latest' }
+
+test.each<[object | null, object, object[], string | null]>([
+  [null, PUSH, [], 'state "tags"'],
+  [null, LATEST, [], 'state "tags"'],
+  [null, { ...PUSH, tags: [] }, [], 'state "from"'],
+  [null, { ...PUSH, tags: ['a'] }, [], 'state "from"'],
+  [null, { ...PUSH, tags: [] }, RECORDS, 'push all records'],
+  [null, { ...LATEST, tags: [] }, RECORDS, null],
+  [null, { ...LATEST, tags: ['a'] }, RECORDS, null],
+  [{}, PUSH, [], 'state "tags"'],
+  [{ tags: ['a'] }, PUSH, RECORDS, null],
+  [{ tags: ['a'] }, { ...PUSH, tags: [] }, RECORDS, null],
+  [PUSH, PUSH, RECORDS, null],
+])('a queue with %j that gets %j, while a survey finds only %j, is told: %p', (before, settings, uses, remedy) => {
+  const rig = new KeepingRig().start()
+  rig.call('PUT', 'topics/t')
+  if (before !== null) rig.call('PUT', 'topics/t/queues/q', before)
+  const usage = { uses, isComplete: false, hasKafkaListener: false }
+  using _ = spyOn(rig.broker.changes.survey, 'collectAll').mockResolvedValue(usage)
+  expect(rig.http('PUT', 'topics/t/queues/q', settings)).toMatchObject(
+    remedy === null ? { ok: true } : { outcome: 'none', detail: expect.stringContaining(remedy) },
+  )
+  expect(JSON.stringify(rig.http('GET', 'topics/t/queues/q')).includes('example.com')).toBe(remedy === null)
 })
 
 test.each([
