@@ -540,6 +540,20 @@ describe('a job runs as it was asked to', () => {
     expect(putSchedule(rig, 'nightly?movesFrom=mail', { topic: 'reports' }).topic).toBe('reports')
   })
 
+  test.each([
+    ['did not exist', () => ({ kind: 'unknown-cron', name: 'nightly' })],
+    ['had another topic', ({ cron }) => ({ cron: { ...cron, topic: 'reports' } })],
+  ])('a move replaces no schedule that %s when the access was checked', (_, earlier) => {
+    const rig = start()
+    putSchedule(rig, 'nightly')
+    const { crons } = rig.broker.schedules
+    const found = rig.run(crons.get('nightly'))
+    const lookup = spyOn(crons, 'get').mockResolvedValue(earlier(found))
+    expect(putSchedule(rig, 'nightly?movesFrom=mail', { topic: 'reports' }).code).toBe('invalid')
+    lookup.mockRestore()
+    expect(rig.http('GET', 'schedules/nightly').topic).toBe('mail')
+  })
+
   test('deleting a queue keeps a key store that is older than it', () => {
     const rig = new FrontEndRig().start().create('mail.results', 1, { keyIndex: 'on' })
     rig.pass(10)
