@@ -23,6 +23,9 @@ test.each([
       clients,
       bytesPerS,
       isOver(elapsedMs, all) {
+        // All frames end together, so a slow disk makes some `busy`. Those writers retry, but a closed one counts as refused.
+        if (storedMin === clients)
+          for (const [i, one] of all.entries()) if (one.isRefused && !one.isClosed) all[i] = one.retry()
         stored = all.filter((one) => one.hasRecord).length
         refused = all.filter((one) => !one.hasRecord && one.isRefused).length
         return stored + refused === clients || (elapsedMs >= 15_000 && stored >= storedMin) || elapsedMs >= 120_000
