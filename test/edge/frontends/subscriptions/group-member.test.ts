@@ -3,6 +3,7 @@
 import { expect, mock, spyOn, test } from 'bun:test'
 import { FetchSession } from '../../../../src/core/data/fetch/index.ts'
 import { ReadableReplica } from '../../../../src/core/data/replicas/read-replica.ts'
+import { override } from '../kafka/kafka-rig.ts'
 import { ANONYMOUS_CALLER, type FakeSocket, SubscriptionRig } from './subscription-rig.ts'
 
 interface JoinOptions {
@@ -398,6 +399,58 @@ test("a static member's partitions stay reserved until a member with the same st
   back.hangUp()
   rig.pass(60_000)
   expect(assignedPartitions(bob)).toEqual([0, 1])
+})
+
+/** Ends the leaderships of a topic without waking its readers, which therefore still refer to the old replicas. */
+function endLeaderships({ broker }: SubscriptionRig, topic: string): Disposable {
+  const stack = new DisposableStack()
+  for (const replica of broker.route(broker.image.topicNamed(topic)!.id)!.replicas)
+    stack.use(override(replica, { endReason: 'lead-ended' }))
+  return stack
+}
+
+function storedOffsets(rig: SubscriptionRig): number[] {
+  return rig.clock.run(rig.broker.groups.readOffsets({ group: 'g' })).offsets.map(({ nextOffset }) => nextOffset)
+}
+
+test('a commit just after a change of leader is stored', () => {
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
+  using _ = endLeaderships(rig, 't')
+  ann.ask({ op: 'commit', id: 'c', sub: 's', cursor: ann.last('records')!.cursor })
+  expect([ann.last('ok'), storedOffsets(rig)]).toEqual([{ op: 'ok', id: 'c' }, [2, 2]])
+})
+
+test('a change of leader releases no revoked partition whose records are uncommitted', () => {
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
+  const bob = joinGroup(rig, 'bob')
+  {
+    using _ = endLeaderships(rig, 't')
+    ann.ask({ op: 'commit', id: 'c', sub: 's', offsets: [] })
+  }
+  rig.pass(1_000)
+  expect(assignedPartitions(bob)).toEqual([])
+})
+
+test.each([
+  [{ kind: 'delete-topic', name: 'u' }],
+  [{ kind: 'retire-partition', name: 'u', partition: 1, afterMs: 1_000 }],
+])('during a revocation, a commit that includes a partition which is gone after %j completes it', (removal) => {
+  const rig = createTwoPartitionRig()
+  rig.createTopic('u', 2)
+  rig.produce('u', ['u1'], 1)
+  const topics = ['t', 'u']
+  const ann = joinGroup(rig, 'ann', { topics, assignor: 'range' })
+  const { cursor } = ann.last('records')!
+  const bob = joinGroup(rig, 'bob', { topics, assignor: 'range' })
+  endLeaderships(rig, 'u')
+  rig.clock.run(rig.broker.submit(removal))
+  rig.pass(10_000)
+  expect(assignedPartitions(bob)).toEqual([])
+  expect(ann.ask({ op: 'commit', id: 'c', sub: 's', cursor })).toContainEqual({ op: 'ok', id: 'c' })
+  rig.pass(1_000)
+  expect([assignedPartitions(bob).includes(1), bob.values('s')]).toEqual([true, []])
 })
 
 test('a member keeps consuming its other topic if one of two topics is deleted', () => {

@@ -2,7 +2,8 @@
 // committed offset and whether the partition is revoked. It filters out client commits that make no progress. The group
 // coordinator decides whether a commit is valid.
 
-import type { TopicId } from '../../../../core/foundation/base/index.ts'
+import { isPartitionRemoved, type TopicId } from '../../../../core/foundation/base/index.ts'
+import type { ClusterImage } from '../../../../core/cluster/metadata/index.ts'
 import type { CursorEntry, FetchPosition } from '../../../../core/data/contracts/index.ts'
 import type { Assignment, OffsetCommit } from '../../../../core/services/groups/index.ts'
 
@@ -35,19 +36,25 @@ interface PartitionProgress {
 }
 
 export class AssignedPartitions {
+  readonly #broker: { readonly image: ClusterImage }
   #partitions = new Map<string, PartitionProgress>()
   /** Last committed offset of each released partition, so that a repeated commit can be ignored. */
   readonly #releasedOffsets = new Map<string, number>()
 
+  constructor(broker: { readonly image: ClusterImage }) {
+    this.#broker = broker
+  }
+
   /** True if any record has been sent but not committed. */
   get hasUncommittedRecords(): boolean {
-    for (const progress of this.#partitions.values()) if (hasUncommitted(progress)) return true
+    for (const progress of this.#partitions.values()) if (this.#hasUncommitted(progress)) return true
     return false
   }
 
   /** True if the client has committed all records that it received from the revoked partitions. */
   get isRevokedFullyCommitted(): boolean {
-    for (const progress of this.#partitions.values()) if (progress.isRevoked && hasUncommitted(progress)) return false
+    for (const progress of this.#partitions.values())
+      if (progress.isRevoked && this.#hasUncommitted(progress)) return false
     return true
   }
 
@@ -139,7 +146,7 @@ export class AssignedPartitions {
           : this.#partitions.get(partitionKey(topicId, partition))
       const id = progress?.topicId ?? topicId
       // Skip the entry if its topic is unknown or has been deleted.
-      if (id === null || progress?.position.reader.isRemoved === true) continue
+      if (id === null || (progress !== undefined && this.#isDeleted(progress))) continue
       const known = progress?.committedOffset ?? this.#releasedOffsets.get(partitionKey(id, partition)) ?? -1
       if (offset > known) offsets.push({ topicId: id, partition, nextOffset: offset, leaderEpoch: epoch })
     }
@@ -170,10 +177,16 @@ export class AssignedPartitions {
     for (const progress of this.#partitions.values()) if (progress.partition === partition) return progress
     return undefined
   }
-}
 
-function hasUncommitted({ position, committedOffset, deliveredOffset }: PartitionProgress): boolean {
-  return committedOffset < deliveredOffset && !position.reader.isRemoved
+  #hasUncommitted(progress: PartitionProgress): boolean {
+    return progress.committedOffset < progress.deliveredOffset && !this.#isDeleted(progress)
+  }
+
+  /** The reader cannot tell, because it also counts as removed after a change of leader. */
+  #isDeleted({ topicId, partition }: PartitionProgress): boolean {
+    const topic = this.#broker.image.topicById(topicId)
+    return topic === null || isPartitionRemoved(topic, partition)
+  }
 }
 
 function createProgress(key: string, position: FetchPosition): PartitionProgress {
