@@ -1,6 +1,7 @@
 // A new queue needs `from` if it would run finished jobs again or push a history, and merges without dropping a last value.
 
 import { expect, spyOn, test } from 'bun:test'
+import { override } from '../frontends/kafka/kafka-rig.ts'
 import { KeepingRig } from './keeping-rig.ts'
 
 const PUSH = { push: { url: 'https://example.com/hook' } }
@@ -35,6 +36,18 @@ test('a queue that shares only one of its tags with a finished queue needs from'
   rig.add('t', 'a1', { tags: ['a'] })
   rig.serveQueue('topics/t/queues/q')
   expect(rig.http('PUT', 'topics/t/queues/both', { tags: ['a', 'b'] }).detail).toContain('run the jobs again')
+})
+
+test('the records of a new leader count before it knows that they are committed', () => {
+  const rig = new KeepingRig().start()
+  rig.call('PUT', 'topics/t', { partitions: 1 })
+  rig.add('t', 'a1 a2')
+  const replica = rig.broker.route(rig.broker.image.topicNamed('t')!.id)!.replica(0)!
+  using _ = override(replica, { status: { ...replica.status, highWatermark: 0, epochStart: 2 } })
+  expect(rig.http('PUT', 'topics/t/queues/q', PUSH).detail).toContain('push all records')
+  expect(rig.call('DELETE', 'topics/t?dryRun=true').effects).toContainEqual(
+    expect.objectContaining({ message: expect.stringContaining('(up to 2)') }),
+  )
 })
 
 const RECORDS = [{ kind: 'records', count: 1 }]
