@@ -3,7 +3,7 @@
 // after each wait. The caller ends the poll exactly once, with `prepareToSend` or `end`. Until then the member counts
 // as alive, up to its requested wait time.
 
-import { limits } from '../../foundation/base/index.ts'
+import { limits, type PartitionLoss } from '../../foundation/base/index.ts'
 import type { ClaimOffsetsCommand, Membership, PolledOffsetRange } from './machine/commands.ts'
 import type { FetchPosition } from '../../data/contracts/index.ts'
 import type { FetchSession } from '../../data/fetch/index.ts'
@@ -71,6 +71,11 @@ export class MemberPoll {
     const { positions } = this.session
     if (positions.length <= limits.POLL_PARTITIONS_MAX) return true
     return this.#hasMoved(position, positions.indexOf(position)) || !this.isFull
+  }
+
+  /** The accepted data losses that a position takes into account. A later one makes the poll changed. */
+  lossesOf({ topic, reader }: FetchPosition): readonly PartitionLoss[] {
+    return this.#losses.before.losses(topic.id, reader.partition)
   }
 
   /** Whether the response has reached its partition limit. */

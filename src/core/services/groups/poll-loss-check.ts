@@ -5,20 +5,20 @@ import { isResuming, lossEpochOf, type TopicId } from '../../foundation/base/ind
 import type { ClusterImage } from '../../cluster/metadata/index.ts'
 
 export class PollLossCheck {
-  readonly #before: ClusterImage
+  /** The metadata from before the poll's positions were decided. */
+  readonly before: ClusterImage
   readonly #routes: { readonly image: ClusterImage }
 
-  /** `before` is the metadata from before the poll's positions were decided. */
   constructor(before: ClusterImage, routes: { readonly image: ClusterImage }) {
-    this.#before = before
+    this.before = before
     this.#routes = routes
   }
 
   /** Whether the partition has resumed after a loss since the poll began. */
   hasResumed(topicId: TopicId, partition: number): boolean {
     const { image } = this.#routes
-    if (image === this.#before) return false
-    return lossEpochOf(image.losses(topicId, partition)) !== lossEpochOf(this.#before.losses(topicId, partition))
+    if (image === this.before) return false
+    return lossEpochOf(image.losses(topicId, partition)) !== lossEpochOf(this.before.losses(topicId, partition))
   }
 
   /** Whether the poll's position may be wrong. The leader can resume before this broker has learned of it. */

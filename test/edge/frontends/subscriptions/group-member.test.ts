@@ -1,8 +1,11 @@
 // Tests WebSockets as group members: partition assignment, handover and offset commits.
 
 import { expect, mock, spyOn, test } from 'bun:test'
+import { limits } from '../../../../src/core/foundation/base/index.ts'
 import { FetchSession } from '../../../../src/core/data/fetch/index.ts'
 import { ReadableReplica } from '../../../../src/core/data/replicas/read-replica.ts'
+import { PollLossCheck } from '../../../../src/core/services/groups/poll-loss-check.ts'
+import { GroupCoordinatorClient } from '../../../../src/edge/operations/coordinator/group-coordinator-client.ts'
 import { override } from '../kafka/kafka-rig.ts'
 import { ANONYMOUS_CALLER, type FakeSocket, SubscriptionRig } from './subscription-rig.ts'
 
@@ -451,6 +454,140 @@ test.each([
   expect(ann.ask({ op: 'commit', id: 'c', sub: 's', cursor })).toContainEqual({ op: 'ok', id: 'c' })
   rig.pass(1_000)
   expect([assignedPartitions(bob).includes(1), bob.values('s')]).toEqual([true, []])
+})
+
+/** Makes the metadata say that partition 0 has resumed at `offset` after a loss of the records that ann has read. */
+function acceptLoss({ broker }: SubscriptionRig, offset: number): Disposable {
+  const { id, partitions } = broker.image.topicNamed('t')!
+  const loss = { epoch: partitions[0].leaderEpoch + 1, offset }
+  return override(broker.image, { losses: (topicId, partition) => (topicId === id && partition === 0 ? [loss] : []) })
+}
+
+test.each([
+  [0, ['a', 'b']],
+  [1, ['b']],
+  [2, []],
+])('after a loss that resumes at offset %d, a member reads %j again, and only once', (offset, again) => {
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
+  commitAll(rig, ann)
+  using _ = acceptLoss(rig, offset)
+  const bob = joinGroup(rig, 'bob')
+  bob.ask({ op: 'unsubscribe', id: 'u', sub: 's' })
+  rig.pass(1_000)
+  expect([assignedPartitions(ann), ann.values('s').slice(4)]).toEqual([[0, 1], again])
+})
+
+/** Returns a member that has received `a` to `d` with all of its credit. `repoll` makes it begin a new poll. */
+function exhaustedMember() {
+  const rig = new SubscriptionRig()
+  rig.createTopic('t')
+  rig.produce('t', ['a', 'b', 'c', 'd'])
+  const ann = joinGroup(rig, 'ann', { credit: { records: 4, bytes: 10_000 } })
+  const repoll = () => {
+    using _ = spyOn(PollLossCheck.prototype, 'hasResumed').mockReturnValueOnce(true)
+    ann.ask({ op: 'credit', sub: 's', records: 0, bytes: 0 })
+  }
+  const commit = (fields: object) => ann.ask({ op: 'commit', id: 'c', sub: 's', ...fields })
+  const readOn = () => {
+    ann.ask({ op: 'credit', sub: 's', records: 10, bytes: 0 })
+    rig.pass(1_000)
+    return ann.values('s').slice(4).join('')
+  }
+  return { rig, ann, cursor: ann.last('records')!.cursor, repoll, commit, readOn }
+}
+const bare = (nextOffset: number) => ({ offsets: [{ topic: 't', partition: 0, nextOffset }] })
+
+test.each([
+  ['the old cursor', null, 1, 'bcdef'],
+  ['a kept offset', 1, 1, 'bcdef'],
+  ['a lost offset', 4, 1, 'bcdef'],
+  ['an offset beyond the lost ones', 5, 5, 'f'],
+])('after a loss, a commit of %s (%p) stores %d, and the member then reads %p', (_, offset, stored, read) => {
+  const { rig, cursor, repoll, commit, readOn } = exhaustedMember()
+  rig.produce('t', ['e', 'f'])
+  using _loss = acceptLoss(rig, 1)
+  repoll()
+  commit(offset === null ? { cursor } : bare(offset))
+  expect([storedOffsets(rig), readOn()]).toEqual([[stored], read])
+})
+
+test('after a loss, a member commits the reused offsets again', () => {
+  const { rig, repoll, commit, readOn } = exhaustedMember()
+  commit(bare(4))
+  using _ = acceptLoss(rig, 1)
+  repoll()
+  expect(readOn()).toBe('bcd')
+  for (const offset of [2, 4]) {
+    commit(bare(offset))
+    expect(storedOffsets(rig)).toEqual([offset])
+  }
+})
+
+test('a member that joins after a loss skips no new record for a cursor from before it', () => {
+  const { rig, ann, cursor } = exhaustedMember()
+  ann.ask({ op: 'unsubscribe', id: 'u', sub: 's' })
+  using _ = acceptLoss(rig, 2)
+  const bob = joinGroup(rig, 'bob', { credit: { records: 0, bytes: 10_000 } })
+  bob.ask({ op: 'commit', id: 'c', sub: 's', cursor })
+  bob.ask({ op: 'credit', sub: 's', records: 10, bytes: 0 })
+  expect(bob.values('s')).toEqual(['c', 'd'])
+})
+
+test('a member that joins after a trim is told of the records that its group has missed', () => {
+  const { rig, ann, commit } = exhaustedMember()
+  commit(bare(1))
+  ann.ask({ op: 'unsubscribe', id: 'u', sub: 's' })
+  rig.clock.run(rig.broker.trim('t', 0, 3))
+  expect(joinGroup(rig, 'bob').last('reset')).toMatchObject({ from: 1, to: 3 })
+})
+
+test('after a second loss, an offset of the first lost range still skips no new record', () => {
+  const { rig, repoll, commit, readOn } = exhaustedMember()
+  using _ = acceptLoss(rig, 2)
+  repoll()
+  const [first] = rig.broker.image.losses(rig.broker.image.topicNamed('t')!.id, 0)
+  using _second = override(rig.broker.image, { losses: () => [{ epoch: first.epoch + 1, offset: 1 }] })
+  repoll()
+  commit(bare(4))
+  expect(readOn()).toBe('bcd')
+})
+
+test('a member that has committed every kept record stays in its group after a loss', () => {
+  const { rig, ann, repoll, commit } = exhaustedMember()
+  commit(bare(1))
+  rig.clock.run(rig.broker.trim('t', 0, 4))
+  using _ = acceptLoss(rig, 1)
+  repoll()
+  ann.ask({ op: 'credit', sub: 's', records: 10, bytes: 0 })
+  rig.pass(2 * limits.GROUP_POLL_MS_DEFAULT)
+  expect([ann.closed, memberNames(rig)]).toEqual([null, ['ann']])
+})
+
+test('a commit that is in flight during a loss skips no new record', () => {
+  const { rig, cursor, repoll, commit, readOn } = exhaustedMember()
+  const reply = Promise.withResolvers()
+  using _commit = spyOn(GroupCoordinatorClient.prototype, 'commit').mockReturnValueOnce(reply.promise)
+  commit({ cursor })
+  using _loss = acceptLoss(rig, 1)
+  repoll()
+  reply.resolve({ kind: 'committed' })
+  rig.settle()
+  expect(readOn()).toBe('bcd')
+})
+
+test.each([
+  [3, undefined],
+  [4, undefined],
+  [5, 5],
+])('a new poll after a trim to offset %d resets a member that has read four records to %p', (start, to) => {
+  const { rig, ann, repoll, commit, readOn } = exhaustedMember()
+  commit(bare(1))
+  rig.produce('t', ['e', 'f'])
+  rig.clock.run(rig.broker.trim('t', 0, start))
+  repoll()
+  expect(readOn()).toBe(start === 5 ? 'f' : 'ef')
+  expect(ann.last('reset')?.to).toBe(to)
 })
 
 test('a member keeps consuming its other topic if one of two topics is deleted', () => {

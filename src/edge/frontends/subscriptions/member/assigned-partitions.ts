@@ -2,10 +2,15 @@
 // committed offset and whether the partition is revoked. It filters out client commits that make no progress. The group
 // coordinator decides whether a commit is valid.
 
-import { isPartitionRemoved, type TopicId } from '../../../../core/foundation/base/index.ts'
+import {
+  firstReusedOffset,
+  isPartitionRemoved,
+  lossEpochOf,
+  type TopicId,
+} from '../../../../core/foundation/base/index.ts'
 import type { ClusterImage } from '../../../../core/cluster/metadata/index.ts'
 import type { CursorEntry, FetchPosition } from '../../../../core/data/contracts/index.ts'
-import type { Assignment, OffsetCommit } from '../../../../core/services/groups/index.ts'
+import type { Assignment, MemberPoll, OffsetCommit } from '../../../../core/services/groups/index.ts'
 
 type MemberOffsetCommit = OffsetCommit & { readonly leaderEpoch: number | null }
 
@@ -32,6 +37,10 @@ interface PartitionProgress {
    */
   deliveredOffset: number
   committedOffset: number
+  /** The offsets refer to the log after the accepted data loss of this epoch. */
+  lossEpoch: number
+  /** The offsets of the sent records that such losses have discarded. */
+  lost: { readonly from: number; readonly until: number } | null
   isRevoked: boolean
 }
 
@@ -64,23 +73,27 @@ export class AssignedPartitions {
   }
 
   /**
-   * Takes over the positions of a new fetch session, and advances them past the records that were already sent. Returns
+   * Takes over the positions of a new poll, and advances them past the records that were already sent. Returns
    * the partitions that were added and those that were removed.
    */
-  adopt(positions: readonly FetchPosition[]): { assigned: AssignedPartitionOffset[]; gone: MemberPartition[] } {
+  adopt(poll: MemberPoll): { assigned: AssignedPartitionOffset[]; gone: MemberPartition[] } {
     const before = this.#partitions
     const assigned: AssignedPartitionOffset[] = []
     this.#partitions = new Map()
-    for (const position of positions) {
+    for (const position of poll.session.positions) {
       const { topic, reader, offset } = position
       const key = partitionKey(topic.id, reader.partition)
       const known = before.get(key)
       before.delete(key)
       if (known === undefined) assigned.push({ topic: topic.name, partition: reader.partition, nextOffset: offset })
-      const progress = known ?? createProgress(key, position)
+      const losses = poll.lossesOf(position)
+      const progress = known ?? createProgress(key, position, lossEpochOf(losses))
       progress.position = position
+      const reusedOffset = firstReusedOffset(losses, progress.lossEpoch)
+      progress.lossEpoch = lossEpochOf(losses)
+      if (reusedOffset < progress.sentOffset) rewindProgress(progress, reusedOffset)
       // Do not report the skipped offsets twice. The client was notified when this member first read past them.
-      if (known !== undefined && position.offset <= progress.sentOffset) position.jump = null
+      else if (known !== undefined && position.offset <= progress.sentOffset) position.jump = null
       position.offset = Math.max(position.offset, progress.sentOffset)
       this.#partitions.set(key, progress)
       this.#releasedOffsets.delete(key)
@@ -148,7 +161,8 @@ export class AssignedPartitions {
       // Skip the entry if its topic is unknown or has been deleted.
       if (id === null || (progress !== undefined && this.#isDeleted(progress))) continue
       const known = progress?.committedOffset ?? this.#releasedOffsets.get(partitionKey(id, partition)) ?? -1
-      if (offset > known) offsets.push({ topicId: id, partition, nextOffset: offset, leaderEpoch: epoch })
+      const nextOffset = progress === undefined ? offset : this.#limitToKeptRecords(progress, offset, epoch)
+      if (nextOffset > known) offsets.push({ topicId: id, partition, nextOffset, leaderEpoch: epoch })
     }
     return offsets
   }
@@ -157,11 +171,13 @@ export class AssignedPartitions {
    * Updates the committed offsets after a successful commit. Returns true if the commit goes beyond the records that
    * were sent. The reader must then seek forward.
    */
-  recordCommit(offsets: readonly OffsetCommit[]): boolean {
+  recordCommit(offsets: readonly MemberOffsetCommit[]): boolean {
     let isMoved = false
-    for (const { topicId, partition, nextOffset } of offsets) {
+    for (const { topicId, partition, nextOffset: offset, leaderEpoch } of offsets) {
       const progress = this.#partitions.get(partitionKey(topicId, partition))
       if (progress === undefined) continue
+      // The member may have been rewound while the commit was in flight.
+      const nextOffset = this.#limitToKeptRecords(progress, offset, leaderEpoch)
       progress.committedOffset = Math.max(progress.committedOffset, nextOffset)
       isMoved ||= nextOffset > progress.sentOffset
       progress.sentOffset = Math.max(progress.sentOffset, nextOffset)
@@ -178,6 +194,14 @@ export class AssignedPartitions {
     return undefined
   }
 
+  /** Lowers a commit of records that an accepted data loss has discarded, so that it skips no unsent new record. */
+  #limitToKeptRecords(progress: PartitionProgress, offset: number, epoch: number | null): number {
+    const { topicId, partition, sentOffset, lost } = progress
+    if (offset <= sentOffset) return offset
+    if (epoch === null) return lost !== null && offset <= lost.until ? lost.from : offset
+    return Math.min(offset, firstReusedOffset(this.#broker.image.losses(topicId, partition), epoch))
+  }
+
   #hasUncommitted(progress: PartitionProgress): boolean {
     return progress.committedOffset < progress.deliveredOffset && !this.#isDeleted(progress)
   }
@@ -189,7 +213,14 @@ export class AssignedPartitions {
   }
 }
 
-function createProgress(key: string, position: FetchPosition): PartitionProgress {
+function rewindProgress(progress: PartitionProgress, offset: number): void {
+  progress.lost = { from: offset, until: Math.max(progress.sentOffset, progress.lost?.until ?? 0) }
+  progress.sentOffset = offset
+  progress.deliveredOffset = Math.min(progress.deliveredOffset, offset)
+  progress.committedOffset = Math.min(progress.committedOffset, offset)
+}
+
+function createProgress(key: string, position: FetchPosition, lossEpoch: number): PartitionProgress {
   const { topic, reader, offset } = position
   const partitions = { topicId: topic.id, topic: topic.name, partition: reader.partition }
   return {
@@ -199,6 +230,8 @@ function createProgress(key: string, position: FetchPosition): PartitionProgress
     sentOffset: offset,
     deliveredOffset: offset,
     committedOffset: offset,
+    lossEpoch,
+    lost: null,
     isRevoked: false,
   }
 }
