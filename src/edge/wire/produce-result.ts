@@ -1,11 +1,10 @@
 // Formats the result of a produce request for HTTP and WebSocket responses: the offsets per partition and the cursor
 // after them. Partial failures include the same fields, so that the client can resume.
 
-import type { TopicId } from '../../core/foundation/base/index.ts'
+import { type TopicId, writeCursor } from '../../core/foundation/base/index.ts'
 import type { Broker } from '../../core/broker/index.ts'
 import type { PartitionProduceResult } from '../../core/data/contracts/index.ts'
 import type { ProduceOutcome } from '../../core/data/produce/index.ts'
-import { writeCursor } from './cursor.ts'
 import type { RequestOutcome, Problem } from './problems/problem.ts'
 
 /** Returns the fields of a produce response that say where the records are, as JSON text. */

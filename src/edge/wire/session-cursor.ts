@@ -1,9 +1,9 @@
 // Encodes the position of a fetch session as a cursor for its client.
 
+import { type CursorPosition, PLAIN_CURSOR_BYTES_MAX, writeCursor } from '../../core/foundation/base/index.ts'
 import { lastReadEpoch } from '../../core/data/contracts/index.ts'
 import { type FetchSession, StateSession } from '../../core/data/fetch/index.ts'
 import { writeStateSuffix } from './state-start.ts'
-import { type CursorPosition, PLAIN_CURSOR_BYTES_MAX, writeCursor } from './cursor.ts'
 
 /**
  * Maximum number of partitions in a plain cursor. A session with more partitions uses the packed cursor format. Brokers

@@ -1,7 +1,12 @@
 import { expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
-import { type TopicId, topicIdFromRandomBytes } from '../../../src/core/foundation/base/index.ts'
-import { type CursorPosition, Problem, readCursor, writeCursor } from '../../../src/edge/wire/index.ts'
+import {
+  type TopicId,
+  topicIdFromRandomBytes,
+  type CursorPosition,
+  writeCursor,
+} from '../../../src/core/foundation/base/index.ts'
+import { Problem, readCursor } from '../../../src/edge/wire/index.ts'
 
 const topicId = fc.uint8Array({ minLength: 20, maxLength: 20 }).map(topicIdFromRandomBytes)
 const positionArbitrary = fc.record({

@@ -1,6 +1,5 @@
 export type { CoordinatorRefusal, NotCoordinatorRefusal } from './coordinator-refusal.ts'
 export {
-  type CursorEntry,
   type DispatchFilter,
   type RecordFilter,
   lastReadEpoch,
@@ -56,3 +55,4 @@ export type {
   KeyWriteResult,
 } from './key-operations.ts'
 export { coordinatorNodeOf } from './coordinator-refusal.ts'
+export type { CursorEntry } from '../../foundation/base/index.ts'

@@ -1,7 +1,7 @@
 // Converts consumer group state to API views, with topic names instead of ids and ISO 8601 times. A recently deleted
 // topic no longer has a name, so any state that a group still has for it is omitted.
 
-import { limits } from '../../../../core/foundation/base/index.ts'
+import { limits, writeCursor } from '../../../../core/foundation/base/index.ts'
 import type {
   DescribedGroup,
   GroupPartitionPosition,
@@ -14,7 +14,6 @@ import type {
 } from '../../../../core/services/groups/index.ts'
 import type { ClusterImage } from '../../../../core/cluster/metadata/index.ts'
 import {
-  writeCursor,
   type AssignmentView,
   type GroupMembershipView,
   type GroupPartitionView,

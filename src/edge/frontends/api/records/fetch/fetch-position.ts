@@ -1,5 +1,6 @@
 // Serializes the position that a fetch has reached, either as the end of a JSON response or as response headers.
 
+import { writeCursor } from '../../../../../core/foundation/base/index.ts'
 import type { CursorEntry, FetchPosition } from '../../../../../core/data/contracts/index.ts'
 import { type FetchSession, StateSession } from '../../../../../core/data/fetch/index.ts'
 import {
@@ -8,7 +9,6 @@ import {
   refusalToProblem,
   toOffsetResetView,
   servingBrokerIds,
-  writeCursor,
 } from '../../../../wire/index.ts'
 
 /**

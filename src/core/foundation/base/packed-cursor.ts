@@ -6,12 +6,25 @@
 // `offset - offsetBase + 1`, or 0 if the cursor omits the partition. The second is `epoch - epochBase + 1`, or 0 if the
 // epoch is unknown. The header determines the length of `digits`, so a truncated cursor is always detected.
 
-import { limits, type TopicId } from '../../core/foundation/base/index.ts'
-import type { CursorEntry } from '../../core/data/contracts/index.ts'
+import type { TopicId } from './ids.ts'
+import * as limits from './limits.ts'
 
 export const PACKED_CURSOR_PREFIX = 'p.'
 const DIGITS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-.'
 const PACKED_PATTERN = /^p\.(?:f(\d{1,5})\.)?(\d{1,16})\.([1-9])\.(\d{1,16})\.([1-9])\.(\d{1,5})\.([A-Za-z0-9.-]+)$/
+
+/**
+ * A cursor's position in one partition. `topicId` is null if the user wrote the cursor by hand, which is possible on a
+ * single-topic URL. `epoch` is null if it is unknown.
+ */
+export interface CursorEntry {
+  topicId: TopicId | null
+  partition: number
+  offset: number
+  epoch: number | null
+  /** Number of offsets that were read from this partition by the poll that returned this cursor. */
+  read?: number
+}
 
 type PartitionPosition = Pick<CursorEntry, 'partition' | 'offset' | 'epoch'>
 
