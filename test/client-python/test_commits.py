@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from naru_client import NaruError
 from naru_client._feed import Page
-from naru_client._group_feed import GroupFeed
+from naru_client._group_feed import GroupFeed, _commit_fields
 from naru_client._runtime import call
 
 RECORDS = [{"topic": "t", "partition": 0, "offset": offset} for offset in range(2)]
@@ -48,3 +48,24 @@ def test_a_member_stops_its_heartbeats_and_commits_only_processed_records(proces
     except NaruError as error:
         events.append(error.code)
     assert events == expected
+
+
+@pytest.mark.parametrize(
+    ("places", "topic_ids", "has_ranges", "expected"),
+    [
+        ([("t", 0, 5), ("t", 0, 6)], {"t": "a", "u": "b"}, False, {"cursor": "a_0.7-2.3"}),
+        ([("t", 1, 2), ("u", 0, 0), ("t", 0, 5)], {"t": "a", "u": "b"}, True, {"cursor": "a_0.6-1.3_1.3-1_b_0.1-1.0"}),
+        ([], {"t": "a", "u": "b"}, False, {"offsets": []}),
+        ([("t", 0, 5), ("t", 0, 6)], {}, False, {"offsets": [{"topic": "t", "partition": 0, "nextOffset": 7}]}),
+        (
+            [("t", 0, 5), ("t", 0, 6)],
+            {},
+            True,
+            {"offsets": [{"topic": "t", "partition": 0, "nextOffset": 7, "from": 5}]},
+        ),
+    ],
+)
+def test_a_part_of_a_page_is_committed_with_the_ids_and_epochs_of_its_cursor(places, topic_ids, has_ranges, expected):
+    records = [{"topic": topic, "partition": partition, "offset": offset} for topic, partition, offset in places]
+    page = Page(cursor="a_0.9-4.3_1.4-2_2.8.1_b_0.2-2.0", topic_ids=topic_ids)
+    assert _commit_fields(page, records, has_ranges) == expected

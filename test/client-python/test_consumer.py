@@ -96,6 +96,22 @@ def test_a_consumer_reports_deleted_records_and_continues_after_them(stage):
     assert [(reset["to"], reset["reason"]) for reset in resets] == [(15, "below-log-start")]
 
 
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_a_member_that_stops_within_a_page_of_a_deleted_topic_skips_no_new_record(stage, is_recreated):
+    stage.create_topic(4)
+    with stage.member() as member:
+        for record in member:
+            if record.value == 1:
+                stage.admin.request("DELETE", f"/v1/topics/{stage.topic}")
+                if is_recreated:
+                    stage.create_topic(4)
+                member.stop()
+    assert stage.warnings("commit-failed") == []
+    if not is_recreated:
+        stage.create_topic(4)
+    assert take(stage.member(), 4) == list(range(4))
+
+
 @pytest.mark.parametrize("key", ["ann", "ann@mail.example.org", "ann.example.org"])
 def test_a_consumer_refuses_a_record_key_as_its_credential(stage, key):
     with pytest.raises(ValueError, match=r"^(?!.*\bann\b).*use record_keys"):

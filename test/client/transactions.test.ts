@@ -240,7 +240,8 @@ test('consumer.transact continues with the remaining input topics if one is dele
   await waitForZeroLag(from)
   void consumer.close()
   await done
-  await expectEachOnce(to, 5)
+  // The records that had been read from the deleted topic have their output too.
+  expect((await valuesIn(to)).map(Number).sort()).toEqual([0, 0, 2, 2, 4, 4, 6, 6, 8, 8])
   expect((await fetch(`${fixture.url}/v1/topics/${gone}`)).status).toBe(404)
 })
 

@@ -30,6 +30,8 @@ class Page:
     cursor: str | None = None
     resets: list[dict[str, Any]] = field(default_factory=list)
     is_caught_up: bool = False
+    # The ids by which the cursor of a group's poll names its topics. Version 0.11.0 does not send them.
+    topic_ids: dict[str, str] = field(default_factory=dict)
     # The number of leading records that the application has finished.
     processed: int = 0
     # After this time, the remaining records may belong to another member of the group.
@@ -52,6 +54,7 @@ async def read_page(response: dict[str, Any]) -> Page:
     page = Page(
         response["records"], response["cursor"], response.get("resets", []), response["caughtUp"] and not problems
     )
+    page.topic_ids = response.get("topicIds", {})
     if problems and page.is_finished:
         for problem in problems:
             if not problem["retryable"]:

@@ -12,7 +12,8 @@ import { errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
 import { StopController } from '../stop.ts'
 import type { ClientWarnings } from '../warnings.ts'
-import type { GroupPartition, Membership, PendingCommit } from './membership.ts'
+import { type CommitFields, commitFieldsOf, type PendingCommit } from './commit-cursor.ts'
+import type { GroupPartition, Membership } from './membership.ts'
 import type { PrefetchBuffer } from './prefetch-buffer.ts'
 
 /** Sends a member's messages over one connection. Pending calls reject when the connection ends. */
@@ -20,7 +21,7 @@ export interface MemberChannel {
   /** How long to collect processed records before a commit. */
   readonly commitDelayMs: number
   /** Resolves when the broker has stored the offsets. */
-  commit(commit: PendingCommit): Promise<void>
+  commit(fields: CommitFields): Promise<void>
   /** Tells the broker that the member is active although it has nothing to commit. */
   signalProgress(): void
   /** Tells the broker that the member has stopped processing its revoked partitions. */
@@ -237,7 +238,7 @@ export class GroupMember {
     const commit = this.#takeCommit()
     if (commit === null) return
     try {
-      await this.#track(commit, isInDoubt, channel.commit(commit))
+      await this.#track(commit, isInDoubt, channel.commit(commitFieldsOf(commit)))
     } catch (error) {
       // The member has released the partition, so the broker did execute the request that first carried this commit.
       if (!(isInDoubt && error instanceof NaruError && error.code === 'not-held')) throw error

@@ -4,9 +4,11 @@
 // Each assignment of a partition is identified by an increasing stamp. Records from an earlier assignment are dropped,
 // because the group delivers them to another member.
 
+import type { TopicId } from '../../core/foundation/base/index.ts'
 import type { NaruError } from '../naru-error.ts'
 import type { ConsumedOffsets } from '../producer/transaction.ts'
 import { generateRandomId } from '../random-name.ts'
+import { type BatchSource, commitFieldsOf, type PendingCommit, type ProcessedOffset } from './commit-cursor.ts'
 import type { PrefetchBuffer, RecordBatch } from './prefetch-buffer.ts'
 
 /** A topic partition, as passed to `onAssigned`, `onRevoked` and `onLost`. */
@@ -15,24 +17,10 @@ export interface GroupPartition {
   readonly partition: number
 }
 
-/** The position up to which a partition has been processed. */
-export interface ProcessedOffset extends GroupPartition {
-  /** The offset of the next record to process. */
-  readonly nextOffset: number
-}
-
 /** The offsets of one partition that a batch covers. */
 export interface ConsumedRange extends ProcessedOffset {
   /** The offset of the first record. */
   readonly from: number
-}
-
-/** Processed positions that are waiting to be committed. */
-export interface PendingCommit {
-  /** The cursor of the last batch if all records before that cursor were processed, and null otherwise. */
-  readonly cursor: string | null
-  /** Per-partition offsets, used if only part of a batch was processed. */
-  readonly offsets: readonly ProcessedOffset[]
 }
 
 /** Consumer options for consumer groups. */
@@ -95,6 +83,8 @@ interface PartitionAssignment {
   isRevoked: boolean
   /** The offset after the last processed, uncommitted record, or -1 if there is none. */
   processedOffset: number
+  /** The source of that record. */
+  source: BatchSource | null
 }
 
 /**
@@ -128,6 +118,8 @@ export class Membership {
    * response.
    */
   latestGeneration: number | null = null
+  /** The ids of the topics from which the current connection is sending records, by name. */
+  topicIds: Readonly<Record<string, TopicId>> = {}
   /** Called after a record has been processed. */
   onProcessed: (() => void) | null = null
 
@@ -175,6 +167,11 @@ export class Membership {
 
   // --- called by the feed ---
 
+  /** Returns the source of the records of `topic` that have just arrived with `cursor`. */
+  sourceOf(topic: string, cursor: string): BatchSource | null {
+    return Object.hasOwn(this.topicIds, topic) ? { topicId: this.topicIds[topic], cursor } : null
+  }
+
   /**
    * Adds newly assigned partitions and increments the assignment counter (the stamp). The counter distinguishes their
    * records from records received under earlier assignments.
@@ -184,7 +181,13 @@ export class Membership {
     const since = ++this.#stamp
     for (const { topic, partition } of partitions) {
       const place = { topic, partition }
-      this.#assignments.set(keyOf(topic, partition), { place, since, isRevoked: false, processedOffset: -1 })
+      this.#assignments.set(keyOf(topic, partition), {
+        place,
+        since,
+        isRevoked: false,
+        processedOffset: -1,
+        source: null,
+      })
     }
     this.#lastLookup = null
     this.#scheduleCallback(this.#options.onAssigned, partitions)
@@ -238,9 +241,10 @@ export class Membership {
   /** Returns and clears the positions processed since the last call. Returns null if there are none. */
   takePendingCommit(): PendingCommit | null {
     if (!this.hasPendingCommit) return null
-    const offsets = this.#uncommittedAssignments.map(({ place, processedOffset }) => ({
+    const offsets = this.#uncommittedAssignments.map(({ place, processedOffset, source }) => ({
       ...place,
       nextOffset: processedOffset,
+      source,
     }))
     const done = { cursor: this.#processedCursor, offsets }
     this.#processedCursor = null
@@ -271,8 +275,8 @@ export class Membership {
   }
 
   /** Marks a record as processed. Called when the application requests the next record. */
-  markProcessed(topic: string, partition: number, offset: number, stamp: number): void {
-    if (!this.isAtMostOnce) this.#recordOffset(topic, partition, offset + 1, stamp)
+  markProcessed(topic: string, partition: number, offset: number, stamp: number, source: BatchSource | null): void {
+    if (!this.isAtMostOnce) this.#recordOffset(topic, partition, offset + 1, stamp, source)
     this.onProcessed?.()
   }
 
@@ -281,9 +285,15 @@ export class Membership {
    * first consumed offset, so that the broker can reject the commit if another member has already committed the same
    * records.
    */
-  consumed(offsets: ConsumedRange[]): ConsumedOffsets {
+  consumed(ranges: readonly ConsumedRange[]): ConsumedOffsets {
     const { group, member, generation } = this
-    return { group, member, ...(generation === null ? null : { generation }), offsets }
+    const { cursor, offsets } = commitFieldsOf({ cursor: null, offsets: ranges })
+    return {
+      group,
+      member,
+      ...(generation === null ? null : { generation }),
+      ...(cursor === null ? { offsets } : { cursor }),
+    }
   }
 
   /** Discards all received records. The next poll starts at the group's committed offsets. */
@@ -300,7 +310,7 @@ export class Membership {
     if (this.isTransactional) return
     if (stamp !== this.#stamp || cursor === '') {
       if (!this.isAtMostOnce)
-        for (const one of ranges) this.#recordOffset(one.topic, one.partition, one.nextOffset, stamp)
+        for (const one of ranges) this.#recordOffset(one.topic, one.partition, one.nextOffset, stamp, one.source)
     } else if (!this.isAtMostOnce) {
       this.#clearProcessedOffsets()
       this.#processedCursor = cursor
@@ -319,11 +329,12 @@ export class Membership {
     this.onProcessed?.()
   }
 
-  #recordOffset(topic: string, partition: number, nextOffset: number, stamp: number): void {
+  #recordOffset(topic: string, partition: number, nextOffset: number, stamp: number, source: BatchSource | null): void {
     const assignment = this.#findAssignment(topic, partition)
     if (assignment === null || assignment.since > stamp) return
     if (assignment.processedOffset < 0) this.#uncommittedAssignments.push(assignment)
     assignment.processedOffset = nextOffset
+    assignment.source = source
   }
 
   #clearProcessedOffsets(): void {
@@ -343,12 +354,12 @@ export class Membership {
 }
 
 /** Returns the offsets that a batch covers. Call it before the application gets the batch, because it may change it. */
-export function rangesOf({ topic, records }: RecordBatch): ConsumedRange[] {
+export function rangesOf({ topic, records }: RecordBatch, source: BatchSource | null): ConsumedRange[] {
   const ranges = new Map<number, ConsumedRange & { nextOffset: number }>()
   let range: (ConsumedRange & { nextOffset: number }) | undefined
   for (const { partition, offset } of records) {
     if (range?.partition !== partition) range = ranges.get(partition)
-    if (range === undefined) ranges.set(partition, (range = { topic, partition, from: offset, nextOffset: 0 }))
+    if (range === undefined) ranges.set(partition, (range = { topic, partition, from: offset, nextOffset: 0, source }))
     range.nextOffset = offset + 1
   }
   return [...ranges.values()]

@@ -3,6 +3,7 @@
 
 import { Deque } from '../../core/foundation/base/index.ts'
 import type { StopSignal } from '../stop.ts'
+import type { BatchSource } from './commit-cursor.ts'
 import type { ConsumedRecord } from './consumed-record.ts'
 import { sleep } from '../backoff.ts'
 
@@ -47,7 +48,7 @@ export type PrefetchItem =
    * `stamp` is the value of the member's assignment counter when the batch arrived. `Membership` uses it to drop
    * batches from an earlier partition assignment.
    */
-  | { kind: 'batch'; batch: RecordBatch; bytes: number; stamp: number }
+  | { kind: 'batch'; batch: RecordBatch; bytes: number; stamp: number; source: BatchSource | null }
   | { kind: 'reset'; reset: Reset }
   | { kind: 'state-complete'; cursor: string }
   | { kind: 'interlude'; run: BetweenRecordsCallback }
@@ -204,7 +205,7 @@ export class PrefetchBuffer {
       const cursor = i === topics.size - 1 ? last.batch.cursor : ''
       const all = ([] as ConsumedRecord[]).concat(...items.map(({ batch }) => batch.records))
       const batch = { ...items.at(-1)!.batch, records: all, cursor }
-      return { ...first, batch, bytes: items.reduce((sum, item) => sum + item.bytes, 0) }
+      return { ...items.at(-1)!, batch, bytes: items.reduce((sum, item) => sum + item.bytes, 0) }
     })
   }
 

@@ -5,8 +5,9 @@ import type { Fetched } from '../../../openapi/client/index.ts'
 import { limits } from '../../core/foundation/base/index.ts'
 import { sleep } from '../backoff.ts'
 import type { SuccessfulRequest } from '../brokers.ts'
+import type { CommitFields } from '../consumer/commit-cursor.ts'
 import type { GroupMember, MemberChannel } from '../consumer/group-member.ts'
-import type { PendingCommit, GroupPartition, Membership } from '../consumer/membership.ts'
+import type { GroupPartition, Membership } from '../consumer/membership.ts'
 import { CoordinatorFollower } from '../coordinator-follower.ts'
 import { NaruError } from '../naru-error.ts'
 import { StopController, type StopSignal } from '../stop.ts'
@@ -43,7 +44,7 @@ interface MemberStatus {
   heartbeatMs: number
 }
 
-type PollResponse = Fetched & { generation: number; state: string }
+type PollResponse = Fetched & { generation: number; state: string; topicIds?: Membership['topicIds'] }
 
 /** A request for this member. All such requests are safe to retry. */
 interface Request {
@@ -227,7 +228,7 @@ class HttpMemberSession implements MemberChannel {
     }
   }
 
-  async commit({ cursor, offsets }: PendingCommit): Promise<void> {
+  async commit({ cursor, offsets }: CommitFields): Promise<void> {
     if (cursor !== null) await this.#putOffsets({ cursor })
     if (offsets.length > 0) await this.#putOffsets({ offsets })
   }
@@ -332,6 +333,7 @@ class HttpMemberSession implements MemberChannel {
     // A partition can be assigned and revoked again before the member sees the assignment. Such partitions are added
     // too, because their records may already have arrived.
     if (status !== null) this.#adopt(status, [...status.assignment, ...(status.revoke ?? [])])
+    this.#membership.topicIds = polled.topicIds ?? {}
     bufferOffsetResets(this.#context, polled.resets, polled.cursor)
     bufferResponseRecords(this.#context, polled, response.size, '')
     // The cursor may have advanced past records that were filtered out for this consumer.

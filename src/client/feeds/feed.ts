@@ -88,20 +88,22 @@ export function bufferBatch(
   { inbox, member }: ConsumerTransportContext,
   received: ReceivedRecords,
   bytes: number,
+  responseCursor = received.cursor,
 ): void {
   const { topic, cursor, caughtUp } = received
+  const source = member?.membership.sourceOf(topic, responseCursor) ?? null
   const stamp = member?.membership.stamp ?? 0
   const badAt = received.records.findIndex(({ value }) => value instanceof UnreadableValue)
   if (badAt < 0) {
     const records = received.records.map((record) => toConsumedRecord(record, topic))
-    return inbox.push({ kind: 'batch', batch: { topic, records, cursor, caughtUp }, bytes, stamp })
+    return inbox.push({ kind: 'batch', batch: { topic, records, cursor, caughtUp }, bytes, stamp, source })
   }
   if (badAt > 0) {
     const records = received.records.slice(0, badAt).map((record) => toConsumedRecord(record, topic))
     // A batch that was cut short by a parse error has no cursor of its own. A group member commits explicit offsets for
     // it. A consumer without a group resumes from the cursor before the batch.
     const before = member === null ? (inbox.cursor ?? '') : ''
-    inbox.push({ kind: 'batch', batch: { topic, records, cursor: before, caughtUp: false }, bytes, stamp })
+    inbox.push({ kind: 'batch', batch: { topic, records, cursor: before, caughtUp: false }, bytes, stamp, source })
   }
   inbox.end((received.records[badAt].value as UnreadableValue).error)
 }
@@ -127,7 +129,7 @@ export function bufferResponseRecords(
       cursor: isLast ? cursor : earlierCursor,
       caughtUp: isLast && caughtUp,
     }
-    bufferBatch(context, part, Math.ceil((responseBytes * part.records.length) / records.length))
+    bufferBatch(context, part, Math.ceil((responseBytes * part.records.length) / records.length), cursor)
     start = end
   }
 }

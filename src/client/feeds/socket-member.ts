@@ -1,8 +1,8 @@
 // Sends a group member's messages over a WebSocket, and matches the broker's acknowledgements to them.
 
 import { limits } from '../../core/foundation/base/index.ts'
+import type { CommitFields } from '../consumer/commit-cursor.ts'
 import type { MemberChannel } from '../consumer/group-member.ts'
-import type { PendingCommit } from '../consumer/membership.ts'
 
 /** Less than the shortest session, within which the member must reconnect. */
 const DRAIN_WAIT_MS = limits.GROUP_SESSION_MS_MIN / 2
@@ -23,7 +23,7 @@ export class WebSocketMemberChannel implements MemberChannel {
     this.#send = send
   }
 
-  commit({ cursor, offsets }: PendingCommit): Promise<void> {
+  commit({ cursor, offsets }: CommitFields): Promise<void> {
     return this.#request('commit', { offsets, ...(cursor === null ? null : { cursor }) })
   }
 

@@ -1,8 +1,9 @@
-// A group member on a WebSocket outlives an accepted data loss, and must receive the records that reuse its offsets.
+// A group member outlives an accepted data loss, and its group must receive the records that reuse its offsets.
 
 import { expect, test } from 'bun:test'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { Consumer, Producer } from '../../../src/client/index.ts'
 import { pollUntilTrue, runCliCombined, waitUntil } from '../../support/broker-process.ts'
 import { ClusterProcesses } from '../../support/cluster.ts'
 
@@ -42,4 +43,53 @@ test('a member is told of the loss, and receives every new record', () =>
     expect(values()).toEqual([...numbers(0, 10), ...numbers(100, 20)])
     expect(messages.filter(({ op }) => op === 'reset')).toMatchObject([{ from: 10, to: 0, reason: 'diverged' }])
     socket.close()
+  }))
+
+test('a Consumer that commits lost records from the middle of a batch makes its group skip no new record', () =>
+  ClusterProcesses.run(3, async (cluster) => {
+    const broker = cluster.broker(1)
+    const naru = (command: string) => runCliCombined(...command.split(' '), '--server', broker.url)
+    const produce = (values: number[]) =>
+      broker.call('POST', '/v1/topics/t/records', { records: values.map((value) => ({ value })) })
+    await broker.call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 1 })
+    expect((await naru('cluster reassign t 0 3 --wait 1m')).code).toBe(0)
+    await produce(numbers(0, 10))
+
+    const options = { brokers: broker.url, topics: 't', followLeader: 'none', onWarning: () => {} } as const
+    await using producer = new Producer({ brokers: broker.url })
+    const { promise: lost, resolve: proceed } = Promise.withResolvers<void>()
+    let waiting = 0
+    const handle = async ({ value }) => {
+      if (value !== 2) return
+      waiting++
+      await lost
+    }
+    const ways = ['websocket', 'poll', 'transact']
+    const members = ways.map((group) => {
+      const consumer = new Consumer({ ...options, group, transports: [group === 'websocket' ? group : 'poll'] })
+      const read = async () => {
+        for await (const record of consumer) await handle(record)
+      }
+      const transact = () =>
+        consumer.transact(producer, async ({ records }) => void (await Array.fromAsync(records, handle)))
+      return { consumer, done: group === 'transact' ? transact() : read() }
+    })
+    await waitUntil(() => waiting === ways.length)
+
+    await cluster.kill(3)
+    rmSync(join(cluster.folder, '3'), { recursive: true })
+    await pollUntilTrue(
+      Date.now() + 30_000,
+      async () => (await naru('cluster replace 3 --accept-data-loss')).code === 0,
+    )
+    await produce(numbers(100, 20))
+    for (const { consumer } of members) void consumer.shutdown()
+    proceed()
+    await Promise.all(members.map(({ done }) => done))
+
+    for (const group of ways) {
+      const values = []
+      for await (const { value } of new Consumer({ ...options, group })) if (values.push(value) && value === 119) break
+      expect({ group, values }).toEqual({ group, values: numbers(100, 20) })
+    }
   }))

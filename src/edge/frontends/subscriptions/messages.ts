@@ -56,10 +56,12 @@ export function encodeJoinedMessage(id: string, generation: number): string {
 
 export function encodeAssignedMessage(
   sub: string,
-  partitions: readonly AssignedPartitionOffset[],
+  assigned: readonly AssignedPartitionOffset[],
   generation: number,
 ): string {
-  return JSON.stringify({ op: 'assigned', sub, partitions, generation })
+  const partitions = assigned.map(({ topic, partition, nextOffset }) => ({ topic, partition, nextOffset }))
+  const topicIds = Object.fromEntries(assigned.map(({ topic, topicId }) => [topic, topicId]))
+  return JSON.stringify({ op: 'assigned', sub, partitions, generation, topicIds })
 }
 
 export function encodeRevokedMessage(sub: string, partitions: readonly MemberPartition[], generation: number): string {

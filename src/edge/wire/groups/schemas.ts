@@ -426,6 +426,15 @@ export const GroupMembershipSchema = z
   })
   .openapi('GroupMembership')
 
+export const TopicIdsSchema = z
+  .record(z.string(), z.string())
+  .openapi({ example: { orders: 'k3v7q2m4x6a5b2c7d4ef' } })
+  .describe(
+    'The id of each topic, by name. To commit only some of the records, take the entries of that id from the cursor, ' +
+      'and lower their offsets. Unlike `offsets`, such a cursor cannot apply to a topic that was created again, or to ' +
+      'records that were written after a data loss.',
+  )
+
 export const GroupPollResponseSchema = z
   .object({
     state: MemberState,
@@ -453,6 +462,7 @@ export const GroupPollResponseSchema = z
         'Position in each partition that was read. Empty if the state or assignment of the member has just changed.',
       ),
     resets: OffsetResetListSchema.optional(),
+    topicIds: TopicIdsSchema.optional(),
     plan: AssignmentPlanInputSchema.optional(),
   })
   .openapi('GroupPolled')

@@ -20,6 +20,7 @@ export interface MemberPartition {
 }
 
 export interface AssignedPartitionOffset extends MemberPartition {
+  readonly topicId: TopicId
   readonly nextOffset: number
 }
 
@@ -85,7 +86,8 @@ export class AssignedPartitions {
       const key = partitionKey(topic.id, reader.partition)
       const known = before.get(key)
       before.delete(key)
-      if (known === undefined) assigned.push({ topic: topic.name, partition: reader.partition, nextOffset: offset })
+      if (known === undefined)
+        assigned.push({ topic: topic.name, topicId: topic.id, partition: reader.partition, nextOffset: offset })
       const losses = poll.lossesOf(position)
       const progress = known ?? createProgress(key, position, lossEpochOf(losses))
       progress.position = position
@@ -159,7 +161,8 @@ export class AssignedPartitions {
           : this.#partitions.get(partitionKey(topicId, partition))
       const id = progress?.topicId ?? topicId
       // Skip the entry if its topic is unknown or has been deleted.
-      if (id === null || (progress !== undefined && this.#isDeleted(progress))) continue
+      if (id === null || (progress === undefined ? this.#broker.image.isDeleted(id) : this.#isDeleted(progress)))
+        continue
       const known = progress?.committedOffset ?? this.#releasedOffsets.get(partitionKey(id, partition)) ?? -1
       const nextOffset = progress === undefined ? offset : this.#limitToKeptRecords(progress, offset, epoch)
       if (nextOffset > known) offsets.push({ topicId: id, partition, nextOffset, leaderEpoch: epoch })

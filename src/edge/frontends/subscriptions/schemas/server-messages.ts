@@ -10,6 +10,7 @@ import {
   FetchedRecordSchema,
   offsetResetFields,
   SearchTruncated,
+  TopicIdsSchema,
   TopicNameSchema,
   deduplicationFields,
   ReceivedRecordSchema,
@@ -102,6 +103,7 @@ export const ServerMessageSchema = z
         .min(1)
         .describe('The newly assigned partitions.'),
       generation: Generation,
+      topicIds: TopicIdsSchema,
     }),
     z.strictObject({
       op: z.literal('revoked'),
