@@ -10,7 +10,7 @@ import { limits } from '../../core/foundation/base/index.ts'
 import { sleep } from '../backoff.ts'
 import { errorMessageOf } from '../brokers.ts'
 import { NaruError } from '../naru-error.ts'
-import { StopController } from '../stop.ts'
+import { StopController, type StopSignal } from '../stop.ts'
 import type { ClientWarnings } from '../warnings.ts'
 import { type CommitFields, commitFieldsOf, type PendingCommit } from './commit-cursor.ts'
 import type { GroupPartition, Membership } from './membership.ts'
@@ -36,6 +36,9 @@ const TICK_MS = 1_000
 const BLOCKED_MS = 2 * TICK_MS
 /** How long such an application is held up, so that a commit can reach the broker. */
 const CATCH_UP_MS = 250
+/** How long a closing consumer tries to commit. That covers a planned restart, but not an outage. */
+const FINAL_COMMIT_MS = 5_000
+const FINAL_COMMIT_RETRY_MS = 50
 /** Maximum number of records between two readings of the clock. */
 const CLOCK_STRIDE_MAX = 16
 
@@ -43,6 +46,7 @@ export class GroupMember {
   readonly membership: Membership
   readonly #inbox: PrefetchBuffer
   readonly #warnings: ClientWarnings
+  readonly #closing: StopSignal
   #channel: MemberChannel | null = null
   /** Set while the member is suspended. Calling it lets the consumer loop continue. */
   #endSuspension: (() => void) | null = null
@@ -62,10 +66,11 @@ export class GroupMember {
   #recordsUntilClock = 1
   #clockMs = 0
 
-  constructor(membership: Membership, inbox: PrefetchBuffer, warnings: ClientWarnings) {
+  constructor(membership: Membership, inbox: PrefetchBuffer, warnings: ClientWarnings, closing: StopSignal) {
     this.membership = membership
     this.#inbox = inbox
     this.#warnings = warnings
+    this.#closing = closing
     membership.onProcessed = () => this.#onProcessed()
   }
 
@@ -75,6 +80,11 @@ export class GroupMember {
 
   get isSuspended(): boolean {
     return this.#endSuspension !== null
+  }
+
+  /** Whether the member may still own its partitions, with or without a connection. */
+  get hasSession(): boolean {
+    return this.isAttached || this.isSuspended
   }
 
   // --- called by the transport ---
@@ -120,20 +130,21 @@ export class GroupMember {
     clearInterval(this.#ticker)
     const { sessionMs = limits.GROUP_SESSION_MS_DEFAULT } = this.membership.settings
     const timer = setTimeout(() => this.detach(error), sessionMs)
-    const ended = new Promise<void>((resolve) => {
-      this.#endSuspension = (): void => {
-        this.#endSuspension = null
-        clearTimeout(timer)
-        resolve()
-      }
-    })
+    let wakeLoop = (): void => {}
+    // A closing consumer delivers no further record, so its loop need not wait.
+    const ended = sleep(Infinity, this.#closing, (wake) => (wakeLoop = wake))
+    this.#endSuspension = (): void => {
+      this.#endSuspension = null
+      clearTimeout(timer)
+      wakeLoop()
+    }
     // At-most-once records are already committed, so no other member can get them.
     if (!this.membership.isAtMostOnce) this.#inbox.interrupt(() => ended)
   }
 
   /** Called when the membership has ended with `error`. The member loses its partitions and uncommitted progress. */
   detach(error: unknown): void {
-    if (this.#channel === null && this.#endSuspension === null) return
+    if (!this.hasSession) return
     this.#endSuspension?.()
     if (this.#isUnsentInDoubt) this.#unsent = null
     if (this.#takeCommit() !== null) this.#reportLoss(error)
@@ -166,16 +177,23 @@ export class GroupMember {
   }
 
   /**
-   * Commits all processed records of a closing consumer.
+   * Commits all processed records of a closing consumer, also if it has to reconnect first.
    *
    * @throws {NaruError} `commit-failed`, which is also reported as a warning.
    */
   async commitBeforeClose(): Promise<void> {
     if (this.membership.isAtMostOnce || this.membership.isTransactional) return
-    try {
-      await this.#commit()
-    } catch (error) {
-      throw this.#reportLoss(error)
+    const deadlineMs = Date.now() + FINAL_COMMIT_MS
+    for (;;) {
+      try {
+        return await this.#commit()
+      } catch (error) {
+        if (this.isSuspended && this.#unsent === null && !this.membership.hasPendingCommit) return
+        const isFenced = error instanceof NaruError && error.code === 'fenced'
+        if (isFenced || isRejection(error) || !this.hasSession || Date.now() >= deadlineMs)
+          throw this.#reportLoss(error)
+      }
+      await sleep(FINAL_COMMIT_RETRY_MS, new StopController())
     }
   }
 

@@ -217,7 +217,9 @@ class HttpMemberSession implements MemberChannel {
       stopPolling()
       this.#ended.abort(signal.reason)
     }
+    if (closing.aborted) stopPolling()
     closing.addEventListener('abort', stopPolling)
+    if (signal.aborted) end()
     signal.addEventListener('abort', end)
     try {
       await work()
