@@ -260,6 +260,7 @@ export function brokerMessageDocs(): MessageDocsByName {
         sub: 'billing',
         partitions: [{ topic: 'orders', partition: 0, nextOffset: 1 }],
         generation: 1,
+        topicIds: { orders: 'k3v7q2m4x6a5b2c7d4ef' },
       },
     },
     revoked: {
