@@ -34,3 +34,12 @@ test('a channel waits three seconds for a commit that gets no response', () => {
   jest.advanceTimersByTime(1)
   expect(onDrained).toHaveBeenCalledTimes(1)
 })
+
+test.each([
+  [3, ',"revocation":3'],
+  [undefined, ''],
+])('a release names the revocation %p only if the broker has numbered it', (revocation, field) => {
+  const sent = []
+  new WebSocketMemberChannel('s', (message) => sent.push(JSON.stringify(message))).release(revocation)
+  expect(sent).toEqual([`{"op":"release","id":"release","sub":"s"${field}}`])
+})

@@ -118,7 +118,7 @@ export function clientMessageDocs(): MessageDocsByName {
       description:
         'Confirms that the member has stopped processing its revoked partitions. The member can omit this ' +
         'message if it has committed every record that it received from those partitions.',
-      example: { op: 'release', id: '7', sub: 'billing' },
+      example: { op: 'release', id: '7', sub: 'billing', revocation: 1 },
     },
     unsubscribe: {
       summary: 'Close a subscription',
@@ -268,7 +268,13 @@ export function brokerMessageDocs(): MessageDocsByName {
       description:
         'No more records are sent for these partitions. Commit the offsets of the processed records and send ' +
         '`release`, so that other group members can take over the partitions.',
-      example: { op: 'revoked', sub: 'billing', partitions: [{ topic: 'orders', partition: 0 }], generation: 2 },
+      example: {
+        op: 'revoked',
+        sub: 'billing',
+        partitions: [{ topic: 'orders', partition: 0 }],
+        generation: 2,
+        revocation: 1,
+      },
     },
     produced: {
       summary: 'Confirm produced records',

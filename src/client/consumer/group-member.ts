@@ -24,8 +24,6 @@ export interface MemberChannel {
   commit(fields: CommitFields): Promise<void>
   /** Tells the broker that the member is active although it has nothing to commit. */
   signalProgress(): void
-  /** Tells the broker that the member has stopped processing its revoked partitions. */
-  release(): void
   /** Resolves when the member has left the group. */
   leave(): Promise<void>
 }
@@ -101,13 +99,13 @@ export class GroupMember {
     this.#scheduleCommit()
   }
 
-  /** Releases revoked partitions, after the current record is processed and all processed records are committed. */
-  async revoke(partitions: readonly GroupPartition[]): Promise<void> {
+  /** Calls `release` after the current record is processed and all processed records are committed. */
+  async revoke(partitions: readonly GroupPartition[], release?: () => void): Promise<void> {
     const channel = this.#channel
     await this.membership.revoked(partitions)
     if (channel !== this.#channel) return
     await this.commitOrDiscard()
-    channel?.release()
+    release?.()
   }
 
   /** Calls `send` with the cursor to commit, if any, for a request that commits as well as doing other work. */

@@ -240,10 +240,6 @@ class HttpMemberSession implements MemberChannel {
     this.#putOffsets({ offsets: [] }).catch(() => {})
   }
 
-  release(): void {
-    this.#owesRelease = true
-  }
-
   async leave(): Promise<void> {
     // Send the generation, because another process may have taken over the member name.
     const of = this.#membership.hasExplicitName ? { query: { generation: this.#generation } } : null
@@ -362,7 +358,7 @@ class HttpMemberSession implements MemberChannel {
     if (dropped.length === 0 && (status.revoke ?? []).length === 0) return
     const waiting = new StopController()
     const stopWaiting = (): void => waiting.abort(null)
-    const revoking = this.#member.revoke(dropped)
+    const revoking = this.#member.revoke(dropped, () => (this.#owesRelease = true))
     revoking.then(stopWaiting, stopWaiting)
     this.#ended.addEventListener('abort', stopWaiting)
     while (!waiting.aborted && !this.#ended.aborted) {

@@ -32,8 +32,8 @@ export class WebSocketMemberChannel implements MemberChannel {
     this.#send({ op: 'credit', sub: this.#sub, records: 0, bytes: 0 })
   }
 
-  release(): void {
-    this.#send({ op: 'release', id: 'release', sub: this.#sub })
+  release(revocation: number | undefined): void {
+    this.#send({ op: 'release', id: 'release', sub: this.#sub, revocation })
   }
 
   leave(): Promise<void> {

@@ -64,8 +64,13 @@ export function encodeAssignedMessage(
   return JSON.stringify({ op: 'assigned', sub, partitions, generation, topicIds })
 }
 
-export function encodeRevokedMessage(sub: string, partitions: readonly MemberPartition[], generation: number): string {
-  return JSON.stringify({ op: 'revoked', sub, partitions, generation })
+export function encodeRevokedMessage(
+  sub: string,
+  partitions: readonly MemberPartition[],
+  generation: number,
+  revocation: number,
+): string {
+  return JSON.stringify({ op: 'revoked', sub, partitions, generation, revocation })
 }
 
 export function encodePositionMessage(sub: string, cursor: string, caughtUp: boolean): string {

@@ -113,6 +113,27 @@ test('records of a partition that is released without a commit are redelivered t
   expect(bob.values('s')).toEqual(['x', 'y'])
 })
 
+test('a late release of one revocation does not end the next', () => {
+  const rig = new SubscriptionRig()
+  rig.createTopic('t', 3)
+  for (const partition of [0, 1, 2]) rig.produce('t', ['a'], partition)
+  const ann = joinGroup(rig, 'ann')
+  joinGroup(rig, 'bob')
+  const first = ann.last('revoked')!
+  const eve = joinGroup(rig, 'eve')
+  const offsets = first.partitions.map((one) => ({ ...one, nextOffset: 1 }))
+  ann.ask({ op: 'commit', id: 'c', sub: 's', offsets })
+  rig.settle()
+  const second = ann.last('revoked')!
+  expect(second.partitions).not.toEqual(first.partitions)
+  const release = ({ revocation }) => {
+    expect(ann.ask({ op: 'release', id: 'r', sub: 's', revocation })).toContainEqual({ op: 'ok', id: 'r' })
+    rig.settle()
+    return eve.values('s')
+  }
+  expect([release(first), release(second)]).toEqual([[], ['a']])
+})
+
 test('a partition with no uncommitted records is reassigned immediately', () => {
   const rig = new SubscriptionRig()
   rig.createTopic('t', 2)
@@ -357,6 +378,21 @@ test.each([
   bob.hangUp()
   rig.settle()
   expect(joinGroup(rig, 'eve').values('s').sort(compareAsStrings)).toEqual(['a', 'b', 'c', 'x', 'y'])
+})
+
+test.each(['cursor', 'offsets'])('a commit of a %s with a deleted topic stores the offsets of the other', (form) => {
+  const rig = createTwoPartitionRig()
+  rig.createTopic('u')
+  rig.produce('u', [1])
+  const ann = joinGroup(rig, 'ann', { topics: ['t', 'u'] })
+  const { cursor } = ann.last('records')!
+  const offsets = [['u', 0, 1] as const, ['t', 0, 2] as const, ['t', 1, 2] as const].map(
+    ([topic, partition, nextOffset]) => ({ topic, partition, nextOffset }),
+  )
+  rig.clock.run(rig.broker.submit({ kind: 'delete-topic', name: 'u' }))
+  rig.pass(1_000)
+  const reply = ann.ask({ op: 'commit', id: 'c', sub: 's', ...(form === 'cursor' ? { cursor } : { offsets }) })
+  expect([reply, storedOffsets(rig)]).toEqual([[{ op: 'ok', id: 'c' }], [2, 2]])
 })
 
 test('committing an older cursor succeeds but does not move the offset backwards', () => {

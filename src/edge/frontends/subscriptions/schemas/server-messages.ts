@@ -110,6 +110,7 @@ export const ServerMessageSchema = z
       sub: Sub,
       partitions: z.array(z.strictObject(partitionFields)).min(1).describe('The revoked partitions.'),
       generation: Generation,
+      revocation: z.int().min(1).describe('Number of this revocation in the subscription. Send it with `release`.'),
     }),
     z.strictObject({
       op: z.literal('produced'),
