@@ -1,7 +1,7 @@
 // Tests that a rejected group command has no effect: it writes no record, changes no timer and leaves the group
 // unchanged.
 
-import { beforeEach, describe, expect, test } from 'bun:test'
+import { beforeEach, describe, expect, spyOn, test } from 'bun:test'
 import { limits } from '../../../../../src/core/foundation/base/index.ts'
 import type {
   GroupCommand,
@@ -143,6 +143,19 @@ describe('validation of committed offsets', () => {
     rig.leave('b')
     expectRefusal(commit(null, [offsetAt(4, 5)]), { kind: 'unknown-partition', topicId: ORDERS, partition: 4 })
   })
+
+  test.each([
+    [4, 900, 'committed'],
+    [4, 1_001, 'beyond-end'],
+    [5, 900, 'beyond-end'],
+    [null, 900, 'beyond-end'],
+  ])(
+    'an offset beyond the end with the epoch %p, after a loss of epoch 5 at %d, gets %s',
+    (leaderEpoch, offset, kind) => {
+      using _ = spyOn(rig.topics, 'losses').mockReturnValue([{ epoch: 5, offset }])
+      expect(rig.commit('a', [{ ...offsetAt(1, 1_001), leaderEpoch }]).kind).toBe(kind)
+    },
+  )
 
   test('rejects a committed offset beyond the log end', () => {
     expectRefusal(commit('a', [offsetAt(0, 5), offsetAt(1, 1_001)]), {
