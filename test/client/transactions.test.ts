@@ -245,6 +245,24 @@ test('consumer.transact continues with the remaining input topics if one is dele
   expect((await fetch(`${fixture.url}/v1/topics/${gone}`)).status).toBe(404)
 })
 
+test('a member that has joined again commits no output of its earlier membership, even if the input is deleted', async () => {
+  const [from, to] = await createInputAndOutput(1, 1)
+  const group = `/v1/groups/of-${from}`
+  const members = async () => (await fixture.broker.call('GET', group)).members
+  const errors = []
+  let isJoined = false
+  const options = { onInterrupted: ({ code }) => void errors.push(code), onConnected: () => void (isJoined = true) }
+  const { consumer, done } = startDoubler(from, to, producer, options, async () => {
+    isJoined = false
+    await fixture.broker.call('DELETE', `${group}/members/${(await members())[0].member}`)
+    await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => isJoined)
+    await fixture.broker.call('DELETE', `/v1/topics/${from}`)
+    void consumer.close()
+  })
+  await done
+  expect([errors, await valuesIn(to)]).toEqual([['fenced'], []])
+})
+
 test('a second transactional consumer with the same member name fences the first, and each input record is committed once', async () => {
   const [from, to] = await createInputAndOutput(20, 1)
   let seen = 0
