@@ -37,6 +37,11 @@ test('an offset whose topic id is unknown stays an offset', () => {
   })
 })
 
+test('an offset is committed even if the cursor of its batch is too long for a request', () => {
+  const cursor = `A_${Array.from({ length: 4_000 }, (_, partition) => `${partition}.9.2`).join('_')}`
+  expect(commitFieldsOf({ cursor: null, offsets: [offset(A, 5, 7, cursor)] }).cursor).toBe(expand('A_5.7.2'))
+})
+
 test('a commit for 1,024 partitions fits in a cursor', () => {
   const positions = Array.from({ length: 1024 }, (_, i) => ({ topicId: A, partition: i, offset: 1e12 + i, epoch: i }))
   const cursor = writeCursor(positions, true)

@@ -1,10 +1,10 @@
 // Reads the cursor of a request.
 
-import { type CursorEntry, decodeCursor } from '../../core/foundation/base/index.ts'
+import { type CursorEntry, decodeCursor, limits } from '../../core/foundation/base/index.ts'
 import { Problem } from './problems/problem.ts'
 
 export function readCursor(text: string, parameter = 'cursor'): CursorEntry[] | Problem {
-  const entries = decodeCursor(text)
+  const entries = text.length > limits.CURSOR_BYTES_MAX ? 'is longer than 16 KiB' : decodeCursor(text)
   if (typeof entries !== 'string') return entries
   return new Problem(
     'malformed',

@@ -74,7 +74,6 @@ function writeShortestTopic(positions: readonly CursorPosition[]): string {
 
 /** Returns the entries of a cursor, or its defect as the predicate of a sentence. */
 export function decodeCursor(text: string): CursorEntry[] | string {
-  if (text.length > limits.CURSOR_BYTES_MAX) return 'is longer than 16 KiB'
   const entries: CursorEntry[] = []
   const seen = new Set<string>()
   let topicId: TopicId | null = null
