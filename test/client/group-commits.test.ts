@@ -1,8 +1,9 @@
 // A group member's commit applies only to the log that it has read, and survives a restart of its broker.
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { afterAll, beforeAll, expect, spyOn, test } from 'bun:test'
+import { GroupMember } from '../../src/client/consumer/group-member.ts'
 import { Consumer, Producer } from '../../src/client/index.ts'
-import { waitUntil } from '../support/broker-process.ts'
+import { pollUntilTrue, waitUntil } from '../support/broker-process.ts'
 import { BrokerFixture } from './broker-fixture.ts'
 
 let fixture: BrokerFixture
@@ -153,4 +154,48 @@ test.each(['websocket', 'poll'])('a member that uses %s and finds no broker ends
   await member.stop()
   await fixture.start()
   expect(member.warnings.filter((code) => code === 'commit-failed')).toHaveLength(1)
+})
+
+test.each(['websocket', 'poll'])('an idle member that uses %s ends without a warning during an outage', async (way) => {
+  const name = `t${names++}`
+  await createTopic(name, 'old')
+  const member = startMember(way, name, [name], '')
+  await waitUntil(() => member.seen.includes('old3'))
+  // A stopping broker ends a poll, whose response confirms the commit that it has carried.
+  await pollUntilTrue(Date.now() + 60_000, async () => (await describeGroup(name)).partitions[0].lag === 0)
+  await fixture.broker.stop()
+  await waitUntil(() => member.consumer.transport === null)
+  await member.stop()
+  await fixture.start()
+  expect(member.warnings).not.toContain('commit-failed')
+})
+
+test('a closing member that finds itself removed does not join again', async () => {
+  const name = `t${names++}`
+  await createTopic(name, 'old')
+  const member = startMember('websocket', name, [name])
+  await waitUntil(() => member.seen.includes('old1'))
+  const [{ member: id }] = (await describeGroup(name)).members
+  const { fetch } = globalThis
+  const asked = Promise.withResolvers<void>()
+  const removed = Promise.withResolvers<void>()
+  using _ = spyOn(globalThis, 'fetch').mockImplementation(async (request, init) => {
+    if (String(request.url ?? request).endsWith('/heartbeat')) {
+      asked.resolve()
+      await removed.promise
+    }
+    return fetch(request, init)
+  })
+  using detach = spyOn(GroupMember.prototype, 'detach')
+  using socket = spyOn(globalThis, 'WebSocket')
+  await restartBroker()
+  await asked.promise
+  void member.consumer.shutdown()
+  await fixture.broker.call('DELETE', `/v1/groups/${name}/members/${id}`)
+  removed.resolve()
+  await waitUntil(() => detach.mock.calls.length > 0)
+  expect((await describeGroup(name)).members).toEqual([])
+  await member.stop()
+  expect(socket).not.toHaveBeenCalled()
+  expect(member.warnings).toContain('commit-failed')
 })

@@ -29,6 +29,8 @@ export interface PendingCommit {
   readonly cursor: string | null
   /** The progress beyond that cursor, if only part of a batch was processed. */
   readonly offsets: readonly ProcessedOffset[]
+  /** False if the cursor only passes offsets without a record for this consumer, so that losing it repeats nothing. */
+  readonly hasRecords: boolean
 }
 
 /** The fields of a commit request. */
@@ -38,7 +40,7 @@ export interface CommitFields {
 }
 
 /** Moves each offset whose source is known into the cursor. */
-export function commitFieldsOf({ cursor, offsets }: PendingCommit): CommitFields {
+export function commitFieldsOf({ cursor, offsets }: Omit<PendingCommit, 'hasRecords'>): CommitFields {
   const bare = offsets.filter(({ source }) => source === null).map(({ source: _, ...offset }) => offset)
   if (bare.length === offsets.length) return { cursor, offsets: bare }
   const positions = positionsOf(cursor)

@@ -145,7 +145,7 @@ export class GroupMember {
     if (!this.hasSession) return
     this.#endSuspension?.()
     if (this.#isUnsentInDoubt) this.#unsent = null
-    if (this.#takeCommit() !== null) this.#reportLoss(error)
+    if (this.#takeCommit()?.hasRecords === true) this.#reportLoss(error)
     this.#channel = this.#inFlight = null
     this.#cancelCommitTimer()
     clearInterval(this.#ticker)
@@ -186,7 +186,7 @@ export class GroupMember {
       try {
         return await this.#commit()
       } catch (error) {
-        if (this.isSuspended && this.#unsent === null && !this.membership.hasPendingCommit) return
+        if (this.isSuspended && this.#unsent?.hasRecords !== true && !this.membership.hasPendingRecords) return
         const isFenced = error instanceof NaruError && error.code === 'fenced'
         if (isFenced || isRejection(error) || !this.hasSession || Date.now() >= deadlineMs)
           throw this.#reportLoss(error)
@@ -298,9 +298,11 @@ export class GroupMember {
     const later = this.membership.takePendingCommit()
     this.#unsent = null
     this.#isUnsentInDoubt = false
-    if (earlier === null || later === null || later.cursor !== null) return later ?? earlier
+    if (earlier === null || later === null) return later ?? earlier
+    const hasRecords = earlier.hasRecords || later.hasRecords
+    if (later.cursor !== null) return { ...later, hasRecords }
     const offsets = new Map([...earlier.offsets, ...later.offsets].map((one) => [`${one.topic}/${one.partition}`, one]))
-    return { cursor: earlier.cursor, offsets: [...offsets.values()] }
+    return { cursor: earlier.cursor, offsets: [...offsets.values()], hasRecords }
   }
 
   /** Warns, once per connection, that processed records will be delivered again. */

@@ -105,6 +105,7 @@ export class Membership {
   #processedCursor: string | null = null
   /** The assignments that have processed but uncommitted records. */
   #uncommittedAssignments: PartitionAssignment[] = []
+  #hasPendingRecords = false
   #stamp = 0
   /** Whether this member is registered in the group. The code that runs the broker connection sets it. */
   isJoined = false
@@ -238,6 +239,10 @@ export class Membership {
     return this.#processedCursor !== null || this.#uncommittedAssignments.length > 0
   }
 
+  get hasPendingRecords(): boolean {
+    return this.#hasPendingRecords
+  }
+
   /** Returns and clears the positions processed since the last call. Returns null if there are none. */
   takePendingCommit(): PendingCommit | null {
     if (!this.hasPendingCommit) return null
@@ -246,7 +251,8 @@ export class Membership {
       nextOffset: processedOffset,
       source,
     }))
-    const done = { cursor: this.#processedCursor, offsets }
+    const done = { cursor: this.#processedCursor, offsets, hasRecords: this.#hasPendingRecords }
+    this.#hasPendingRecords = false
     this.#processedCursor = null
     this.#clearProcessedOffsets()
     return done
@@ -314,6 +320,7 @@ export class Membership {
     } else if (!this.isAtMostOnce) {
       this.#clearProcessedOffsets()
       this.#processedCursor = cursor
+      this.#hasPendingRecords = true
     }
     this.onProcessed?.()
   }
@@ -335,6 +342,7 @@ export class Membership {
     if (assignment.processedOffset < 0) this.#uncommittedAssignments.push(assignment)
     assignment.processedOffset = nextOffset
     assignment.source = source
+    this.#hasPendingRecords = true
   }
 
   #clearProcessedOffsets(): void {
