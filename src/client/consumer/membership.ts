@@ -291,8 +291,8 @@ export class Membership {
    * first consumed offset, so that the broker can reject the commit if another member has already committed the same
    * records.
    */
-  consumed(ranges: readonly ConsumedRange[]): ConsumedOffsets {
-    const { group, member, generation } = this
+  consumed(ranges: readonly ConsumedRange[], generation: number | null): ConsumedOffsets {
+    const { group, member } = this
     const { cursor, offsets } = commitFieldsOf({ cursor: null, offsets: ranges })
     return {
       group,
