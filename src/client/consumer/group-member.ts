@@ -186,7 +186,7 @@ export class GroupMember {
       try {
         return await this.#commit()
       } catch (error) {
-        if (this.isSuspended && this.#unsent?.hasRecords !== true && !this.membership.hasPendingRecords) return
+        if (this.hasSession && this.#unsent?.hasRecords !== true && !this.membership.hasPendingRecords) return
         const isFenced = error instanceof NaruError && error.code === 'fenced'
         if (isFenced || isRejection(error) || !this.hasSession || Date.now() >= deadlineMs)
           throw this.#reportLoss(error)
