@@ -7943,7 +7943,7 @@ export type GroupPolled = {
         reason: 'below-log-start' | 'beyond-end' | 'diverged' | 'damaged' | 'topic-recreated';
     }>;
     /**
-     * The id of each topic, by name. To commit only some of the records, take the entries of that id from the cursor, and lower their offsets. Unlike `offsets`, such a cursor cannot apply to a topic that was created again, or to records that were written after a data loss.
+     * The id of each topic, by name. To commit only some of the records, keep only the entries of their partitions in the cursor, and lower their offsets and counts. Unlike `offsets`, such a cursor cannot apply to a topic that was created again, or to records that were written after a data loss.
      */
     topicIds?: {
         [key: string]: string;

@@ -430,8 +430,8 @@ export const TopicIdsSchema = z
   .record(z.string(), z.string())
   .openapi({ example: { orders: 'k3v7q2m4x6a5b2c7d4ef' } })
   .describe(
-    'The id of each topic, by name. To commit only some of the records, take the entries of that id from the cursor, ' +
-      'and lower their offsets. Unlike `offsets`, such a cursor cannot apply to a topic that was created again, or to ' +
+    'The id of each topic, by name. To commit only some of the records, keep only the entries of their partitions in the cursor, ' +
+      'and lower their offsets and counts. Unlike `offsets`, such a cursor cannot apply to a topic that was created again, or to ' +
       'records that were written after a data loss.',
   )
 
