@@ -113,6 +113,30 @@ test('records of a partition that is released without a commit are redelivered t
   expect(bob.values('s')).toEqual(['x', 'y'])
 })
 
+test('a release waits for the commit in flight', () => {
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
+  const bob = joinGroup(rig, 'bob')
+  const { commit } = GroupCoordinatorClient.prototype
+  const sent = Promise.withResolvers<void>()
+  using _ = spyOn(GroupCoordinatorClient.prototype, 'commit').mockImplementationOnce(function (request) {
+    return sent.promise.then(() => commit.call(this, request))
+  })
+  ann.ask({ op: 'commit', id: 'c', sub: 's', offsets: [{ topic: 't', partition: 1, nextOffset: 1 }] })
+  ann.ask({ op: 'release', id: 'r', sub: 's' })
+  rig.pass(1_000)
+  sent.resolve()
+  rig.pass(1_000)
+  expect(bob.values('s')).toEqual(['y'])
+})
+
+test('a hand-written cursor commits only the partitions of the member', () => {
+  const rig = createTwoPartitionRig()
+  const ann = joinGroup(rig, 'ann')
+  expect(ann.ask({ op: 'commit', id: 'c', sub: 's', cursor: '0.2_1.1_7.1' })).toEqual([{ op: 'ok', id: 'c' }])
+  expect(storedOffsets(rig)).toEqual([2, 1])
+})
+
 test('a late release of one revocation does not end the next', () => {
   const rig = new SubscriptionRig()
   rig.createTopic('t', 3)

@@ -157,6 +157,11 @@ describe('validation of committed offsets', () => {
     },
   )
 
+  test('accepts any offset if the log end is unknown', () => {
+    using _ = spyOn(rig.topics, 'highWatermark').mockReturnValue(null)
+    expect(rig.commit('a', [offsetAt(1, 1_001)]).kind).toBe('committed')
+  })
+
   test('rejects a committed offset beyond the log end', () => {
     expectRefusal(commit('a', [offsetAt(0, 5), offsetAt(1, 1_001)]), {
       kind: 'beyond-end',
