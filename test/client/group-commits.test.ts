@@ -54,7 +54,9 @@ function startMember(way: string, group: string, topics: string[], pausesAt = 'o
     if (way !== 'transact') for await (const record of consumer) await handle(record)
     else {
       await using producer = new Producer({ brokers: fixture.url })
-      await consumer.transact(producer, async ({ records }) => void (await Array.fromAsync(records, handle)))
+      await consumer.transact(producer, async ({ records }) => {
+        for (const record of records) await handle(record)
+      })
     }
   }
   const done = run()

@@ -241,7 +241,7 @@ test('consumer.transact continues with the remaining input topics if one is dele
   void consumer.close()
   await done
   // The records that had been read from the deleted topic have their output too.
-  expect((await valuesIn(to)).map(Number).sort()).toEqual([0, 0, 2, 2, 4, 4, 6, 6, 8, 8])
+  expect((await valuesIn(to)).map(Number).sort((a, b) => a - b)).toEqual([0, 0, 2, 2, 4, 4, 6, 6, 8, 8])
   expect((await fetch(`${fixture.url}/v1/topics/${gone}`)).status).toBe(404)
 })
 

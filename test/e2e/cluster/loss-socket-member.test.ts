@@ -71,7 +71,9 @@ test('a Consumer that commits lost records from the middle of a batch makes its 
         for await (const record of consumer) await handle(record)
       }
       const transact = () =>
-        consumer.transact(producer, async ({ records }) => void (await Array.fromAsync(records, handle)))
+        consumer.transact(producer, async ({ records }) => {
+          for (const record of records) await handle(record)
+        })
       return { consumer, done: group === 'transact' ? transact() : read() }
     })
     await waitUntil(() => waiting === ways.length)

@@ -117,10 +117,9 @@ test('a release waits for the commit in flight', () => {
   const rig = createTwoPartitionRig()
   const ann = joinGroup(rig, 'ann')
   const bob = joinGroup(rig, 'bob')
-  const { commit } = GroupCoordinatorClient.prototype
   const sent = Promise.withResolvers<void>()
   using _ = spyOn(GroupCoordinatorClient.prototype, 'commit').mockImplementationOnce(function (request) {
-    return sent.promise.then(() => commit.call(this, request))
+    return sent.promise.then(() => this.commit(request))
   })
   ann.ask({ op: 'commit', id: 'c', sub: 's', offsets: [{ topic: 't', partition: 1, nextOffset: 1 }] })
   ann.ask({ op: 'release', id: 'r', sub: 's' })
