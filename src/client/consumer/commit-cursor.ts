@@ -41,7 +41,7 @@ export interface CommitFields {
 
 /** Moves each offset whose source is known into the cursor. */
 export function commitFieldsOf({ cursor, offsets }: Omit<PendingCommit, 'hasRecords'>): CommitFields {
-  const bare = offsets.filter(({ source }) => source === null).map(({ source: _, ...offset }) => offset)
+  const bare = offsets.flatMap(({ source, ...offset }) => (source === null ? offset : []))
   if (bare.length === offsets.length) return { cursor, offsets: bare }
   const positions = positionsOf(cursor)
   const sources = new Map<string, Map<string, CursorPosition>>()
