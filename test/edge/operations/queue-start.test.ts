@@ -59,6 +59,8 @@ test.each<[object | null, object, object[], string | null]>([
   [null, { ...PUSH, tags: [] }, [], 'state "from"'],
   [null, { ...PUSH, tags: ['a'] }, [], 'state "from"'],
   [null, { ...PUSH, tags: [] }, RECORDS, 'push all records'],
+  [null, { ...PUSH, tags: [] }, [...RECORDS, { kind: 'group', name: 'q' }], 'push all records'],
+  [null, { ...PUSH, tags: [] }, [...RECORDS, { kind: 'queue', name: 'q' }], null],
   [null, { ...LATEST, tags: [] }, RECORDS, null],
   [null, { ...LATEST, tags: ['a'] }, RECORDS, null],
   [{}, PUSH, [], 'state "tags"'],
