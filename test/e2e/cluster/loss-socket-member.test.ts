@@ -9,15 +9,29 @@ import { ClusterProcesses } from '../../support/cluster.ts'
 
 const numbers = (from: number, count: number) => Array.from({ length: count }, (_, i) => from + i)
 
+/** Creates the topic `t` with ten records, whose only replica `acceptLoss` destroys. */
+async function createDoomedTopic(cluster: ClusterProcesses) {
+  const broker = cluster.broker(1)
+  const naru = (command: string) => runCliCombined(...command.split(' '), '--server', broker.url)
+  const produce = (values: number[]) =>
+    broker.call('POST', '/v1/topics/t/records', { records: values.map((value) => ({ value })) })
+  await broker.call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 1 })
+  expect((await naru('cluster reassign t 0 3 --wait 1m')).code).toBe(0)
+  await produce(numbers(0, 10))
+  const acceptLoss = async () => {
+    await cluster.kill(3)
+    rmSync(join(cluster.folder, '3'), { recursive: true })
+    await pollUntilTrue(
+      Date.now() + 30_000,
+      async () => (await naru('cluster replace 3 --accept-data-loss')).code === 0,
+    )
+  }
+  return { broker, produce, acceptLoss }
+}
+
 test('a member is told of the loss, and receives every new record', () =>
   ClusterProcesses.run(3, async (cluster) => {
-    const broker = cluster.broker(1)
-    const naru = (command: string) => runCliCombined(...command.split(' '), '--server', broker.url)
-    const produce = (values: number[]) =>
-      broker.call('POST', '/v1/topics/t/records', { records: values.map((value) => ({ value })) })
-    await broker.call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 1 })
-    expect((await naru('cluster reassign t 0 3 --wait 1m')).code).toBe(0)
-    await produce(numbers(0, 10))
+    const { broker, produce, acceptLoss } = await createDoomedTopic(cluster)
 
     const socket = new WebSocket(`${broker.url.replace('http', 'ws')}/v1/ws`)
     const messages = []
@@ -31,12 +45,7 @@ test('a member is told of the loss, and receives every new record', () =>
     send({ op: 'commit', id: 'c', sub: 's', cursor })
     await waitUntil(() => messages.some(({ op }) => op === 'ok'))
 
-    await cluster.kill(3)
-    rmSync(join(cluster.folder, '3'), { recursive: true })
-    await pollUntilTrue(
-      Date.now() + 30_000,
-      async () => (await naru('cluster replace 3 --accept-data-loss')).code === 0,
-    )
+    await acceptLoss()
     await waitUntil(() => messages.some(({ op }) => op === 'reset'))
     await produce(numbers(100, 20))
     await waitUntil(() => values().at(-1) === 119)
@@ -47,13 +56,7 @@ test('a member is told of the loss, and receives every new record', () =>
 
 test('a Consumer that commits lost records from the middle of a batch makes its group skip no new record', () =>
   ClusterProcesses.run(3, async (cluster) => {
-    const broker = cluster.broker(1)
-    const naru = (command: string) => runCliCombined(...command.split(' '), '--server', broker.url)
-    const produce = (values: number[]) =>
-      broker.call('POST', '/v1/topics/t/records', { records: values.map((value) => ({ value })) })
-    await broker.call('PUT', '/v1/topics/t', { partitions: 1, replicationFactor: 1 })
-    expect((await naru('cluster reassign t 0 3 --wait 1m')).code).toBe(0)
-    await produce(numbers(0, 10))
+    const { broker, produce, acceptLoss } = await createDoomedTopic(cluster)
 
     const options = { brokers: broker.url, topics: 't', followLeader: 'none', onWarning: () => {} } as const
     await using producer = new Producer({ brokers: broker.url })
@@ -78,12 +81,7 @@ test('a Consumer that commits lost records from the middle of a batch makes its 
     })
     await waitUntil(() => waiting === ways.length)
 
-    await cluster.kill(3)
-    rmSync(join(cluster.folder, '3'), { recursive: true })
-    await pollUntilTrue(
-      Date.now() + 30_000,
-      async () => (await naru('cluster replace 3 --accept-data-loss')).code === 0,
-    )
+    await acceptLoss()
     await produce(numbers(100, 20))
     for (const { consumer } of members) void consumer.shutdown()
     proceed()
