@@ -37,7 +37,7 @@ async function killNextJob(stage: JobStage, path = stage.queuePath): Promise<voi
 }
 
 test('every kind of worker handles each dead job through crashes and a broker restart, and no other job', async () => {
-  const dying = ['throw-1', 'fatal-1', 'crash-1', 'fatal-dead-throws', 'fatal-dead-crashes']
+  const dying = ['throw-1', 'fatal-1', 'crash-1', 'fatal-dead-crashes']
   const { promise: restarted, resolve: onRestart } = Promise.withResolvers<void>()
   let readyCount = 0
   const check = async (kind: (typeof WORKER_KINDS)[number]): Promise<void> => {
@@ -55,16 +55,23 @@ test('every kind of worker handles each dead job through crashes and a broker re
     await stage.send(dying, { attemptsMax: 2, backoffMs: [10] })
     if (++readyCount === WORKER_KINDS.length) onRestart(world.brokers.restart())
     await restarted
-    await stage.until(async () => {
-      const [jobs, deaths] = [await stage.describeQueue(), await stage.describeQueue(handlerQueueOf(stage))]
-      return jobs.dead === dying.length + 1 && deaths.completed === jobs.dead
-    })
+    const untilHandled = (count: number): Promise<void> =>
+      stage.until(async () => {
+        const [jobs, deaths] = [await stage.describeQueue(), await stage.describeQueue(handlerQueueOf(stage))]
+        return jobs.dead === count && deaths.completed === count
+      })
+    await untilHandled(dying.length + 1)
+    // This job follows the crashes, which could end the worker before it has reported the handler's failure.
+    await stage.send(['fatal-dead-throws'])
+    await untilHandled(dying.length + 2)
     stage.stopWorkers()
     expect(await exited, stage.errors).toBe(0)
 
     const dead = await new Admin(stage.connection).listQueueRecords(topic, 'run')
     const calls = stage.calls('dead')
-    expect(new Set(calls.map(({ value }) => value)), kind).toEqual(new Set([...dying, 'fatal-first']))
+    expect(new Set(calls.map(({ value }) => value)), kind).toEqual(
+      new Set([...dying, 'fatal-first', 'fatal-dead-throws']),
+    )
     for (const { value, partition, offset, attempts: attempt, reason } of dead)
       expect(
         calls.find((call) => call.value === value),
