@@ -4,6 +4,7 @@
 import { describe, expect, test } from 'bun:test'
 import { fc } from '../../fast-check.ts'
 import {
+  BACKLOG_MESSAGE_BYTES,
   PEER_MESSAGE_BYTES_MAX,
   type PeerMessageSubject,
   PEER_MESSAGE_SUBJECTS,
@@ -278,6 +279,19 @@ describe('peer socket', () => {
     const frames = Array.from(encodePeerFrames(subject, [new Uint8Array(mib << 20)]), (frame) => frame.slice())
     for (const frame of frames.slice(0, count)) socket.onBinary(frame, 0)
     expect(socket.isCongested(1_000)).toBe(is)
+  })
+
+  test.each([...PEER_MESSAGE_SUBJECTS])('both ends see a backlog in a %s message only if it is large', (subject) => {
+    const [sender, receiver] = [0, 1].map(() => createEstablishedSocket(new FakeRawSocket()).socket)
+    const pass = (bytes: number, nowMs: number): number[] => {
+      const parts = [new Uint8Array(bytes)]
+      sender.send(subject, parts, nowMs)
+      for (const frame of encodePeerFrames(subject, parts)) receiver.onBinary(frame.slice(), nowMs + 100)
+      return [sender, receiver].map((socket) => socket.msSinceBacklog(nowMs + 500))
+    }
+    expect(pass(BACKLOG_MESSAGE_BYTES - 100, 1_000)).toEqual([Infinity, Infinity])
+    expect(pass(BACKLOG_MESSAGE_BYTES, 2_000)).toEqual([500, 400])
+    expect(pass(100, 3_000)).toEqual([1_500, 1_400])
   })
 
   test('a peer socket closes with code 1013 if the underlying WebSocket drops an outgoing frame', () => {

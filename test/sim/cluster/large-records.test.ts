@@ -115,6 +115,23 @@ testScenario('forty readers on a follower share one transfer of each record, and
   expect([new Set(scenario.finish(readers)), scenario.sentRecords('place')]).toEqual([new Set([1]), 2])
 })
 
+for (const [from, to] of [
+  ['leader', 'follower'],
+  ['follower', 'leader'],
+] as const)
+  testScenario(`a read waits behind the ordinary messages that the ${from} sends for subscribers`, (scenario) => {
+    scenario.finish([scenario.write(1)])
+    scenario.pass(6_000)
+    scenario.setTransferMs(1_000)
+    const { peers } = scenario.cluster.brokers[scenario.brokers.indexOf(scenario[from])].life!
+    const nodeId = scenario.brokers.indexOf(scenario[to]) + 1
+    // Each message needs 100 ms, so the link is not congested, but its queue stays three seconds long.
+    const send = (): boolean => peers.send(nodeId, 'bulk', 'subscriber', [new Uint8Array(RECORD_BYTES / 10)])
+    for (let i = 0; i < 30; i++) send()
+    for (let i = 1; i <= 150; i++) void scenario.cluster.sleep(100 * i).then(send)
+    expect(scenario.finish([scenario.read(0)])).toEqual([0])
+  })
+
 testScenario('records are sent one at a time, and stay cached only within the limits of size and age', (scenario) => {
   scenario.finish([scenario.write(3)])
   scenario.setTransferMs(1_000)

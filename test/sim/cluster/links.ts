@@ -10,6 +10,7 @@
 import { concatBytes } from '../../../src/core/foundation/base/index.ts'
 import { decodeReplicaMessage, encodeReplicaMessage } from '../../../src/core/data/replication/fetch-codec.ts'
 import {
+  BACKLOG_MESSAGE_BYTES,
   InvalidPeerMessageError,
   type PeerChannelName,
   type Peer,
@@ -54,6 +55,7 @@ const PACKET_BYTES_MAX = 1_400
 class ConnectionEndpoint {
   isUp = true
   congestedUntil = -Infinity
+  backlogSeenAt = -Infinity
   /** Arrival time of the last message on each channel, which keeps delivery in order. */
   readonly lastAt = { control: 0, bulk: 0 }
   readonly held: { lane: PeerChannelName; message: Message }[] = []
@@ -64,6 +66,10 @@ class ConnectionEndpoint {
 
   constructor(process: NetworkedProcess) {
     this.process = process
+  }
+
+  noteMessage(lane: PeerChannelName, bytes: Uint8Array, now: number): void {
+    if (lane === 'bulk' && bytes.length >= BACKLOG_MESSAGE_BYTES) this.backlogSeenAt = now
   }
 }
 
@@ -170,6 +176,7 @@ export class SimPeerNetwork {
   send(from: NetworkedProcess, to: number, lane: PeerChannelName, message: Message): boolean {
     const end = this.#ends.get(from)?.get(to)
     if (end === undefined || !end.isUp) return false
+    end.noteMessage(lane, message.bytes, this.#world.now)
     if (end.stalled.has(lane)) return true
     if (message.bytes.length > PACKET_BYTES_MAX && this.#narrow.has(`${from.peer.nodeId} ${to}`)) {
       end.stalled.add(lane)
@@ -184,6 +191,11 @@ export class SimPeerNetwork {
   isCongested(process: NetworkedProcess, to: number): boolean {
     const end = this.#ends.get(process)?.get(to)
     return end?.isUp === true && this.#world.now < Math.max(end.congestedUntil, end.other.congestedUntil)
+  }
+
+  msSinceBacklog(process: NetworkedProcess, to: number): number {
+    const end = this.#ends.get(process)?.get(to)
+    return end?.isUp === true ? this.#world.now - end.backlogSeenAt : Infinity
   }
 
   upOf(process: NetworkedProcess): Peer[] {
@@ -225,6 +237,7 @@ export class SimPeerNetwork {
     const { other } = end
     this.#world.after(at - this.#world.now, () => {
       other.process.clock.turn(() => {
+        other.noteMessage(lane, bytes, this.#world.now)
         if (other.isUp) other.process.peers.receive(end.process.peer, subject, arriving)
       })
     })
@@ -305,6 +318,10 @@ export class SimPeers implements PeerNetwork {
 
   isCongested(nodeId: number): boolean {
     return this.#links.isCongested(this.#process(), nodeId)
+  }
+
+  msSinceBacklog(nodeId: number): number {
+    return this.#links.msSinceBacklog(this.#process(), nodeId)
   }
 
   refusesConnections(nodeId: number): Promise<boolean> {

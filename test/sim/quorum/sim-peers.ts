@@ -155,6 +155,10 @@ export class QuorumSimPeers implements PeerNetwork {
     return false
   }
 
+  msSinceBacklog(): number {
+    return Infinity
+  }
+
   async refusesConnections(): Promise<boolean> {
     return false
   }

@@ -54,8 +54,7 @@ const SEND_RETRY_INTERVAL_MS = 5
 /** Maximum time that a non-urgent item waits to share a message with other items. */
 const LOW_PRIORITY_DELAY_MS = 50
 
-/** A message of this size shows that a connection has a backlog, which is then assumed to last for this long. */
-const BACKLOG_MESSAGE_BYTES = 64 * 1024
+/** A connection's backlog is assumed to last for this long after its last sign. */
 const BACKLOG_MS = 2_000
 
 const NO_BYTES = new Uint8Array(0)
@@ -99,8 +98,6 @@ class Outbox {
   isTimed = false
   /** True if a batch was queued in the current tick. */
   hasNewBatch = false
-  /** The time until which the connection counts as having a backlog, in either direction. */
-  backloggedUntilMs = -Infinity
   /** Whether the broker has opened a fetch on this connection, which shows that it has finished starting. */
   hasServedFetch = false
 
@@ -167,8 +164,8 @@ export class PeerDataTransport implements PeerListener {
    * is probably behind them.
    */
   isBacklogged(nodeId: number, sinceMs = this.#context.timers.nowMs()): boolean {
-    const untilMs = this.#outboxes.get(nodeId)?.backloggedUntilMs ?? -Infinity
-    return sinceMs < untilMs || this.#context.peers.isCongested(nodeId)
+    const { peers, timers } = this.#context
+    return sinceMs < timers.nowMs() - peers.msSinceBacklog(nodeId) + BACKLOG_MS || peers.isCongested(nodeId)
   }
 
   hasServedFetch(nodeId: number): boolean {
@@ -267,13 +264,7 @@ export class PeerDataTransport implements PeerListener {
   onMessage({ nodeId }: Peer, bytes: Uint8Array): void {
     const decoded = peerDataCodec.decode(bytes, this.#replies)
     if (decoded.kind === 'malformed') throw new InvalidPeerMessageError(decoded.why)
-    this.#noteMessage(nodeId, bytes.length)
     for (const { item, bytes: payload } of decoded.items) this.#deliver(nodeId, item, payload)
-  }
-
-  #noteMessage(nodeId: number, bytes: number): void {
-    const outbox = bytes < BACKLOG_MESSAGE_BYTES ? undefined : this.#outboxes.get(nodeId)
-    if (outbox !== undefined) outbox.backloggedUntilMs = this.#context.timers.nowMs() + BACKLOG_MS
   }
 
   #deliver(from: number, item: PeerDataItem, bytes: Uint8Array): void {
@@ -337,7 +328,6 @@ export class PeerDataTransport implements PeerListener {
         timers.at(timers.nowMs() + SEND_RETRY_INTERVAL_MS, { expire: () => this.#flush(outbox) })
         return
       }
-      this.#noteMessage(to, payloadBytes)
       for (let left = items.length; left > 0; left--) queue.shift()!.memory?.release()
       if (sent === 'invalid') this.#failRequestOf(to, items[0].item)
     }

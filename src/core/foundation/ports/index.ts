@@ -14,6 +14,7 @@ export {
 } from './events.ts'
 export type { Counter, Histogram, Meter, MetricLabels } from './meter.ts'
 export {
+  BACKLOG_MESSAGE_BYTES,
   type PeerChannelName,
   NO_PEER_NETWORK,
   type Peer,

@@ -79,6 +79,10 @@ class StubBroker implements PeerNetwork {
     return false
   }
 
+  msSinceBacklog(): number {
+    return Infinity
+  }
+
   async refusesConnections(): Promise<boolean> {
     return false
   }

@@ -24,6 +24,7 @@ import { Timers } from '../../../../src/core/foundation/timers/index.ts'
 import {
   type PeerChannelName,
   type PeerListener,
+  BACKLOG_MESSAGE_BYTES,
   InvalidPeerMessageError,
   type PeerNetwork,
   type PeerMessageSubject,
@@ -62,6 +63,7 @@ export class SimulatedPeerLink {
   readonly #clock: SimClock
   readonly #listeners = new Map<number, PeerListener>()
   readonly #lastAt = new Map<number, number>()
+  readonly #backlogSeenAt = new Map<number, number>()
   #life = 0
 
   constructor(clock: SimClock) {
@@ -71,6 +73,7 @@ export class SimulatedPeerLink {
   end(nodeId: number): PeerNetwork {
     return {
       isCongested: () => false,
+      msSinceBacklog: () => this.#clock.monotonic() - (this.#backlogSeenAt.get(nodeId) ?? -Infinity),
       refusesConnections: () => Promise.resolve(false),
       send: (
         to: number,
@@ -81,6 +84,7 @@ export class SimulatedPeerLink {
         if (!this.isUp) return false
         const bytes = concatBytes(parts)
         this.sent.push({ from: nodeId, bytes })
+        this.#noteMessage(nodeId, bytes)
         for (let copy = this.copies(); copy > 0; copy--) this.#carry(nodeId, to, bytes.slice())
         return true
       },
@@ -101,6 +105,7 @@ export class SimulatedPeerLink {
     if (!this.isUp) return
     this.isUp = false
     this.#life++
+    this.#backlogSeenAt.clear()
     for (const [nodeId, listener] of this.#listeners)
       listener.onDown?.({ nodeId: LEADER_ID + REQUESTER_ID - nodeId, directoryId: 'd' })
   }
@@ -122,7 +127,12 @@ export class SimulatedPeerLink {
     })
   }
 
+  #noteMessage(nodeId: number, bytes: Uint8Array): void {
+    if (bytes.length >= BACKLOG_MESSAGE_BYTES) this.#backlogSeenAt.set(nodeId, this.#clock.monotonic())
+  }
+
   #deliver(from: number, to: number, bytes: Uint8Array): void {
+    this.#noteMessage(to, bytes)
     try {
       void this.#listeners.get(to)!.onMessage({ nodeId: from, directoryId: 'd' }, bytes)
     } catch (error) {
