@@ -98,8 +98,8 @@ class Outbox {
   isTimed = false
   /** True if a batch was queued in the current tick. */
   hasNewBatch = false
-  /** Whether the broker has opened a fetch on this connection, which shows that it has finished starting. */
-  hasServedFetch = false
+  /** Whether the broker has responded to a request on this connection. */
+  hasResponded = false
 
   constructor(to: number, clock: Clock) {
     this.to = to
@@ -168,8 +168,12 @@ export class PeerDataTransport implements PeerListener {
     return sinceMs < timers.nowMs() - peers.msSinceBacklog(nodeId) + BACKLOG_MS || peers.isCongested(nodeId)
   }
 
-  hasServedFetch(nodeId: number): boolean {
-    return this.#outboxes.get(nodeId)?.hasServedFetch === true
+  /**
+   * Whether a broker is known to have finished starting. Before that, it drops requests, so a backlog does not explain a
+   * missing response. The caller must ask when it sends its request.
+   */
+  hasResponded(nodeId: number): boolean {
+    return this.#outboxes.get(nodeId)?.hasResponded === true
   }
 
   /** The most memory that the reads through any one broker have reserved. */
@@ -269,8 +273,8 @@ export class PeerDataTransport implements PeerListener {
 
   #deliver(from: number, item: PeerDataItem, bytes: Uint8Array): void {
     if (isRequestItem(item)) return this.#server?.handleRequest(from, item, bytes)
-    const outbox = item.kind === 'placed' ? this.#outboxes.get(from) : undefined
-    if (outbox !== undefined) outbox.hasServedFetch = true
+    const outbox = this.#outboxes.get(from)
+    if (outbox !== undefined) outbox.hasResponded = true
     this.#pendingRequests.matchResponse(from, item.id)?.listener.onResponse(item, bytes)
   }
 

@@ -45,9 +45,10 @@ export function forwardKeyRequest(
       settle(result)
     }
     const abandon = (): void => endWith(null)
+    const mayBeDropped = !peers.hasResponded(to)
     const expire = (): void => {
-      const isQueued = peers.isBacklogged(to, deadlineMs - timeoutMs) || isTimerLate(deadlineMs, timers.nowMs())
-      if (isKeyWrite(operation) || !isQueued) return abandon()
+      const isQueued = !mayBeDropped && peers.isBacklogged(to, deadlineMs - timeoutMs)
+      if (isKeyWrite(operation) || !(isQueued || isTimerLate(deadlineMs, timers.nowMs()))) return abandon()
       timer = timers.at(deadlineMs + BACKLOG_WAIT_MS, { expire: () => endWith({ kind: 'busy', topic: '' }) })
     }
     const id = peers.registerRequest(to, {

@@ -194,6 +194,42 @@ describe('fetching from a remote leader', () => {
     expect([rig.served.readCount, rig.peers.pendingRequestCount]).toEqual([0, 0])
   })
 
+  test('a fetch that a starting leader has dropped is reopened although the link has a lasting backlog', () => {
+    const rig = new RemotePartitionRig().create('t')
+    write(rig, 0, 3)
+    rig.wire.copies = () => 0
+    rig.clock.after(500, () => (rig.wire.copies = () => 1))
+    rig.peers.isBacklogged = () => true
+    const fromMs = rig.clock.monotonic()
+    expect(opened(rig).positions[0].problem).toBeNull()
+    expect(rig.clock.monotonic() - fromMs).toBeLessThan(2_000)
+  })
+
+  test.each([
+    ['has no leader', 'not-leader'],
+    ['does not know its end', 'loading'],
+  ])('a backlog does not prolong the wait for a partition that %s', (_, kind) => {
+    const rig = new RemotePartitionRig().create('t')
+    write(rig, 0, 3)
+    const carry = rig.peers.onMessage.bind(rig.peers)
+    rig.peers.onMessage = (peer, bytes) => {
+      const placed = peerDataCodec.decode(bytes, {}).items.filter((one) => one.item.kind === 'placed')
+      for (const { item } of placed) item.isEndUnknown = kind === 'loading'
+      if (placed.length > 0) carry(peer, concatBytes(peerDataCodec.encode(placed)))
+    }
+    const session = opened(rig)
+    if (kind === 'not-leader') {
+      rig.leaderId = null
+      rig.wire.cut()
+      rig.wire.heal()
+    }
+    rig.peers.isBacklogged = () => true
+    expect(session.ready()).toBeNull()
+    const fromMs = rig.clock.monotonic()
+    expect(rig.run(session.waitForInFlight(fromMs + 2_000))).toBe(false)
+    expect([session.positions[0].problem?.kind, rig.clock.monotonic() - fromMs < 2_100]).toEqual([kind, true])
+  })
+
   test('a remote fetch continues without delay after batches that are larger than its flow-control window', () => {
     const rig = new RemotePartitionRig().create('t')
     const partition = rig.leader.routes.route(rig.topic('t').id)!.replica(0)!

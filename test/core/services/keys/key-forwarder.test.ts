@@ -12,6 +12,7 @@ test.each([
   ['read', 20, 15, 'absent', 15],
   ['read', 1, 15, 'absent', 15],
   ['read', Infinity, Infinity, 'busy', 65],
+  ['read from a starting leader', Infinity, Infinity, null, 5],
   ['write', Infinity, Infinity, null, 5],
 ])(
   'a %s behind a backlog of %p s, with a response after %p s, gets %p after %d s',
@@ -21,6 +22,7 @@ test.each([
     const elapsedS = () => (clock.monotonic() - startMs) / 1_000
     const peers = {
       isBacklogged: (_, sinceMs) => sinceMs - startMs < 1_000 * backlogS,
+      hasResponded: () => !kind.includes('starting') || elapsedS() > 1,
       registerRequest(_, listener) {
         const response = { kind: 'key-result', result: { kind: 'absent' } }
         if (responseS < Infinity) clock.after(1_000 * responseS, () => listener.onResponse(response, new Uint8Array(0)))
@@ -32,7 +34,8 @@ test.each([
     const context = { peers, locator: { addListener() {}, removeListener() {} }, timers: new Timers(clock) }
     const request = {
       timeoutMs: 5_000,
-      operation: kind === 'long poll' ? { kind: 'read', wait: { ms: 30_000 } } : { kind, wait: null },
+      operation:
+        kind === 'long poll' ? { kind: 'read', wait: { ms: 30_000 } } : { kind: kind.split(' ')[0], wait: null },
     }
     const result = clock.run(forwardKeyRequest(context, 1, request, [], new Cancellation()))
     expect([result?.kind ?? null, Math.round(elapsedS())]).toEqual(end)
