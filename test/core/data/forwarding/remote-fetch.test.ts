@@ -205,6 +205,17 @@ describe('fetching from a remote leader', () => {
     expect(rig.clock.monotonic() - fromMs).toBeLessThan(2_000)
   })
 
+  test('a fetch is not reopened while it waits behind the backlog of a leader that has responded before', () => {
+    const rig = new RemotePartitionRig().create('t')
+    write(rig, 0, 3)
+    opened(rig).close()
+    rig.wire.delayMs = () => 10_000
+    rig.peers.isBacklogged = () => true
+    const session = opened(rig, { isStanding: true })
+    rig.pass(5_000)
+    expect(session.ready()).not.toBeNull()
+  })
+
   test.each([
     ['has no leader', 'not-leader'],
     ['does not know its end', 'loading'],
