@@ -148,13 +148,13 @@ function startDoubler(
   to: string,
   by: Producer,
   options: Partial<ConsumerOptions> = {},
-  work: (n: number) => Promise<void> | void = () => {},
+  work: (n: number, topic: string) => Promise<void> | void = () => {},
 ): RunningDoubler {
   const group = `of-${from}`
   const consumer = new Consumer({ brokers: fixture.url, topics: from, group, prefetchRecords: 20, ...options })
   const done = consumer.transact(by, async ({ records }, all) => {
-    for (const { value } of records) {
-      await work(value as number)
+    for (const { value, topic } of records) {
+      await work(value as number, topic)
       all.add(to, { value: 2 * (value as number) })
     }
   })
@@ -232,11 +232,13 @@ test('consumer.transact continues with the remaining input topics if one is dele
   const [gone, to] = await createInputAndOutput(5, 1)
   const [from] = await createInputAndOutput(5, 1)
   let isDeleted = false
-  const { consumer, done } = startDoubler(from, to, producer, { topics: [gone, from] }, async () => {
-    if (isDeleted) return
+  const { consumer, done } = startDoubler(from, to, producer, { topics: [gone, from] }, async (_, topic) => {
+    // Either topic can arrive first.
+    if (isDeleted || topic !== gone) return
     isDeleted = true
     await fixture.broker.call('DELETE', `/v1/topics/${gone}`)
   })
+  await pollUntilTrue(Date.now() + WAIT_TIMEOUT_MS, async () => isDeleted)
   await waitForZeroLag(from)
   void consumer.close()
   await done
