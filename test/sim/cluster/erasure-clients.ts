@@ -60,6 +60,7 @@ interface Write extends Operation {
   readonly marker: string
   /** False for a delayed record that is not due before the end of the run. */
   arrives: boolean
+  dueAtMs?: number
   /** Where a reader has seen it. */
   position?: string
   /** For each confirmed settlement, the topics of which one has got its marker. */
@@ -194,7 +195,8 @@ export class ErasureClients {
       value,
       valueEnd: value.length,
     })
-    session.add(record, null, session.nowMs + delayMs, delayMs)
+    write.dueAtMs = session.nowMs + delayMs
+    session.add(record, null, write.dueAtMs, delayMs)
     if ('places' in (await session.finish())) write.endedAt = ++this.#now
   }
 
@@ -279,6 +281,10 @@ export class ErasureClients {
   settle(): void {
     const cluster = this.#cluster
     const deadlineMs = cluster.world.now + ERASURE_TIMEOUT_MS
+    // A record that was scheduled while a clock was far ahead is not due before the clocks reach that time again.
+    const reachedMs = Math.min(...cluster.ready().map(({ life }) => life!.broker!.nowMs())) + ERASURE_TIMEOUT_MS / 2
+    for (const write of this.#writes.values())
+      if (!write.hasRun && (write.dueAtMs ?? 0) > reachedMs) write.arrives = false
     const pending = (): string[] =>
       (cluster.image?.erasures.list() ?? []).flatMap(({ id, completion, obstacles }) =>
         completion ? [] : `${id} ${obstacles.join(' ')}`,
