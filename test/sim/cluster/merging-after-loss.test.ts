@@ -76,6 +76,14 @@ test('a run covers no job that reuses a lost offset of another broker, and later
   expect(drain().filter((value) => !value.startsWith('x'))).toEqual(['changed'])
 })
 
+test("a run covers the waiting jobs of a leader whose clock is ahead of the coordinator's", () => {
+  const { cluster, coordinator, leader, send, drain } = start()
+  leader.disk.clock.wallOffsetMs = coordinator.disk.clock.wallOffsetMs + 200
+  cluster.pass(40_000)
+  send('user', 'run', 'covered', 'also covered')
+  expect(drain()).toEqual(['run'])
+})
+
 test('a merging queue serves its other partitions while one has no leader', () => {
   const { cluster, leader, local, partitionOf, write, send, drain } = start()
   send('other', 'first')

@@ -96,12 +96,9 @@ test('a job that was cancelled while it ran covers nothing', () => {
   expect(offsetsOf(runAll(rig))).toEqual([1])
 })
 
-test.each<[string, (ends: ReadableEnds) => ReadableEnds]>([
-  ['in a later leader epoch', ({ at }) => ({ at, partitions: new Map([[0, { end: 2, leaderEpoch: -1 }]]) })],
-  ['at a later time', (ends) => ({ ...ends, at: 0 })],
-])('a job below the mark runs if it was appended %s', (_, change) => {
+test('a job below the mark runs if it was appended in a later leader epoch', () => {
   const rig = start().add(2)
-  changeReadableEnds(change)
+  changeReadableEnds(() => ({ partitions: new Map([[0, { end: 2, leaderEpoch: -1 }]]) }))
   expect(offsetsOf(runAll(rig))).toEqual([0, 1])
 })
 
@@ -205,8 +202,6 @@ test('a mark lasts until the queue has reached the jobs below it, unless there a
 
 test("the mark of a key with the same hash does not extend a key's own mark", () => {
   const rig = start().add(2, (i) => (i === 0 ? 'user-36153' : 'user-226846'))
-  // The clock need not advance between a delivery and the next append.
-  changeReadableEnds((ends) => ({ ...ends, at: Infinity }))
   const running = rig.receive(1)
   rig.add(1, () => 'user-36153').settle(running)
   expect(offsetsOf(runAll(rig))).toEqual([1, 2])
