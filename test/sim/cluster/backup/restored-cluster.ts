@@ -176,7 +176,8 @@ export class RestoredCluster {
         const found = image!.partitions.find(({ partition }) => partition === range.partition)
         // The time between the backup and the restore does not count.
         const pauseMsMax = this.#clock.now() - this.#backup.cut.createdAt
-        if (found === undefined && (removeAt ?? Infinity) + BACKUP_AGE_MS <= this.#clock.now()) continue
+        if (found === undefined && (removeAt ?? Infinity) + Math.min(BACKUP_AGE_MS, pauseMsMax) <= this.#clock.now())
+          continue
         const pauseMs = (found?.retirement?.removeAt ?? Number.NaN) - (removeAt ?? Number.NaN)
         assertGuarantee(
           found !== undefined &&
