@@ -108,7 +108,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
   simulation('resizes', 'resize', 1, '--world cluster --resizes'),
   simulation('large_records', 'large_records', 1, '--world cluster --large-records --queues'),
   simulation('erasures', 'sim', 2, '--world cluster --erasures', [737332090, 1061177494]),
-  simulation('cuts', 'cuts', 2, '--world cluster --cuts', [942652951]),
+  simulation('cuts', 'cuts', 2, '--world cluster --cuts', [942652951, 1061177495]),
   simulation('impairments', 'impairments', 1, '--world cluster --impairments'),
   {
     name: 'sim_fault_pairs',
