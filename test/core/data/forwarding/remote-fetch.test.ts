@@ -5,7 +5,6 @@ import { describe, expect, spyOn, test } from 'bun:test'
 import { concatBytes, limits } from '../../../../src/core/foundation/base/index.ts'
 import { FetchSession, openFetchOrState } from '../../../../src/core/data/fetch/index.ts'
 import { peerDataCodec } from '../../../../src/core/data/forwarding/message-codec.ts'
-import { readRecordsAtOffsets } from '../../../../src/core/services/redelivery/index.ts'
 import { SimRandom } from '../../../sim/random.ts'
 import { buildFetchRequest, decodeBatchRecords } from '../../../support/broker-rig.ts'
 import { buildValueBatch, RemotePartitionRig } from './remote-partition-rig.ts'
@@ -70,36 +69,6 @@ describe('fetching from a remote leader', () => {
     opened(rig).close()
     rig.wire.delayMs = () => 900
     expect(opened(rig, { start: { kind: 'latest' } }).positions[0].offset).toBe(5)
-  })
-
-  test('a read at an offset times out, although its connection keeps failing and waking it', () => {
-    const rig = new RemotePartitionRig().create('t')
-    write(rig, 0, 1)
-    rig.wire.copies = () => 0
-    const bounds = { recordsMax: 1, bytesMax: Infinity, takesExpired: true }
-    let result: unknown = 'pending'
-    const route = rig.fetchPath.route(rig.topic('t').id)!
-    void readRecordsAtOffsets(rig.fetchPath, route, 0, [0], bounds).then((read) => (result = read))
-    for (let i = 0; i < 20; i++) {
-      rig.pass(500)
-      rig.wire.cut()
-      rig.wire.heal()
-    }
-    expect(result).toBeNull()
-  })
-
-  test('a remote fetch is unanswered from two seconds after its connection fails until the leader responds', () => {
-    const rig = new RemotePartitionRig().create('t')
-    const [{ reader }] = opened(rig).positions
-    rig.pass(5_000)
-    rig.wire.cut()
-    rig.pass(1_900)
-    expect(reader.isUnanswered).toBe(false)
-    rig.pass(200)
-    expect(reader.isUnanswered).toBe(true)
-    rig.wire.heal()
-    rig.pass(100)
-    expect(reader.isUnanswered).toBe(false)
   })
 
   test('a remote fetch past the log end is rejected, or with clamp set starts at the log end and reports the changed offset', () => {

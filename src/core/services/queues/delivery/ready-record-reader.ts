@@ -63,8 +63,6 @@ export class ReadyRecordReader {
     for (let at = 0, reads = 0, readEnd = 0; at < offsets.length;) {
       const owner = cache.get(offsets[at])?.owner
       if (owner === undefined && offsets[at] >= readEnd) {
-        // Waiting for an unreachable leader would delay the deliveries from all other partitions.
-        if (reader.isUnanswered === true) break
         if (++reads % READS_PER_YIELD === 0) await this.#host.waiting.yieldToEventLoop()
         const end = await this.#fill(reader.partition, cache, offsets.slice(at), readEnd)
         if (end <= readEnd || this.#cache.get(reader.partition) !== cache) break
