@@ -5,8 +5,10 @@ import { describe, expect, spyOn, test } from 'bun:test'
 import { concatBytes, limits } from '../../../../src/core/foundation/base/index.ts'
 import { FetchSession, openFetchOrState } from '../../../../src/core/data/fetch/index.ts'
 import { peerDataCodec } from '../../../../src/core/data/forwarding/message-codec.ts'
+import { RemoteReadMemory } from '../../../../src/core/data/forwarding/remote-read-memory.ts'
+import { readRecordsAtOffsets } from '../../../../src/core/services/redelivery/index.ts'
 import { SimRandom } from '../../../sim/random.ts'
-import { buildFetchRequest, decodeBatchRecords } from '../../../support/broker-rig.ts'
+import { buildFetchRequest, decodeBatchRecords, drainFetchSession } from '../../../support/broker-rig.ts'
 import { buildValueBatch, RemotePartitionRig } from './remote-partition-rig.ts'
 
 const KEPT = { kind: 'kept' }
@@ -69,6 +71,87 @@ describe('fetching from a remote leader', () => {
     opened(rig).close()
     rig.wire.delayMs = () => 900
     expect(opened(rig, { start: { kind: 'latest' } }).positions[0].offset).toBe(5)
+  })
+
+  test('a read at an offset times out, although its connection keeps failing and waking it', () => {
+    const rig = new RemotePartitionRig().create('t')
+    write(rig, 0, 1)
+    rig.wire.copies = () => 0
+    const bounds = { recordsMax: 1, bytesMax: Infinity, takesExpired: true }
+    let result: unknown = 'pending'
+    const route = rig.fetchPath.route(rig.topic('t').id)!
+    void readRecordsAtOffsets(rig.fetchPath, route, 0, [0], bounds).then((read) => (result = read))
+    for (let i = 0; i < 20; i++) {
+      rig.pass(500)
+      rig.wire.cut()
+      rig.wire.heal()
+    }
+    expect(result).toBeNull()
+  })
+
+  test('a read at an offset keeps waiting while its batches are refused for lack of memory', () => {
+    const rig = new RemotePartitionRig().create('t')
+    write(rig, 0, 1)
+    const endMs = rig.clock.monotonic() + 5_000
+    using _ = spyOn(RemoteReadMemory.prototype, 'makeRoom').mockImplementation(() => rig.clock.monotonic() > endMs)
+    const bounds = { recordsMax: 1, bytesMax: Infinity, takesExpired: true }
+    const route = rig.fetchPath.route(rig.topic('t').id)!
+    expect(rig.run(readRecordsAtOffsets(rig.fetchPath, route, 0, [0], bounds))?.offsets).toEqual([0])
+  })
+
+  test('a fetch without room to read ahead continues after any order of sheds, reads and reconnections', () => {
+    using _ = spyOn(RemoteReadMemory.prototype, 'makeRoomAhead').mockReturnValue(false)
+    for (let seed = 1; seed <= 200; seed++) {
+      const random = new SimRandom(seed, 'steps')
+      const rig = new RemotePartitionRig().create('t')
+      write(rig, 0, 3)
+      rig.wire.delayMs = () => 40
+      const session = opened(rig)
+      const steps = [
+        () => session.positions[0].reader.shed(),
+        () => session.ready(),
+        () => (rig.wire.cut(), rig.wire.heal()),
+        () => rig.pass(random.pick([30, 60, 200])),
+      ]
+      for (let i = 0; i < 8; i++) random.pick(steps)()
+      let count = 0
+      void drainFetchSession(session).then((read) => (count = read.get(0)!.length))
+      rig.pass(5_000)
+      expect(count, `seed ${seed}`).toBe(3)
+    }
+  })
+
+  test.each(['not-leader', 'loading', 'closing'])(
+    'a fetch is reopened if a refusal with %s crosses its seek',
+    (kind) => {
+      const rig = new RemotePartitionRig().create('t')
+      write(rig, 0, 3)
+      const session = opened(rig)
+      const { reader } = session.positions[0]
+      // The leader has ended the fetch, so it ignores the seek.
+      rig.wire.copies = () => 0
+      reader.shed()
+      expect(session.ready()).toBeNull()
+      rig.pass(10)
+      rig.wire.copies = () => 1
+      reader.onResponse({ kind: 'stopped', turn: 0, offset: 3, refusal: { kind } })
+      rig.pass(1_000)
+      expect(session.ready()).not.toBeNull()
+    },
+  )
+
+  test('a remote fetch is unanswered from two seconds after its connection fails until the leader responds', () => {
+    const rig = new RemotePartitionRig().create('t')
+    const [{ reader }] = opened(rig).positions
+    rig.pass(5_000)
+    rig.wire.cut()
+    rig.pass(1_900)
+    expect(reader.isUnanswered).toBe(false)
+    rig.pass(200)
+    expect(reader.isUnanswered).toBe(true)
+    rig.wire.heal()
+    rig.pass(100)
+    expect(reader.isUnanswered).toBe(false)
   })
 
   test('a remote fetch past the log end is rejected, or with clamp set starts at the log end and reports the changed offset', () => {

@@ -184,6 +184,10 @@ export class DispatchedReader implements PartitionReader, DispatchRecipient {
     return this.#source.isDelayed === true
   }
 
+  get isUnanswered(): boolean {
+    return this.#source.isUnanswered === true
+  }
+
   timeoutRefusal(): FetchRefusal {
     return this.#source.timeoutRefusal()
   }

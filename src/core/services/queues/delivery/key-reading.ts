@@ -24,8 +24,10 @@ export function lacksKeys(queue: QueueState): boolean {
 export async function* readLackingKeys(
   host: FetchSessionDependencies,
   queue: QueueState,
+  unanswered: readonly number[] = [],
 ): AsyncGenerator<ResumeKeysCommand | SetKeysCommand | null> {
   for (const at of queue.partitions.values()) {
+    if (unanswered.includes(at.partition)) continue
     for (let from = nextResumeOffset(queue, at, 0); from !== null;) {
       const command = await readDeferredKeys(host, queue, at.partition, from)
       yield command

@@ -77,7 +77,7 @@ export class QueueRecordPrefetcher {
   readonly session: FetchSession
   /** The selected ready records that have not been proposed yet, most deserving first. */
   selected: readonly RecordLocation[] = []
-  /** Whether a start is unknown, or a selected record could not be read since the last call of `syncWithQueue`. */
+  /** Whether a start is unknown, or a leader or selected record has failed since the last call of `syncWithQueue`. */
   hasUnreadable = false
   /**
    * Whether unread records are only tracked, and are leased once their key has its turn. A fair queue starts doing so at
@@ -142,6 +142,13 @@ export class QueueRecordPrefetcher {
     return partitions.some(({ partition, leaderEpoch }) => this.leaderEpochs.get(partition) !== leaderEpoch)
   }
 
+  /** Returns the partitions whose leader does not respond. Reading one would delay the jobs of all other partitions. */
+  listUnanswered(): number[] {
+    return this.session.positions
+      .filter(({ reader }) => reader.isUnanswered === true)
+      .map(({ reader }) => reader.partition)
+  }
+
   get needsStarts(): boolean {
     return this.#unknownStarts.size > 0 && this.session.host.monotonicMs() >= this.#startsLookupAtMs
   }
@@ -167,7 +174,7 @@ export class QueueRecordPrefetcher {
    */
   syncWithQueue(): void {
     const { tags, order, fair, merge } = this.queue.record!.settings
-    this.hasUnreadable = this.#unknownStarts.size > 0
+    this.hasUnreadable = this.#unknownStarts.size > 0 || this.listUnanswered().length > 0
     this.readsAhead =
       merge || (fair && (this.readsAhead || this.queue.rotatesKeys || this.queue.totals?.hadKeys === true))
     this.session.keepsSetOrder = order === 'key'

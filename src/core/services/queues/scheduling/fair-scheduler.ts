@@ -11,7 +11,7 @@ import type { RecordLocation } from '../requests.ts'
 import { nextInOrder } from './key-order-scheduler.ts'
 import type { RateLimiter } from './rate-limiter.ts'
 import { type JobKind, Rotation } from './rotation.ts'
-import type { Scheduler, SelectionOptions } from './scheduler.ts'
+import { isSelectable, type Scheduler, type SelectionOptions } from './scheduler.ts'
 import { OFFSETS_PER_QUEUE_BLOCK } from '../machine/stored/records.ts'
 
 type Jobs = Generator<RecordLocation & { readonly hasNeighbour?: boolean }, undefined>
@@ -133,6 +133,6 @@ export class FairScheduler implements Scheduler {
   }
 }
 
-function lanesOf({ lanes }: KeyBacklog, { partition }: SelectionOptions): readonly KeyLane[] {
-  return partition === undefined ? lanes : lanes.filter((lane) => lane.partition.partition === partition)
+function lanesOf({ lanes }: KeyBacklog, options: SelectionOptions): readonly KeyLane[] {
+  return lanes.filter((lane) => isSelectable(lane.partition.partition, options))
 }

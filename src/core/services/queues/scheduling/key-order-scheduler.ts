@@ -6,16 +6,16 @@ import type { QueueState } from '../machine/state/queue.ts'
 import { earlierSetTest } from '../machine/state/set-order.ts'
 import { numbersBetween } from '../machine/stored/sorted-numbers.ts'
 import type { Rotation } from './rotation.ts'
-import type { Scheduler, SelectionOptions } from './scheduler.ts'
+import { isSelectable, type Scheduler, type SelectionOptions } from './scheduler.ts'
 
 /** Each stretch has its jobs without a key, and the next jobs of the keys whose first job is in it. */
 export function createKeyOrderScheduler(queue: QueueState, rotation: Rotation): Scheduler {
   const { keys } = queue
   return {
     *select(options) {
-      const { limit, perKeyMax, fillsByKey, isSkipped, partition: only } = options
+      const { limit, perKeyMax, fillsByKey, isSkipped } = options
       const partitions = [...queue.partitions.values()].filter(
-        (at) => at.has('ready') && (only ?? at.partition) === at.partition,
+        (at) => at.has('ready') && isSelectable(at.partition, options),
       )
       for (const [at, kind, from, until] of rotation.stretchesOf(partitions, ({ partition }) => partition)) {
         const { partition } = at

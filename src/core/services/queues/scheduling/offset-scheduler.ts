@@ -2,13 +2,14 @@
 
 import type { QueueState } from '../machine/state/queue.ts'
 import type { Rotation } from './rotation.ts'
-import type { Scheduler } from './scheduler.ts'
+import { isSelectable, type Scheduler } from './scheduler.ts'
 
 export function createOffsetScheduler(queue: QueueState, rotation: Rotation, jobs: 'ready' | 'unkeyed'): Scheduler {
   return {
-    *select({ isSkipped, partition: only }) {
+    *select(options) {
+      const { isSkipped } = options
       const partitions = [...queue.partitions.values()].filter(
-        (at) => at.has(jobs) && (only ?? at.partition) === at.partition,
+        (at) => at.has(jobs) && isSelectable(at.partition, options),
       )
       for (const [at, kind, from, until] of rotation.stretchesOf(partitions, ({ partition }) => partition))
         for (const run of kind === 'returning' ? at.runsIn(jobs, from, until) : [])

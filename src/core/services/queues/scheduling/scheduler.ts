@@ -12,7 +12,13 @@ export interface SelectionOptions extends LeaseOptions {
   readonly turnLength: number
   /** Limits the selection to one priority level. */
   readonly partition?: number | undefined
+  /** The partitions that cannot be read at present. */
+  readonly unanswered?: readonly number[]
   readonly isSkipped?: ((partition: number, offset: number) => boolean) | undefined
+}
+
+export function isSelectable(partition: number, { partition: level, unanswered }: SelectionOptions): boolean {
+  return (level ?? partition) === partition && unanswered?.includes(partition) !== true
 }
 
 export interface Scheduler {
