@@ -106,7 +106,7 @@ export const GATE_UNITS: readonly GateUnit[] = [
   simulation('disaster', 'disasters', 1, '--world disaster'),
   simulation('filters', 'filters', 1, '--world cluster --filters --transactions', [737332103]),
   simulation('resizes', 'resize', 1, '--world cluster --resizes'),
-  simulation('large_records', 'large_records', 1, '--world cluster --large-records --queues'),
+  simulation('large_records', 'large_records', 1, '--world cluster --large-records --queues', [14]),
   simulation('erasures', 'sim', 2, '--world cluster --erasures', [737332090, 1061177494]),
   simulation('cuts', 'cuts', 2, '--world cluster --cuts', [942652951, 1061177495]),
   simulation('impairments', 'impairments', 1, '--world cluster --impairments'),
