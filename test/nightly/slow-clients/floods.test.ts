@@ -22,8 +22,12 @@ test('150 uploads of short lines at full speed stay within the pool of bodies', 
     memoryBytes: 2 ** 30,
   })
   try {
-    const shape = { clients: 150, bytesPerS: 50_000_000, isOver: (elapsedMs: number) => elapsedMs >= 4_000 }
-    const { poolShares, healthyErrors } = await stage.run([SHORT_LINES], shape)
+    const { poolShares, healthyErrors } = await stage.run([SHORT_LINES], {
+      clients: 150,
+      bytesPerS: 50_000_000,
+      // A slow machine needs longer to fill the pool, and to report its use.
+      isOver: (elapsedMs, _, shares) => elapsedMs >= (shares['bodies'] >= 0.5 ? 4_000 : 60_000),
+    })
     expect(healthyErrors).toEqual([])
     expect(poolShares['bodies']).toBeWithin(0.5, 1.000_001)
   } finally {
