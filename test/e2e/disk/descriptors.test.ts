@@ -290,9 +290,12 @@ test.skipIf(!isPosix)(
     expect((await ask('POST', '/v1/topics/b/partitions', { count: 1_014 }))[0]).toBe(200)
     // A PUT of an existing topic creates no partitions, so it succeeds at the limit.
     expect((await ask('PUT', '/v1/topics/a', { partitions: 1_024 }))[0]).toBe(200)
-    const made = await fetch(`${url}/v1/topics/d/records`, { method: 'POST', body: 'x' })
-    const full = { ...refusal, partitions: 2_048, asked: 1 }
-    expect([made.status, await made.json()]).toEqual([422, expect.objectContaining(full)])
+    // The broker records the added partitions in an internal topic, which it creates in the background. That topic is
+    // exempt from the limit, but its partitions are counted as they open.
+    const full = { ...refusal, partitions: 2_048 + 16, asked: 1 }
+    const produce = (): Promise<[number, unknown]> => ask('POST', '/v1/topics/d/records', { records: [{ value: 'x' }] })
+    await waitUntil(async () => ((await produce())[1] as typeof full).partitions === full.partitions)
+    expect(await produce()).toEqual([422, expect.objectContaining(full)])
     expect(await broker!.stop(60_000)).toBe(0)
   },
 )
